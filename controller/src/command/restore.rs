@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
-use crate::image::tier::{BucketOwner, ManifestPointer};
+use crate::image::tier::{BucketOwner, IncompleteTransaction, ManifestPointer, PartitionId};
 
 /// One atomic step of a restore. Repeating a step has no effect and succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,8 @@ pub enum RestoreStep {
     },
     /// Creates topics with their previous IDs, on the current brokers.
     Topics(Vec<RestoredTopic>),
+    /// Makes transactions in restored partitions count as aborted.
+    Transactions(Vec<(PartitionId, IncompleteTransaction)>),
     /// Creates the last ACLs and ends the restore. These ACLs can revoke the permission to send further steps.
     Finish { acls: Vec<AclBinding> },
 }

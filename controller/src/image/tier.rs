@@ -1,11 +1,13 @@
 //! The state of tiered storage: one manifest pointer per partition, the owner of the bucket, and the deleted topics
 //! that may still have objects. The list of remote segments is in the bucket, so this state does not grow with retention.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
+use storage::AbortedTxn;
 use storage::remote::ObjectId;
 
 pub use super::balancer::PartitionId;
@@ -101,6 +103,16 @@ pub struct BackupPosition {
     pub index: u64,
 }
 
+/// A transaction whose marker, and possibly some records, were not uploaded before its cluster was lost. It counts as
+/// aborted, although no footer lists it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct IncompleteTransaction {
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
+    /// The end offset of the partition after the restore.
+    pub end_offset: Offset,
+}
+
 /// A change to the [`TierImage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TierRecord {
@@ -114,6 +126,8 @@ pub enum TierRecord {
     Restoring(Option<Arc<str>>),
     /// Sets [`TierImage::announced_backup`].
     AnnouncedBackup(BackupPosition),
+    /// Adds an entry to [`TierImage::incomplete_transactions`].
+    IncompleteTransaction(PartitionId, IncompleteTransaction),
 }
 
 /// The metadata of tiered storage. It is empty in a cluster that never had a bucket.
@@ -131,12 +145,36 @@ pub struct TierImage {
     /// The newest metadata backup that may be in the bucket, or zero. It is recorded before the upload, so a newer
     /// backup shows that this metadata has gone back in time.
     pub announced_backup: BackupPosition,
+    /// Only a restore adds entries. They are removed with their topic.
+    pub incomplete_transactions: OrdMap<PartitionId, OrdSet<IncompleteTransaction>>,
 }
 
 impl TierImage {
     /// Returns the pointer of a partition, or an empty pointer with version 0.
     pub fn pointer(&self, partition: PartitionId) -> ManifestPointer {
         self.pointers.get(&partition).copied().unwrap_or_default()
+    }
+
+    /// Adds the incomplete transactions that overlap `offsets` to `aborted`, and keeps it sorted by first offset.
+    pub fn add_aborted(
+        &self,
+        partition: PartitionId,
+        offsets: Range<Offset>,
+        aborted: &mut Vec<AbortedTxn>,
+    ) {
+        let Some(incomplete) = self.incomplete_transactions.get(&partition) else { return };
+        for &IncompleteTransaction { producer_id, first_offset, end_offset } in incomplete {
+            if first_offset < offsets.end && offsets.start < end_offset {
+                let (last_offset, last_stable_offset) = (end_offset - 1, end_offset);
+                aborted.push(AbortedTxn {
+                    producer_id,
+                    first_offset,
+                    last_offset,
+                    last_stable_offset,
+                });
+            }
+        }
+        aborted.sort_by_key(|txn| txn.first_offset);
     }
 
     /// Returns the owner if its claim is confirmed.
@@ -175,6 +213,9 @@ impl TierImage {
             }
             TierRecord::Restoring(ref backup) => self.restoring.clone_from(backup),
             TierRecord::AnnouncedBackup(position) => self.announced_backup = position,
+            TierRecord::IncompleteTransaction(partition, transaction) => {
+                self.incomplete_transactions.entry(partition).or_default().insert(transaction);
+            }
         }
     }
 
@@ -187,6 +228,7 @@ impl TierImage {
         }
         for partition in partitions {
             self.pointers.remove(&partition);
+            self.incomplete_transactions.remove(&partition);
         }
     }
 
@@ -197,6 +239,9 @@ impl TierImage {
             partition: *partition,
             pointer: *pointer,
         });
+        let pointers = pointers.chain(self.incomplete_transactions.iter().flat_map(|(id, all)| {
+            all.iter().map(|transaction| TierRecord::IncompleteTransaction(*id, *transaction))
+        }));
         let deleted = self.deleted_topics.iter();
         let deleted = deleted.map(|id| TierRecord::DeletedTopic { topic_id: *id, is_empty: false });
         let restoring = self.restoring.clone().map(|backup| TierRecord::Restoring(Some(backup)));

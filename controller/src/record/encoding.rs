@@ -72,7 +72,8 @@ const TIER_OWNER: u8 = 28;
 const TIER_DELETED_TOPIC: u8 = 29;
 const TIER_RESTORING: u8 = 30;
 const TIER_ANNOUNCED_BACKUP: u8 = 31;
-const LAST_KIND: u8 = TIER_ANNOUNCED_BACKUP;
+const TIER_TRANSACTION: u8 = 32;
+const LAST_KIND: u8 = TIER_TRANSACTION;
 
 /// An error while decoding a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -372,7 +373,7 @@ fn decode_body(kind: u8, r: &mut FieldReader<'_>) -> Result<Option<MetadataRecor
         DELEGATION_TOKEN => MetadataRecord::DelegationToken(security::decode_token(r)?),
         REMOVE_DELEGATION_TOKEN => MetadataRecord::RemoveDelegationToken { token_id: r.string()? },
         BALANCER_BROKER..=BALANCER_PAUSED => MetadataRecord::Balancer(balancer::decode(kind, r)?),
-        TIER_POINTER..=TIER_ANNOUNCED_BACKUP => MetadataRecord::Tier(tier::decode(kind, r)?),
+        TIER_POINTER..=TIER_TRANSACTION => MetadataRecord::Tier(tier::decode(kind, r)?),
         _ => return Ok(None),
     }))
 }

@@ -32,13 +32,21 @@ pub(super) fn decide(
             begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
         }
         RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
+        RestoreStep::Transactions(transactions) if is_running => {
+            let known = transactions.iter().filter(|(id, _)| image.tier.pointers.contains_key(id));
+            let records = known.map(|(id, txn)| TierRecord::IncompleteTransaction(*id, *txn));
+            out.extend(records.map(MetadataRecord::Tier));
+            Ok(())
+        }
         RestoreStep::Finish { acls } if is_running => {
             let created = acls::create(image, acls, context, out).into_iter().collect();
             out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
             created
         }
         RestoreStep::Finish { .. } if is_owner => Ok(()),
-        RestoreStep::Topics(_) | RestoreStep::Finish { .. } => Err(concurrent_restore()),
+        RestoreStep::Topics(_) | RestoreStep::Transactions(_) | RestoreStep::Finish { .. } => {
+            Err(concurrent_restore())
+        }
     };
     result.inspect_err(|_| out.clear())
 }

@@ -9,6 +9,7 @@
 //! | `plan.rs` | decides on the topics and offsets, and builds the report |
 //! | `access.rs` | restores configs, quotas, users and ACLs |
 //! | `offsets.rs` | restores committed offsets |
+//! | `transactions.rs` | finds the transactions that were not uploaded completely |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod access;
@@ -20,6 +21,7 @@ mod offsets;
 mod plan;
 mod restore;
 mod source;
+mod transactions;
 
 pub use self::backup::relay::{Peers, store_backup};
 pub use self::backup::start_backups;

@@ -237,11 +237,7 @@ impl Inputs<'_> {
                  each restored topic that used the default."
             ));
         }
-        let mut list = |text: &str, names: Vec<String>| {
-            if !names.is_empty() {
-                warnings.push(format!("{text}: {}.", abbreviated(names).join(", ")));
-            }
-        };
+        let mut list = |text: &str, names| warnings.extend(list_warning(text, names));
         list(
             "These manifests cannot be read, so their partitions may lack records",
             self.manifests.unreadable.clone(),
@@ -275,6 +271,11 @@ fn replication_factor(topic: &TopicImage) -> usize {
     let counts =
         topic.partitions().map(|it| it.replicas.len().saturating_sub(it.removing_replicas.len()));
     counts.max().unwrap_or(1).max(1)
+}
+
+/// Returns a sentence that lists `names` after `text`, or `None` if there are none.
+pub(crate) fn list_warning(text: &str, names: Vec<String>) -> Option<String> {
+    (!names.is_empty()).then(|| format!("{text}: {}.", abbreviated(names).join(", ")))
 }
 
 /// Replaces the names beyond [`NAMES_SHOWN_MAX`] with their number.

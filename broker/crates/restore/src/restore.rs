@@ -23,7 +23,7 @@ use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
 use crate::plan::{self, Inputs};
 use crate::source::{Backup, read_backup, read_manifests};
-use crate::{access, offsets};
+use crate::{access, offsets, transactions};
 
 /// A command ends with the topic that reaches this number of partitions. It bounds the size of a metadata log entry.
 const PARTITIONS_PER_COMMAND: usize = 2000;
@@ -112,7 +112,11 @@ async fn preview(tier: &Tier, backup: &Backup) -> Result<RestoreReport, RestoreE
         }
     }
     let (current, generation) = (&*tier.image(), backup.key.generation + 1);
-    Ok(Inputs { backup, manifests, current, topic_defaults: &defaults, generation }.plan()?.report)
+    let inputs = Inputs { backup, manifests, current, topic_defaults: &defaults, generation };
+    let plan::Plan { topics, mut report, .. } = inputs.plan()?;
+    transactions::find_incomplete(tier.bucket(), &backup.image, &topics, &mut report.warnings)
+        .await?;
+    Ok(report)
 }
 
 async fn execute(node: &Node<'_>, is_read_only: bool) -> Result<RestoreReport, RestoreError> {
@@ -135,8 +139,14 @@ async fn execute(node: &Node<'_>, is_read_only: bool) -> Result<RestoreReport, R
     let inputs =
         Inputs { backup, manifests, current: &current, topic_defaults: &defaults, generation };
     let plan::Plan { topics, groups, mut report } = inputs.plan()?;
+    let warnings = &mut report.warnings;
+    let incomplete =
+        transactions::find_incomplete(tier.bucket(), &backup.image, &topics, warnings).await?;
     for batch in batches(topics) {
         submit(tier, owner, RestoreStep::Topics(batch)).await?;
+    }
+    for chunk in incomplete.chunks(PARTITIONS_PER_COMMAND) {
+        submit(tier, owner, RestoreStep::Transactions(chunk.to_vec())).await?;
     }
     report.warnings.extend(config_warnings);
     report.warnings.extend(offsets::restore(node, &groups, generation).await?);

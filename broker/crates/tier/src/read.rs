@@ -40,7 +40,9 @@ pub(crate) use cache::ReaderParts;
 use cache::{Cache, DOWNLOADS_MAX};
 pub use error::RemoteReadError;
 pub use fetch::{RemoteFetch, RemoteRead, RemoteRecords};
-pub use segment::{SegmentLocation, SegmentStream, read_footer, read_range};
+pub use segment::{
+    SegmentLocation, SegmentStream, read_footer, read_open_transactions, read_range,
+};
 use streams::Streams;
 
 /// Reads remote records through a memory cache of `barnabas.tier.cache.bytes`. It has no task while it is idle.

@@ -8,7 +8,9 @@ use super::*;
 use crate::acl::AclBinding;
 use crate::image::balancer::{BalancerRecord, BrokerMark, DrainOptions, MoveReason, QueuedMove};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
-use crate::image::tier::{BackupPosition, BucketOwner, ManifestPointer, TierRecord};
+use crate::image::tier::{
+    BackupPosition, BucketOwner, IncompleteTransaction, ManifestPointer, TierRecord,
+};
 use crate::testing::arbitrary;
 
 proptest! {
@@ -230,6 +232,14 @@ fn tier_kinds() -> Vec<MetadataRecord> {
         TierRecord::DeletedTopic { topic_id: id, is_empty: true },
         TierRecord::Restoring(Some("k".into())),
         TierRecord::AnnouncedBackup(BackupPosition { term: 2, index: 9 }),
+        TierRecord::IncompleteTransaction(
+            (id, 7),
+            IncompleteTransaction {
+                producer_id: ProducerId(1),
+                first_offset: Offset(2),
+                end_offset: Offset(3),
+            },
+        ),
     ];
     records.map(MetadataRecord::Tier).into()
 }

@@ -1,12 +1,17 @@
 //! The encoding of the records of tiered storage. A release that skipped them would lose the remote part of its logs,
 //! so older releases reject them.
 
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 use storage::remote::ObjectId;
 
 use super::super::wire::{FieldReader, FieldWriter, WireError};
-use super::{TIER_ANNOUNCED_BACKUP, TIER_DELETED_TOPIC, TIER_OWNER, TIER_POINTER, TIER_RESTORING};
-use crate::image::tier::{BackupPosition, BucketOwner, ManifestPointer, TierRecord};
+use super::{
+    TIER_ANNOUNCED_BACKUP, TIER_DELETED_TOPIC, TIER_OWNER, TIER_POINTER, TIER_RESTORING,
+    TIER_TRANSACTION,
+};
+use crate::image::tier::{
+    BackupPosition, BucketOwner, IncompleteTransaction, ManifestPointer, TierRecord,
+};
 
 pub(super) fn kind_of(record: &TierRecord) -> u8 {
     match record {
@@ -15,6 +20,7 @@ pub(super) fn kind_of(record: &TierRecord) -> u8 {
         TierRecord::DeletedTopic { .. } => TIER_DELETED_TOPIC,
         TierRecord::Restoring(_) => TIER_RESTORING,
         TierRecord::AnnouncedBackup(_) => TIER_ANNOUNCED_BACKUP,
+        TierRecord::IncompleteTransaction(..) => TIER_TRANSACTION,
     }
 }
 
@@ -46,6 +52,13 @@ pub(super) fn encode(record: &TierRecord, w: &mut FieldWriter<'_>) {
             w.uuid(topic_id);
             w.bool(*is_empty);
         }
+        TierRecord::IncompleteTransaction((topic_id, partition_id), transaction) => {
+            w.uuid(topic_id);
+            w.i32(*partition_id);
+            w.i64(transaction.producer_id.0);
+            w.i64(transaction.first_offset.0);
+            w.i64(transaction.end_offset.0);
+        }
         TierRecord::Restoring(backup) => w.option(backup.as_ref(), |w, key| w.string(key)),
         TierRecord::AnnouncedBackup(position) => {
             w.u64(position.term);
@@ -64,6 +77,14 @@ pub(super) fn decode(kind: u8, r: &mut FieldReader<'_>) -> Result<TierRecord, Wi
             owner: BucketOwner { generation: r.u64()?, id: r.uuid()? },
             claimant: r.option(FieldReader::broker_id)?,
         },
+        TIER_TRANSACTION => TierRecord::IncompleteTransaction(
+            (r.uuid()?, r.i32()?),
+            IncompleteTransaction {
+                producer_id: ProducerId(r.i64()?),
+                first_offset: Offset(r.i64()?),
+                end_offset: Offset(r.i64()?),
+            },
+        ),
         TIER_DELETED_TOPIC => TierRecord::DeletedTopic { topic_id: r.uuid()?, is_empty: r.bool()? },
         TIER_RESTORING => TierRecord::Restoring(r.option(FieldReader::string)?),
         _ => TierRecord::AnnouncedBackup(BackupPosition { term: r.u64()?, index: r.u64()? }),

@@ -98,12 +98,20 @@ impl ConsumerRead {
                 read_committed,
                 held_bytes,
             };
-            let pointer = tier.image().tier.pointer(fetch.partition);
+            let image = tier.image();
+            let pointer = image.tier.pointer(fetch.partition);
             match tier.reader().read(&pointer, &fetch, &Waker::from(partition.clone()))? {
                 Poll::Pending => return Ok((data, Source::Pending)),
                 Poll::Ready(RemoteRead::Records(records)) => {
                     let source = Source::Remote { held_bytes: records.held_bytes };
-                    let (slices, aborted) = (records.slices, records.aborted);
+                    let (slices, mut aborted) = (records.slices, records.aborted);
+                    if read_committed {
+                        image.tier.add_aborted(
+                            fetch.partition,
+                            offset..fetch.upper_bound,
+                            &mut aborted,
+                        );
+                    }
                     return Ok((PartitionData { slices, aborted, ..data }, source));
                 }
                 Poll::Ready(RemoteRead::ContinuesAt(next)) => {

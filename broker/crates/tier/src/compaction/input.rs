@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol_codec::Offset;
 use storage::AbortedTxn;
 use storage::remote::RemoteSegment;
 use tokio::time::sleep;
@@ -11,7 +12,9 @@ use tokio::time::sleep;
 use super::state::CompactionError;
 use crate::Tier;
 use crate::leadership::LedPartition;
-use crate::read::{RemoteReadError, SegmentLocation, SegmentStream, read_range};
+use crate::read::{
+    RemoteReadError, SegmentLocation, SegmentStream, read_open_transactions, read_range,
+};
 
 /// How often a download is tried before the run fails.
 const ATTEMPTS_MAX: u32 = 3;
@@ -94,6 +97,26 @@ impl Target {
         Ok(bytes.slice_ref(snapshot))
     }
 
+    /// Returns the first offset of the transactions that a restore would abort if `last` were the last upload.
+    pub(super) async fn first_open_offset(
+        &self,
+        last: &RemoteSegment,
+    ) -> Result<Option<Offset>, CompactionError> {
+        let (location, mut failures) = (self.locate(last), 0);
+        let mut open = loop {
+            match read_open_transactions(self.tier.bucket(), &location).await {
+                Ok(open) => break open,
+                Err(error) => self.back_off(error, &mut failures).await?,
+            }
+        };
+        if let Some(aborted) =
+            self.tier.image().tier.incomplete_transactions.get(&self.partition.key)
+        {
+            open.retain(|txn| !aborted.contains(txn));
+        }
+        Ok(open.iter().map(|txn| txn.first_offset).min())
+    }
+
     fn locate(&self, segment: &RemoteSegment) -> SegmentLocation {
         let (topic_id, partition) = self.partition.key;
         SegmentLocation { topic_id, partition, segment: *segment }
@@ -119,6 +142,14 @@ pub(super) struct Input<'a> {
 impl Input<'_> {
     /// Returns the aborted transactions that overlap the segment.
     pub(super) fn aborted(&self) -> Vec<AbortedTxn> {
+        let (mut aborted, Target { tier, partition }) = (self.aborted_in_footer(), self.target);
+        let offsets = self.segment.base_offset..self.segment.end_offset;
+        tier.image().tier.add_aborted(partition.key, offsets, &mut aborted);
+        aborted
+    }
+
+    /// Like [`Input::aborted`], but without the transactions that a restore has aborted.
+    pub(super) fn aborted_in_footer(&self) -> Vec<AbortedTxn> {
         self.stream.footer().aborted_between(self.segment.base_offset, self.segment.end_offset)
     }
 

@@ -30,6 +30,7 @@ pub(super) async fn compact(tier: &Arc<Tier>, key: PartitionKey) -> Result<(), C
     let Some(plan) = Plan::load(tier, key).await?.filter(|plan| plan.dirty.is_due) else {
         return Ok(());
     };
+    let Some(plan) = plan.without_open_transactions().await? else { return Ok(()) };
     let mut filter = plan.map_keys().await?;
     let clean_end = filter.end_offset();
     let segments = plan.segments_below(clean_end);
@@ -82,6 +83,22 @@ impl Plan {
         Ok(Some(Self { target, config, manifest, start_offset, dirty }))
     }
 
+    /// Ends the dirty range before the transactions whose markers are not uploaded yet. A restore would abort them, so
+    /// the values that they replace must stay. Returns `None` if the rest is not due.
+    async fn without_open_transactions(mut self) -> Result<Option<Self>, CompactionError> {
+        let segments = self.manifest.segments_from(self.start_offset);
+        if let Some(last) = segments.last()
+            && let Some(open) = self.target.first_open_offset(last).await?
+        {
+            let (complete, _) =
+                segments.split_at(segments.partition_point(|it| it.end_offset <= open));
+            let (first_dirty, now_ms) = (self.dirty.offsets.start, self.target.tier.wall_ms());
+            self.dirty =
+                DirtyRange::of(complete, self.start_offset, first_dirty, &self.config, now_ms);
+        }
+        Ok(self.dirty.is_due.then_some(self))
+    }
+
     /// Returns the segments that begin before `offset`.
     fn segments_below(&self, offset: Offset) -> &[RemoteSegment] {
         let segments = self.manifest.segments_from(self.start_offset);
@@ -119,10 +136,9 @@ async fn clean_group(
     let (mut output, mut records_removed) = (None, 0);
     for segment in group {
         let mut input = target.open(segment).await?;
-        let aborted = input.aborted();
-        filter.start_segment(&aborted);
+        filter.start_segment(&input.aborted());
         // A footer must stop listing an aborted transaction before its marker is removed.
-        if output.is_none() && (group.len() > 1 || !aborted.is_empty()) {
+        if output.is_none() && (group.len() > 1 || !input.aborted_in_footer().is_empty()) {
             output = Some(Output::start(target, group).await?);
         }
         let mut unchanged_bytes = 0;

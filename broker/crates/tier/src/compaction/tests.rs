@@ -137,6 +137,20 @@ async fn a_transaction_with_a_lost_marker_keeps_its_outcome() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transaction_replaces_no_value_until_its_marker_is_uploaded() {
+    let mut replicas = Replicas::start(&[], &[EAGER]).await;
+    upload_keys(&mut replicas, &["a"], 1).await;
+    replicas.put(Some(1), "a", Some("new"));
+    replicas.roll(0);
+    replicas.end_transaction(1, true);
+    replicas.advance(2 * CHECKS_MS).await;
+    assert_eq!(replicas.broker.pointer(0).end_offset, Offset(2));
+    assert_eq!(keys(&replicas), ["a", "a"]);
+    replicas.compact().await;
+    assert_eq!(keys(&replicas), ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_segment_keeps_the_producer_snapshot() {
     let mut replicas = Replicas::start(&[], &[("min.cleanable.dirty.ratio", "1")]).await;
     upload_keys(&mut replicas, &["a"], 1).await;

@@ -1,13 +1,16 @@
 //! Reads remote segments directly from the bucket, without the cache and the quota.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::Range;
 
 use broker_bucket::Bucket;
 use broker_common::blocking;
 use bytes::Bytes;
+use controller::image::tier::IncompleteTransaction;
 use futures_util::future::try_join_all;
 use protocol_codec::Uuid;
+use storage::log::producer_state::snapshot;
 use storage::remote::{Block, Footer, RemoteSegment, part_ranges};
 
 use super::error::RemoteReadError;
@@ -88,6 +91,32 @@ pub async fn read_footer(
     let range = location.segment.index_range();
     let bytes = read_range(bucket, location, range.clone()).await?;
     Footer::decode(&location.segment, &bytes).map_err(|error| location.corrupt(range, error))
+}
+
+/// Returns the committed transactions that begin before the end of a segment, and have their marker after it.
+///
+/// # Errors
+/// As for [`read_footer`].
+pub async fn read_open_transactions(
+    bucket: &Bucket,
+    location: &SegmentLocation,
+) -> Result<BTreeSet<IncompleteTransaction>, RemoteReadError> {
+    let (segment, end_offset) = (&location.segment, location.segment.end_offset);
+    let corrupt = |cause: String| location.corrupt(segment.snapshot_range(), cause);
+    let bytes = read_range(bucket, location, segment.snapshot_range()).await?;
+    let file = segment.decode_snapshot(&bytes).map_err(|error| corrupt(error.to_string()))?;
+    let mut open = BTreeSet::new();
+    for entry in snapshot::decode(file).map_err(|error| corrupt(error.to_string()))? {
+        if let Some(first_offset) = entry.current_txn_first_offset() {
+            let producer_id = entry.producer_id();
+            open.insert(IncompleteTransaction { producer_id, first_offset, end_offset });
+        }
+    }
+    if !open.is_empty() {
+        let aborted = read_footer(bucket, location).await?.aborted_between(end_offset, end_offset);
+        open.retain(|open| aborted.iter().all(|txn| txn.producer_id != open.producer_id));
+    }
+    Ok(open)
 }
 
 /// Reads all batches of a remote segment in verified chunks.
