@@ -32,6 +32,8 @@ pub enum RestoreStep {
     Topics(Vec<RestoredTopic>),
     /// Makes transactions in restored partitions count as aborted.
     Transactions(Vec<(PartitionId, IncompleteTransaction)>),
+    /// Records the credentials of these users and mechanisms as deleted, whether or not they exist.
+    DeletedUsers(Vec<(Arc<str>, i8)>),
     /// Creates the last ACLs and ends the restore. These ACLs can revoke the permission to send further steps.
     Finish { acls: Vec<AclBinding> },
 }

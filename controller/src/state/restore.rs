@@ -38,15 +38,22 @@ pub(super) fn decide(
             out.extend(records.map(MetadataRecord::Tier));
             Ok(())
         }
+        RestoreStep::DeletedUsers(users) if is_running => {
+            out.extend(users.iter().cloned().map(|(user, mechanism)| {
+                MetadataRecord::RemoveUserScramCredential { user, mechanism }
+            }));
+            Ok(())
+        }
         RestoreStep::Finish { acls } if is_running => {
             let created = acls::create(image, acls, context, out).into_iter().collect();
             out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
             created
         }
         RestoreStep::Finish { .. } if is_owner => Ok(()),
-        RestoreStep::Topics(_) | RestoreStep::Transactions(_) | RestoreStep::Finish { .. } => {
-            Err(concurrent_restore())
-        }
+        RestoreStep::Topics(_)
+        | RestoreStep::Transactions(_)
+        | RestoreStep::DeletedUsers(_)
+        | RestoreStep::Finish { .. } => Err(concurrent_restore()),
     };
     result.inspect_err(|_| out.clear())
 }

@@ -1,8 +1,9 @@
 //! Restores configs, quotas, users and ACLs with the controller's ordinary commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use broker_config::AuthorizerConfig;
+use broker_config::{AuthorizerConfig, BrokerConfig};
 use broker_security::standard::{AclIndex, Requester, matching_rule};
 use broker_security::{CLUSTER_NAME, Decision, Operation, ResourceType};
 use controller::acl::{AclBinding, RESOURCE_TYPES, code_name};
@@ -15,6 +16,7 @@ use controller::image::security::{AclsImage, ScramCredential};
 use controller::{Command, CommandOutcome, ControllerHandle, MetadataImage};
 
 use crate::error::RestoreError;
+use crate::plan::list_warning;
 
 /// The number of elements per command. It keeps a command below the controller's limit of 10,000 records.
 const ELEMENTS_PER_COMMAND: usize = 250;
@@ -146,6 +148,37 @@ pub(crate) async fn restore_users(
         }
     }
     Ok(())
+}
+
+/// Returns the users and mechanisms that the lost cluster had deleted, and that the static configs must not revive.
+/// The users of the operator and the nodes are only added to `warnings`, because the restore needs them.
+pub(crate) fn deleted_users(
+    backup: &MetadataImage,
+    current: &MetadataImage,
+    config: &BrokerConfig,
+    operator: Requester<'_>,
+    warnings: &mut Vec<String>,
+) -> Vec<(Arc<str>, i8)> {
+    let (mut deleted, mut kept, mut revived) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for (user, mechanism) in backup.scram.removed() {
+        let mut nodes = config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers);
+        if operator.principal.name == *user || nodes.any(|node| *node.user == **user) {
+            kept.insert(user.to_string());
+        } else {
+            revived.extend(current.scram.get(user, *mechanism).map(|_| user.to_string()));
+            deleted.push((user.clone(), *mechanism));
+        }
+    }
+    warnings.extend(list_warning(
+        "The lost cluster had deleted SCRAM credentials of these users, so the restore deletes them here too",
+        revived.into_iter().collect(),
+    ));
+    warnings.extend(list_warning(
+        "The lost cluster had deleted SCRAM credentials of these users, but this command or the nodes authenticate \
+         as them. Change their passwords or delete them",
+        kept.into_iter().collect(),
+    ));
+    deleted
 }
 
 /// Returns the error for an outcome that does not match its command.

@@ -53,14 +53,14 @@ pub async fn restore(
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
     let mut report = if dry_run {
-        preview(tier, &backup).await?
+        preview(tier, &backup, operator).await?
     } else {
         if mode == RestoreMode::TakeOver && before.tier.restoring.is_none() {
             // This rejects unusable manifests before the previous cluster is fenced.
-            preview(tier, &backup).await?;
+            preview(tier, &backup, operator).await?;
             check_owner_stopped(tier, &backup).await?;
         }
-        let result = execute(node, mode == RestoreMode::ReadOnly).await;
+        let result = execute(node, mode == RestoreMode::ReadOnly, operator).await;
         result.map_err(|error| RestoreError::Incomplete(Box::new(error)))?
     };
     report.is_resumed = before.tier.restoring.is_some();
@@ -101,7 +101,11 @@ async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), Restore
     Ok(())
 }
 
-async fn preview(tier: &Tier, backup: &Backup) -> Result<RestoreReport, RestoreError> {
+async fn preview(
+    tier: &Tier,
+    backup: &Backup,
+    operator: Requester<'_>,
+) -> Result<RestoreReport, RestoreError> {
     let manifests = &read_manifests(tier.bucket(), &backup.image).await?;
     let mut defaults = topic_defaults(tier);
     // The restore also sets the dynamic broker defaults, whose keys have the prefix `log.`.
@@ -116,10 +120,15 @@ async fn preview(tier: &Tier, backup: &Backup) -> Result<RestoreReport, RestoreE
     let plan::Plan { topics, mut report, .. } = inputs.plan()?;
     transactions::find_incomplete(tier.bucket(), &backup.image, &topics, &mut report.warnings)
         .await?;
+    access::deleted_users(&backup.image, current, &tier.config(), operator, &mut report.warnings);
     Ok(report)
 }
 
-async fn execute(node: &Node<'_>, is_read_only: bool) -> Result<RestoreReport, RestoreError> {
+async fn execute(
+    node: &Node<'_>,
+    is_read_only: bool,
+    operator: Requester<'_>,
+) -> Result<RestoreReport, RestoreError> {
     let (tier, controller) = (&**node.tier, node.tier.controller());
     let owner = if is_read_only { BucketOwner::READ_ONLY } else { fence(tier).await? };
     let backup = &read_and_check(tier).await?;
@@ -147,6 +156,11 @@ async fn execute(node: &Node<'_>, is_read_only: bool) -> Result<RestoreReport, R
     }
     for chunk in incomplete.chunks(PARTITIONS_PER_COMMAND) {
         submit(tier, owner, RestoreStep::Transactions(chunk.to_vec())).await?;
+    }
+    let deleted =
+        access::deleted_users(&backup.image, &current, &tier.config(), operator, warnings);
+    for chunk in deleted.chunks(PARTITIONS_PER_COMMAND) {
+        submit(tier, owner, RestoreStep::DeletedUsers(chunk.to_vec())).await?;
     }
     report.warnings.extend(config_warnings);
     report.warnings.extend(offsets::restore(node, &groups, generation).await?);
