@@ -67,6 +67,16 @@ fn tiered_node(bucket: &TestBucket) -> Node {
         .fold(Node::new(), |node, (key, value)| node.with(key, value))
 }
 
+/// Creates a topic on a stopped node while its bucket is disabled, so that the node does not wait for a restore.
+fn with_existing_topic(node: Node, topic: &str) -> Node {
+    const ENABLE: &str = "remote.log.storage.system.enable";
+    let node = node.with(ENABLE, "false");
+    let broker = node.start();
+    create_topic(&mut Client::connect(&node.bootstrap()), topic, 1, &[]);
+    broker.stop();
+    node.with(ENABLE, "true")
+}
+
 /// Starts three nodes that use `bucket`.
 fn tiered_cluster(bucket: &TestBucket, extra: &[(&str, &str)]) -> Cluster {
     Cluster::start(&properties(bucket, extra))

@@ -5,6 +5,7 @@
 //! | `backup.rs` | the task that uploads backups |
 //! | `format.rs` | the format of a backup; `broker_tier::backup` defines the keys |
 //! | `restore.rs` | the steps of a restore |
+//! | `gate.rs` | keeps applications out until the restore is complete |
 //! | `source.rs` | reads the backups and finds the newest manifests |
 //! | `plan.rs` | decides on the topics and offsets, and builds the report |
 //! | `access.rs` | restores configs, quotas, users and ACLs |
@@ -16,6 +17,7 @@ mod access;
 mod backup;
 mod error;
 mod format;
+mod gate;
 mod node;
 mod offsets;
 mod plan;
@@ -26,6 +28,7 @@ mod transactions;
 pub use self::backup::relay::{Peers, store_backup};
 pub use self::backup::start_backups;
 pub use self::error::RestoreError;
+pub use self::gate::{RestoreGate, RestorePending, waits_for_restore};
 pub use self::node::Node;
 pub use self::offsets::commit_offsets;
 pub use self::restore::restore;

@@ -30,8 +30,17 @@ const OFFSETS_PER_COMMIT: usize = 200;
 /// The commits per request to another broker.
 const COMMITS_PER_REQUEST: usize = 50;
 
-/// The restore fails if no commit succeeds for this long.
-const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The restore fails if no commit succeeds for this long. It exceeds the default session timeout of consumers.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The errors of a group with members, which only a cluster that was in use before the restore can have. Their sessions
+/// expire, because the brokers reject heartbeats during a restore.
+const HAS_MEMBERS: [ErrorCode; 4] = [
+    ErrorCode::UnknownMemberId,
+    ErrorCode::IllegalGeneration,
+    ErrorCode::RebalanceInProgress,
+    ErrorCode::NonEmptyGroup,
+];
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
@@ -53,7 +62,7 @@ pub(crate) async fn restore(
         for (commit, result) in attempt(node, std::mem::take(&mut pending)).await {
             let reason = match result {
                 Ok(ErrorCode::None) => continue,
-                Ok(code) if !code.is_retriable() => {
+                Ok(code) if !code.is_retriable() && !HAS_MEMBERS.contains(&code) => {
                     rejected.insert(format!("{} ({code})", commit.group));
                     continue;
                 }
@@ -74,8 +83,7 @@ pub(crate) async fn restore(
     }
     Ok((!rejected.is_empty()).then(|| {
         format!(
-            "The offsets of these groups were not restored, usually because the group already has members: {}. Stop \
-             their consumers and run barnabas group seek.",
+            "The offsets of these groups were not restored: {}. Stop their consumers and run barnabas group seek.",
             abbreviated(rejected.into_iter().collect()).join(", ")
         )
     }))

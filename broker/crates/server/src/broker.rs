@@ -15,6 +15,7 @@ use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_metrics::Metrics;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
+use broker_restore::{RestoreGate, RestorePending};
 use broker_schedule::Scheduler;
 use broker_security::authenticator::Authenticator;
 use broker_security::context::RequestContext;
@@ -55,6 +56,7 @@ pub struct Broker {
     transaction_context: Arc<TransactionContext>,
     telemetry: Telemetry,
     readiness: Arc<Readiness>,
+    restore_gate: Option<Arc<RestoreGate>>,
 }
 
 /// The components of a [`Broker`], which [`crate::run`] creates at startup.
@@ -152,6 +154,7 @@ impl Broker {
         });
         let telemetry = Telemetry::default();
         Self {
+            restore_gate: parts.tier.clone().map(RestoreGate::new),
             parts,
             fetch_sessions,
             node,
@@ -269,6 +272,16 @@ impl Broker {
     /// Returns the tiered storage, or `None` if this broker has no bucket.
     pub fn tier(&self) -> Option<&Arc<Tier>> {
         self.parts.tier.as_ref()
+    }
+
+    /// Returns the gate that keeps applications out until a restore, or `None` if this node has no bucket.
+    pub(crate) fn restore_gate(&self) -> Option<&Arc<RestoreGate>> {
+        self.restore_gate.as_ref()
+    }
+
+    /// Returns the reason that applications must wait for a restore, or `None` if this broker serves them.
+    pub(crate) fn pending_restore(&self) -> Option<RestorePending> {
+        self.restore_gate.as_ref()?.pending()
     }
 
     /// Returns the group coordinator.
@@ -462,4 +475,9 @@ pub fn endpoint(image: &MetadataImage, broker_id: BrokerId, listener: &str) -> O
         port: i32::from(endpoint.port),
         rack: broker.rack.as_deref().map(StrBytes::from),
     })
+}
+
+/// Returns whether the client ID is that of the CLI or the web console. Any client can claim such an ID.
+pub(crate) fn is_own_tool(context: &RequestContext) -> bool {
+    context.client_id.as_deref().is_some_and(|id| id.starts_with("barnabas"))
 }

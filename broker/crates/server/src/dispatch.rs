@@ -25,7 +25,7 @@ use protocol_codec::wire::Reader;
 
 use crate::api::api_table;
 use crate::api::{Api, Serves, Waits, find};
-use crate::broker::Broker;
+use crate::broker::{Broker, is_own_tool};
 use crate::handlers;
 use crate::response::CompletedRequest;
 use crate::response::Fault;
@@ -89,7 +89,8 @@ api_table!(handlers);
 /// Starts processing the request in `frame`.
 ///
 /// # Errors
-/// The header is malformed, the API or version is not supported, or the client has not authenticated.
+/// The header is malformed, the API or version is not supported, the client has not authenticated, or the request must
+/// wait for a restore.
 pub(crate) fn start<'a>(
     broker: &'a Broker,
     connection: &Arc<ConnectionInfo>,
@@ -134,6 +135,12 @@ pub(crate) fn start<'a>(
         received: Instant::now(),
         response_bytes_max: broker.net().response_budget.capacity_bytes(),
     };
+    if let Some(reason) = broker.pending_restore()
+        && broker_restore::waits_for_restore(api, is_own_tool(&context))
+        && !has_broker_client_id(&context)
+    {
+        return Err(Fault::RestorePending(reason));
+    }
     let trace = running::RequestTrace::new(&context);
     let future = handler(broker, context, reader, request_bytes);
     Ok(InFlightRequest::new(row, request_bytes, broker.metrics(), trace, future))

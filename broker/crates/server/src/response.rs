@@ -242,6 +242,8 @@ pub enum Fault {
          time or increase queued.max.request.bytes"
     )]
     Overloaded { api: ApiKey },
+    #[error(transparent)]
+    RestorePending(broker_restore::RestorePending),
     /// A Produce with acks=0 failed. Closing the connection is the only way to signal that.
     #[error("a Produce request with acks=0 failed")]
     UnackedProduceFailed,

@@ -78,6 +78,7 @@ fn another_cluster_does_not_use_the_bucket() {
     broker.kill();
     let keys = bucket.keys("");
 
+    let second = with_existing_topic(second, "existing");
     let mut broker = second.start();
     let client = &mut Client::connect(&broker.bootstrap());
     create_tiered_topic(client, PARTITION.0, 1, &[]);

@@ -251,12 +251,15 @@ fn assert_unauthorized(cluster: &Cluster, secured: &Secured, bucket: &TestBucket
 
 /// Checks that each rejected restore leaves the previous cluster as the owner of the bucket.
 fn assert_rejections(cli: &Cli, bucket: &TestBucket) {
-    assert_contains(&cli.run("restore file:///elsewhere --yes").failed(), &[bucket.url()]);
-    assert_contains(&cli.restore(bucket, "").failed(), &["pass --yes"]);
-
-    let _ = cli.run("topic create orders").ok();
+    wait_until("the backup has the existing topic", || {
+        cli.restore(bucket, "--dry-run").stderr.contains("same names").then_some(())
+    });
     assert_contains(&cli.restore(bucket, "--yes").failed(), &["same names", "orders"]);
     let _ = cli.run("topic delete orders --yes").ok();
+
+    cli.wait_for_backup(bucket, &json!({"groups": 1, "acls": 2}));
+    assert_contains(&cli.run("restore file:///elsewhere --yes").failed(), &[bucket.url()]);
+    assert_contains(&cli.restore(bucket, "").failed(), &["pass --yes"]);
 
     let read = |key: &String| fs::read(bucket.path().join(key)).ok();
     let mut bytes =
@@ -293,10 +296,10 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     let _ = old_cli.run("acl add --user root --cluster --operation All").ok();
     let _ = old_cli.run("acl add --user root --topic secret --operation All").ok();
 
+    let new_node = with_existing_topic(new_node, "orders");
     let mut new = new_node.start();
     let _ = new.process().wait_for_line("barnabas restore");
     let cli = Cli::anonymous(new.bootstrap());
-    cli.wait_for_backup(&bucket, &json!({"groups": 1, "acls": 2}));
     assert_rejections(&cli, &bucket);
 
     // A file in place of a directory fails the last upload, after the topics and offsets are restored.

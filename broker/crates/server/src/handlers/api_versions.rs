@@ -11,7 +11,7 @@ use protocol_codec::messages::api_versions::{
 use protocol_codec::{ApiKey, ErrorCode, StrBytes};
 
 use crate::api::{APIS, Api, Serves};
-use crate::broker::Broker;
+use crate::broker::{Broker, is_own_tool};
 use crate::response::{Fault, Reply};
 
 /// The node ID in a request that does not expect a particular node.
@@ -23,7 +23,7 @@ const VERSION_FEATURES_FROM_0: i16 = 4;
 /// Returns the APIs available on this connection, excluding the internal quorum APIs. The other APIs that Kafka lacks
 /// are listed only for Barnabas's own tools, so that Kafka clients see no unknown keys.
 fn api_keys(context: &RequestContext) -> Vec<ApiVersion> {
-    let is_own_tool = context.client_id.as_deref().is_some_and(|id| id.starts_with("barnabas"));
+    let is_own_tool = is_own_tool(context);
     let is_named = |api: &&Api| {
         api.serves != Serves::Quorum
             && api.serves.is_reachable_by(&context.connection)

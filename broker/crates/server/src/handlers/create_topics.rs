@@ -28,6 +28,11 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
+    if let Some(reason) = broker.pending_restore() {
+        let error = ApiError::new(ErrorCode::PolicyViolation, reason.to_string());
+        let topics = request.topics.into_iter().map(|topic| failure(topic.name, error.clone()));
+        return Response { topics: topics.collect(), throttle_time_ms: 0 };
+    }
     create(broker, context, VERSION_STRICT_QUOTA, request).await
 }
 

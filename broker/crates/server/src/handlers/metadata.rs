@@ -44,6 +44,8 @@ pub(crate) async fn handle(
 }
 
 async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+    // This comes first, so that the image is complete if no restore is pending.
+    let awaits_restore = broker.pending_restore().is_some();
     let image = broker.image_for_discovery().await;
     let listener = &*context.connection.listener;
     let mut response = Response {
@@ -67,6 +69,7 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
                 return error_response(topics, code);
             }
             let auto_create = request.allow_auto_topic_creation
+                && !awaits_restore
                 && broker.config().topics.auto_create_topics_enable;
             let missing;
             (response.topics, missing) =
@@ -81,6 +84,13 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
             let visible = image.topics.iter().filter(|topic| may_describe(&topic.name));
             response.topics =
                 visible.map(|topic| view.describe(topic, include_operations)).collect();
+        }
+    }
+    if awaits_restore && !broker::is_own_tool(context) {
+        // The topic or its ACLs may still be restored, and clients give up after the other errors.
+        for topic in response.topics.iter_mut().filter(|it| it.error_code != 0 && it.name.is_some())
+        {
+            topic.error_code = ErrorCode::LeaderNotAvailable.into();
         }
     }
     if request.include_cluster_authorized_operations {

@@ -56,7 +56,13 @@ async fn execute(
         _ => RestoreMode::TakeOver,
     };
     match request {
-        TierRequest::Status => encode_body(&status::describe(tier)),
+        TierRequest::Status => {
+            let mut status = status::describe(tier);
+            if let (Some(cause), Some(reason)) = (&mut status.suspended, broker.pending_restore()) {
+                *cause = format!("{cause}. In addition, {reason}");
+            }
+            encode_body(&status)
+        }
         TierRequest::Probe => encode_body(&tier.probe().await),
         TierRequest::StoreBackup(backup) => {
             broker_restore::store_backup(tier, backup).await.map_err(invalid)?;

@@ -356,6 +356,9 @@ impl Node {
             let peers = crate::inter_broker::backup_peers(self.broker.node().clone());
             broker_restore::start_backups(tier, self.broker.groups().clone(), peers);
         }
+        if let Some(gate) = self.broker.restore_gate() {
+            gate.start().await;
+        }
         initial_topics::start(&self.broker).await?;
         self.broker.readiness().track(self.broker.node(), self.broker.replicas());
         tokio::spawn(connectivity_monitor::run(self.broker.node().clone()));

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_restore::RestorePending;
 use controller::ControllerError;
 use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
 use protocol_codec::ErrorCode;
@@ -21,13 +22,23 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// a new cluster would get all partitions.
 const PLACEMENT_DELAY: Duration = Duration::from_secs(3);
 
-/// Creates the topics, or starts a task for them if they need other nodes.
+/// Creates the topics, or starts a task for them if they need other nodes or must wait for a restore.
 pub(super) async fn start(broker: &Arc<Broker>) -> Result<(), StartError> {
-    if broker.config().initial_topics.is_empty() || broker.config().creates_initial_topics_alone() {
+    let is_immediate =
+        broker.config().creates_initial_topics_alone() && broker.pending_restore().is_none();
+    if broker.config().initial_topics.is_empty() || is_immediate {
         return create_all(broker).await;
     }
     let broker = broker.clone();
     tokio::spawn(async move {
+        // The backup probably has the same topics.
+        while let Some(reason) = broker.pending_restore() {
+            if reason != RestorePending::Unchecked {
+                // A load balancer must let the operator reach this broker.
+                broker.readiness().set_initial_topics_created();
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
         match create_all(&broker).await {
             Ok(()) | Err(StartError::Command(ControllerError::Stopped(_))) => {}
             Err(error) => tracing::error!("This broker will not become ready: {error}"),
