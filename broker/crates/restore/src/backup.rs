@@ -15,6 +15,7 @@ use std::sync::Arc;
 use broker_client::admin::tier::{GroupOffsets, TopicOffsets};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::view::GroupView;
+use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
 use broker_tier::owner::OwnerState;
@@ -38,6 +39,9 @@ struct Uploaded {
     offsets: BTreeMap<Series, (u64, u64)>,
 }
 
+/// The sources of the offsets of consumer groups and of share groups.
+type Coordinators = (GroupCoordinator, ShareCoordinator);
+
 /// The current contents of a series.
 struct Snapshot {
     series: Series,
@@ -48,11 +52,11 @@ struct Snapshot {
 }
 
 /// Starts the task that uploads backups at each `barnabas.tier.backup.interval.ms`.
-pub fn start_backups(tier: &Arc<Tier>, groups: GroupCoordinator, peers: Peers) {
+pub fn start_backups(tier: &Arc<Tier>, groups: Coordinators, peers: Peers) {
     tier.supervise("backup", move |tier| run(tier, groups.clone(), peers.clone()));
 }
 
-async fn run(tier: Arc<Tier>, groups: GroupCoordinator, peers: Peers) {
+async fn run(tier: Arc<Tier>, groups: Coordinators, peers: Peers) {
     let (mut uploaded, mut last_owner) = (Uploaded::default(), None);
     loop {
         let interval = tier.tier_config().backup_interval;
@@ -126,7 +130,7 @@ async fn back_up_metadata(
 
 async fn back_up_offsets(
     tier: &Arc<Tier>,
-    groups: &GroupCoordinator,
+    groups: &Coordinators,
     peers: &Peers,
     owner: BucketOwner,
     uploaded: &mut Uploaded,
@@ -214,8 +218,11 @@ fn next_in_series(
     Some((OffsetsKey { sequence, ..first }, obsolete))
 }
 
-fn take_snapshots(tier: &Tier, groups: &GroupCoordinator) -> Result<Vec<Snapshot>, RestoreError> {
-    let mut shards = Vec::new();
+fn take_snapshots(
+    tier: &Tier,
+    (groups, shares): &Coordinators,
+) -> Result<Vec<Snapshot>, RestoreError> {
+    let mut shards = crate::shares::copy_offsets(shares, &tier.image());
     groups.visit_by_shard(|shard, epoch, views| {
         let mut groups: Vec<GroupOffsets> = views.filter_map(|view| copy_offsets(&view)).collect();
         groups.sort_unstable_by(|a, b| a.group.cmp(&b.group));
@@ -258,7 +265,11 @@ fn copy_offsets(view: &GroupView<'_>) -> Option<GroupOffsets> {
             }),
         }
     }
-    (!topics.is_empty()).then(|| GroupOffsets { group: view.id().to_owned(), topics })
+    (!topics.is_empty()).then(|| GroupOffsets {
+        group: view.id().to_owned(),
+        is_share: false,
+        topics,
+    })
 }
 
 fn high_watermarks(tier: &Tier) -> HighWatermarks {

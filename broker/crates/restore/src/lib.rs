@@ -10,6 +10,7 @@
 //! | `plan.rs` | decides on the topics and offsets, and builds the report |
 //! | `access.rs` | restores configs, quotas, users and ACLs |
 //! | `offsets.rs` | restores committed offsets |
+//! | `shares.rs` | copies and restores the start offsets of share groups |
 //! | `transactions.rs` | finds the transactions that were not uploaded completely |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
@@ -22,6 +23,7 @@ mod node;
 mod offsets;
 mod plan;
 mod restore;
+mod shares;
 mod source;
 mod transactions;
 

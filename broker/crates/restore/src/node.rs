@@ -6,8 +6,11 @@ use std::sync::Arc;
 use broker_client::Client;
 use broker_config::describe::{Overrides, topic_subset};
 use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::share::coordinator::event::StateRequest;
+use broker_coordinator::share::key::ShareKey;
 use broker_tier::Tier;
-use protocol_codec::BrokerId;
+use controller::BoxFuture;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use crate::format::TopicDefaults;
 
@@ -17,12 +20,16 @@ const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retenti
 /// The maximum number of concurrent object store requests of a backup or a restore.
 pub(crate) const CONCURRENT_REQUESTS_MAX: usize = 128;
 
+type ShareChange = BoxFuture<Result<(), ErrorCode>>;
+
 /// The broker that runs a restore.
 pub struct Node<'a> {
     pub tier: &'a Arc<Tier>,
     pub groups: &'a GroupCoordinator,
     /// Returns the connection to another broker.
     pub client_for: &'a (dyn Fn(BrokerId) -> Option<Client> + Sync),
+    /// Sends a request to the coordinator of a share partition.
+    pub change_share: &'a (dyn Fn(ShareKey, StateRequest) -> ShareChange + Sync),
     /// Starts creating an internal topic.
     pub create_topic: &'a (dyn Fn(&str) + Sync),
 }

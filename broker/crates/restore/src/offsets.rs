@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use broker_client::admin::json_api::{decode_response, encode_request};
 use broker_client::admin::tier::{GroupOffsets, TierRequest, TopicOffsets};
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_coordinator::group::GroupCoordinator;
+use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use broker_coordinator::runtime::partition_for;
 use broker_tier::Tier;
 use broker_tier::backup::{OffsetsKey, Series};
@@ -20,9 +19,9 @@ use protocol_codec::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use crate::error::RestoreError;
-use crate::format;
 use crate::node::{CONCURRENT_REQUESTS_MAX, Node, time_ms};
 use crate::plan::abbreviated;
+use crate::{format, shares};
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.
 const OFFSETS_PER_COMMIT: usize = 200;
@@ -95,7 +94,11 @@ fn split(group: &GroupOffsets) -> Vec<GroupOffsets> {
         for chunk in partitions.chunks(OFFSETS_PER_COMMIT) {
             let (topic, topic_id, partitions) = (topic.clone(), *topic_id, chunk.to_vec());
             let topics = vec![TopicOffsets { topic, topic_id, partitions }];
-            commits.push(GroupOffsets { group: group.group.clone(), topics });
+            commits.push(GroupOffsets {
+                group: group.group.clone(),
+                is_share: group.is_share,
+                topics,
+            });
         }
     }
     commits
@@ -149,7 +152,7 @@ async fn send(
     let id =
         coordinator.ok_or_else(|| format!("its partition of {OFFSETS_TOPIC} has no leader"))?;
     if id == node.tier.node_id() {
-        return Ok(commit_offsets(node.tier, node.groups, commits).await);
+        return Ok(commit_offsets(node, commits).await);
     }
     let client = (node.client_for)(id).ok_or_else(|| format!("broker {id} is not registered"))?;
     let request = encode_request(&TierRequest::RestoreOffsets(commits.to_vec()));
@@ -160,27 +163,26 @@ async fn send(
 
 /// Commits offsets on this broker's coordinator and returns one error code per element. It accepts them only during a
 /// restore, because it does not check the ACLs of groups.
-pub async fn commit_offsets(
-    tier: &Tier,
-    coordinator: &GroupCoordinator,
-    commits: &[GroupOffsets],
-) -> Vec<i16> {
-    let image = tier.image();
+pub async fn commit_offsets(node: &Node<'_>, commits: &[GroupOffsets]) -> Vec<i16> {
+    let image = node.tier.image();
     let mut results = Vec::new();
     for commit in commits {
         // The errors are retriable, because this broker's metadata can lag behind that of the sender.
         let is_ready = image.tier.restoring.is_some()
             && commit.topics.iter().all(|topic| image.topics.by_id(&topic.topic_id).is_some());
-        results.push(commit_one(coordinator, commit, is_ready));
+        results.push(commit_one(node, commit, is_ready));
     }
     join_all(results).await
 }
 
-async fn commit_one(coordinator: &GroupCoordinator, commit: &GroupOffsets, is_ready: bool) -> i16 {
+async fn commit_one(node: &Node<'_>, commit: &GroupOffsets, is_ready: bool) -> i16 {
     if !is_ready {
         return ErrorCode::CoordinatorNotAvailable.into();
     }
-    let response = coordinator.offset_commit(COMMIT_VERSION, to_request(commit)).await;
+    if commit.is_share {
+        return shares::commit(node, commit).await.err().unwrap_or(ErrorCode::None).into();
+    }
+    let response = node.groups.offset_commit(COMMIT_VERSION, to_request(commit)).await;
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0)
 }
@@ -214,17 +216,25 @@ async fn back_up(
     groups: &[GroupOffsets],
     generation: u64,
 ) -> Result<(), RestoreError> {
-    let Some(count) = tier.image().topics.by_name(OFFSETS_TOPIC).map(|it| it.partition_count())
-    else {
-        return Ok(());
-    };
-    let mut shards: BTreeMap<i32, Vec<&GroupOffsets>> = BTreeMap::new();
+    let image = tier.image();
+    let mut shards: BTreeMap<Series, Vec<&GroupOffsets>> = BTreeMap::new();
     for group in groups {
-        shards.entry(partition_for(&group.group, count)).or_default().push(group);
+        let count = |topic: &str| image.topics.by_name(topic).map(|it| it.partition_count());
+        let series = if group.is_share {
+            // Another broker may have just created the topic.
+            let count =
+                count(SHARE_STATE_TOPIC).unwrap_or(tier.config().share.state_topic_num_partitions);
+            shares::coordinator_id(group).map(|id| Series::Shares(partition_for(&id, count)))
+        } else {
+            count(OFFSETS_TOPIC).map(|count| Series::Groups(partition_for(&group.group, count)))
+        };
+        if let Some(series) = series {
+            shards.entry(series).or_default().push(group);
+        }
     }
     let mut uploads = Vec::new();
-    for (shard, groups) in shards {
-        let (series, time_ms) = (Series::Groups(shard), time_ms(tier));
+    for (series, groups) in shards {
+        let time_ms = time_ms(tier);
         let key = OffsetsKey { generation, series, epoch: 0, sequence: 0, time_ms }.to_string();
         let bytes = format::encode(&groups)?;
         uploads.push(async move { tier.bucket().put(&key, bytes).await });

@@ -32,7 +32,7 @@ const NAMES_SHOWN_MAX: usize = 20;
 const NOTES: [&str; 3] = [
     "Records that were not uploaded are lost, and so are changes after the backups. New records reuse their offsets.",
     "Transactions are not atomic across partitions, or between records and committed offsets.",
-    "Transactional IDs, the progress of share groups and delegation tokens are not restored.",
+    "Transactional IDs and delegation tokens are not restored. Share groups resume at their first unfinished record.",
 ];
 
 /// The inputs of a plan.
@@ -192,7 +192,7 @@ impl Inputs<'_> {
         let restored: BTreeMap<&str, &TopicImage> =
             topics_to_restore(self.backup, self.current).map(|it| (&*it.name, it)).collect();
         let (mut groups, mut clamped) = (Vec::new(), BTreeSet::new());
-        for GroupOffsets { group, topics: committed } in &self.backup.groups {
+        for GroupOffsets { group, is_share, topics: committed } in &self.backup.groups {
             let mut topics = Vec::new();
             for TopicOffsets { topic: name, topic_id, partitions } in committed {
                 // The offsets may be newer than the metadata, and belong to a recreated topic.
@@ -221,10 +221,11 @@ impl Inputs<'_> {
                 }
             }
             if !topics.is_empty() {
-                groups.push(GroupOffsets { group: group.clone(), topics });
+                groups.push(GroupOffsets { group: group.clone(), is_share: *is_share, topics });
             }
         }
-        (report.groups, report.clamped_groups) = (groups.len(), clamped.into_iter().collect());
+        let count = groups.iter().map(|it| &it.group).collect::<BTreeSet<_>>().len();
+        (report.groups, report.clamped_groups) = (count, clamped.into_iter().collect());
         groups
     }
 

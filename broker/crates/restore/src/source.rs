@@ -84,7 +84,7 @@ async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), Restor
     while let Some((key, bytes)) = downloads.try_next().await? {
         let name = key.to_string();
         match key.series {
-            Series::Groups(_) => {
+            Series::Groups(_) | Series::Shares(_) => {
                 backup.groups.extend(format::decode::<Vec<GroupOffsets>>(&name, &bytes)?);
                 backup.offsets_time_ms = backup.offsets_time_ms.max(Some(key.time_ms));
             }

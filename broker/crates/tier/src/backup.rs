@@ -44,6 +44,8 @@ pub struct OffsetsKey {
 pub enum Series {
     /// The committed offsets in this partition of `__consumer_offsets`.
     Groups(i32),
+    /// The start offsets in this partition of `__share_group_state`.
+    Shares(i32),
     /// The high watermarks of the partitions that this broker leads.
     HighWatermarks(i32),
 }
@@ -68,6 +70,7 @@ impl OffsetsKey {
         let (series, name) = rest.split_once('/')?;
         let series = match series.split_once('-')? {
             ("groups", shard) => Series::Groups(shard.parse().ok()?),
+            ("shares", shard) => Series::Shares(shard.parse().ok()?),
             ("broker", id) => Series::HighWatermarks(id.parse().ok()?),
             _ => return None,
         };
@@ -95,6 +98,7 @@ impl fmt::Display for OffsetsKey {
         let Self { generation, series, epoch, sequence, time_ms } = self;
         let (kind, number) = match series {
             Series::Groups(shard) => ("groups", shard),
+            Series::Shares(shard) => ("shares", shard),
             Series::HighWatermarks(id) => ("broker", id),
         };
         write!(f, "{OFFSETS_PREFIX}{generation}/{kind}-{number}/{epoch}-{sequence}-{time_ms}")

@@ -89,6 +89,9 @@ pub struct VerifiedSegment {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOffsets {
     pub group: String,
+    /// The offsets are the start offsets of a share group, or -1 where it has not fetched yet.
+    #[serde(default)]
+    pub is_share: bool,
     pub topics: Vec<TopicOffsets>,
 }
 

@@ -155,7 +155,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 
     /// Like [`Self::visit_machines`], but also passes the partition and the leader epoch of each shard.
-    pub(crate) fn visit_shards(&self, mut visit: impl FnMut(i32, i32, &M)) {
+    pub fn visit_shards(&self, mut visit: impl FnMut(i32, i32, &M)) {
         for shard in self.shared.active_shards() {
             shard.visit(&mut |machine: &M| visit(shard.partition(), shard.epoch(), machine));
         }

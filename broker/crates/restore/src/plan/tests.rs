@@ -31,7 +31,7 @@ fn image(records: &[Vec<MetadataRecord>]) -> MetadataImage {
 fn group(name: &str, topic_id: Uuid, partition: i32, offset: i64) -> GroupOffsets {
     let partitions = vec![(partition, offset, "note".to_owned())];
     let topics = vec![TopicOffsets { topic: "my.orders".into(), topic_id, partitions }];
-    GroupOffsets { group: name.into(), topics }
+    GroupOffsets { group: name.into(), is_share: false, topics }
 }
 
 fn backup(groups: Vec<GroupOffsets>) -> Backup {

@@ -15,6 +15,7 @@ use protocol_codec::messages::tier::{Request, Response};
 
 use crate::broker::Broker;
 use crate::handlers::submit::denied;
+use crate::share::persister::change;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -55,6 +56,16 @@ async fn execute(
         TierRequest::Restore { force: true, .. } => RestoreMode::Force,
         _ => RestoreMode::TakeOver,
     };
+    let node = Node {
+        tier,
+        groups: broker.groups(),
+        client_for: &|id| broker.inter_broker_client(id),
+        change_share: &|key, request| {
+            let context = broker.share_context().clone();
+            Box::pin(async move { change(&context, &key, &request).await.map_err(|it| it.error) })
+        },
+        create_topic: &|name| broker.auto_topics().create([name], None),
+    };
     match request {
         TierRequest::Status => {
             let mut status = status::describe(tier);
@@ -73,19 +84,13 @@ async fn execute(
         }
         TierRequest::Restore { url, dry_run, .. }
         | TierRequest::RestoreReadOnly { url, dry_run } => {
-            let node = Node {
-                tier,
-                groups: broker.groups(),
-                client_for: &|id| broker.inter_broker_client(id),
-                create_topic: &|name| broker.auto_topics().create([name], None),
-            };
             let (principal, peer) = (context.connection.principal(), context.connection.peer);
             let operator = Requester { principal, address: peer.ip() };
             let report = broker_restore::restore(&node, &url, dry_run, mode, operator).await;
             encode_body(&report.map_err(invalid)?)
         }
         TierRequest::RestoreOffsets(commits) => {
-            encode_body(&broker_restore::commit_offsets(tier, broker.groups(), &commits).await)
+            encode_body(&broker_restore::commit_offsets(&node, &commits).await)
         }
     }
 }

@@ -354,7 +354,9 @@ impl Node {
         if let Some(tier) = self.broker.tier() {
             tier.start();
             let peers = crate::inter_broker::backup_peers(self.broker.node().clone());
-            broker_restore::start_backups(tier, self.broker.groups().clone(), peers);
+            let coordinators =
+                (self.broker.groups().clone(), self.broker.shares().coordinator().clone());
+            broker_restore::start_backups(tier, coordinators, peers);
         }
         if let Some(gate) = self.broker.restore_gate() {
             gate.start().await;
