@@ -141,6 +141,11 @@ impl MetadataImage {
         value.is_some_and(|value| tier::is_true(value))
     }
 
+    /// Returns whether a topic is a schedule topic.
+    pub fn is_schedule(&self, topic: &str) -> bool {
+        self.configs.value(&ConfigResource::topic(topic), configs::DELIVER_TO).is_some()
+    }
+
     /// Returns the position of a backup of this image. It excludes an announcement that directly follows the announced
     /// position, because otherwise each backup would make another one necessary.
     pub fn backup_position(&self) -> BackupPosition {
@@ -243,8 +248,8 @@ impl MetadataImage {
             MetadataRecord::Topic { name, topic_id } => self.topics.add_topic(name, *topic_id)?,
             MetadataRecord::RemoveTopic { topic_id } => {
                 let name = self.topics.remove_topic(topic_id)?;
-                let is_tiered = self.is_tiered(&name);
-                self.tier.remove_topic(*topic_id, is_tiered);
+                let has_objects = self.is_tiered(&name) || self.is_schedule(&name);
+                self.tier.remove_topic(*topic_id, has_objects);
                 self.configs.remove_all(&ConfigResource::topic(name));
                 self.balancer.remove_topic(*topic_id);
             }

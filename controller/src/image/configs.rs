@@ -6,6 +6,9 @@ use imbl::OrdMap;
 use protocol_codec::BrokerId;
 use serde::{Deserialize, Serialize};
 
+/// The topic config that names the target of a schedule topic.
+pub const DELIVER_TO: &str = "barnabas.deliver.to";
+
 /// The estimated memory of one config, apart from its strings.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 

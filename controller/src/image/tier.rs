@@ -219,11 +219,11 @@ impl TierImage {
         }
     }
 
-    pub(super) fn remove_topic(&mut self, topic_id: Uuid, is_tiered: bool) {
+    pub(super) fn remove_topic(&mut self, topic_id: Uuid, has_objects: bool) {
         let pointers = self.pointers.range((topic_id, 0)..=(topic_id, i32::MAX));
         let partitions: Vec<_> = pointers.map(|(partition, _)| *partition).collect();
         // A tiered topic without a pointer can have objects from uploads that were never committed.
-        if self.owner.is_some() && (is_tiered || !partitions.is_empty()) {
+        if self.owner.is_some() && (has_objects || !partitions.is_empty()) {
             self.deleted_topics.insert(topic_id);
         }
         for partition in partitions {

@@ -14,11 +14,9 @@ use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::configs::ConfigResource;
+pub use crate::image::configs::DELIVER_TO;
 use crate::image::features::DELIVER_VERSION;
 use crate::image::record::MetadataRecord;
-
-/// The topic config that makes a topic a schedule topic. Its value is the name of the target topic.
-pub const DELIVER_TO: &str = "barnabas.deliver.to";
 
 /// The topic config with the fixed delay of a schedule topic.
 pub const DELIVER_DELAY_MS: &str = "barnabas.deliver.delay.ms";

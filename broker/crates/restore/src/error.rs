@@ -62,6 +62,10 @@ pub enum RestoreError {
     TakenOver { url: String },
     #[error("the offsets of group {group} could not be committed: {reason}")]
     Offsets { group: String, reason: String },
+    #[error("the pending records of {partition} could not be restored: {reason}")]
+    Schedule { partition: String, reason: String },
+    #[error(transparent)]
+    Delivery(#[from] broker_schedule::DeliveryError),
     #[error("{}", .0.message.as_deref().unwrap_or("the controller rejected the change"))]
     Rejected(#[from] ApiError),
     #[error(transparent)]

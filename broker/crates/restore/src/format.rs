@@ -4,8 +4,8 @@
 //! backup := magic "BNBKUP" (6), format u16 (1), length u64, JSON (length bytes), attachment, crc32c u32 of all before it
 //! ```
 //!
-//! All integers are little-endian. The attachment of a metadata backup is a snapshot of the image. Other backups have
-//! none.
+//! All integers are little-endian. The attachment of a metadata backup is a snapshot of the image. That of a schedule
+//! partition is the value of a progress record, followed by record batches. Other backups have none.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use controller::raft::snapshot;
 use protocol_codec::Uuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use storage::schedule::Progress;
 
 use crate::error::RestoreError;
 
@@ -61,6 +62,25 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Bytes, RestoreError> {
 /// Decodes the backup of offsets with this key.
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, RestoreError> {
     split(bytes).map(|(value, _)| value).map_err(|reason| corrupt(key, reason))
+}
+
+#[derive(Serialize, Deserialize)]
+struct ScheduleHeader {
+    progress_bytes: usize,
+}
+
+/// Encodes one part of the backup of a schedule partition.
+pub(crate) fn encode_schedule(progress: &[u8], batches: &[u8]) -> Result<Bytes, RestoreError> {
+    encode_with(&ScheduleHeader { progress_bytes: progress.len() }, &[progress, batches].concat())
+}
+
+/// Returns the progress and the record batches of the part with this key.
+pub(crate) fn decode_schedule(key: &str, bytes: &Bytes) -> Result<(Progress, Bytes), RestoreError> {
+    let (header, attachment): (ScheduleHeader, _) = split(bytes).map_err(|e| corrupt(key, e))?;
+    let parts = attachment.split_at_checked(header.progress_bytes);
+    let (progress, batches) = parts.ok_or_else(|| corrupt(key, "it is truncated".to_owned()))?;
+    let progress = Progress::decode(progress).map_err(|error| corrupt(key, error.to_string()))?;
+    Ok((progress, bytes.slice_ref(batches)))
 }
 
 fn encode_with(value: &impl Serialize, attachment: &[u8]) -> Result<Bytes, RestoreError> {

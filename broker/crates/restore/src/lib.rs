@@ -10,6 +10,7 @@
 //! | `plan.rs` | decides on the topics and offsets, and builds the report |
 //! | `access.rs` | restores configs, quotas, users and ACLs |
 //! | `offsets.rs` | restores committed offsets |
+//! | `schedule_backup.rs`, `schedules.rs` | back up and restore schedule topics |
 //! | `shares.rs` | copies and restores the start offsets of share groups |
 //! | `transactions.rs` | finds the transactions that were not uploaded completely |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
@@ -23,6 +24,8 @@ mod node;
 mod offsets;
 mod plan;
 mod restore;
+mod schedule_backup;
+mod schedules;
 mod shares;
 mod source;
 mod transactions;
@@ -34,3 +37,5 @@ pub use self::gate::{RestoreGate, RestorePending, waits_for_restore};
 pub use self::node::Node;
 pub use self::offsets::commit_offsets;
 pub use self::restore::restore;
+pub use self::schedule_backup::start_schedule_backups;
+pub use self::schedules::{is_schedule_restored, restore_schedule};

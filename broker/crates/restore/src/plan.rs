@@ -158,6 +158,7 @@ impl Inputs<'_> {
         report.topics.push(TopicReport {
             name: topic.name.to_string(),
             is_tiered: self.backup.image.is_tiered(&topic.name),
+            is_schedule: self.backup.image.is_schedule(&topic.name),
             partitions: partitions.len(),
             replication_factor: factor,
             previous_replication_factor: previous,

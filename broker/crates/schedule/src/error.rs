@@ -29,6 +29,8 @@ pub enum DeliveryError {
     ProducerId(ErrorCode),
     #[error("cannot write the progress record to the schedule topic: {0}")]
     Progress(String),
+    #[error("cannot write the records of the backup to the schedule topic: {0}")]
+    Replay(String),
     #[error(
         "the records from offset {0} on wait for a transaction that has been open for over a minute: \
          find it with barnabas txn list"

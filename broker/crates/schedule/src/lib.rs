@@ -10,8 +10,10 @@
 //! | `reader.rs` | reading the schedule log |
 //! | `scheduler.rs` | the limits and the status of all partitions of a broker |
 //! | `delivery.rs` | the task of one partition |
+//! | `backup.rs` | copying the log for a backup, and replaying the copy |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+mod backup;
 mod check;
 mod delivery;
 mod error;
@@ -20,6 +22,7 @@ mod reader;
 mod scheduler;
 mod target;
 
+pub use backup::{BackupCursor, Replay};
 pub use check::{InvalidRecord, check_batch};
 pub use delivery::{Host, deliver};
 pub use error::DeliveryError;

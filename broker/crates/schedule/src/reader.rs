@@ -18,7 +18,7 @@ use crate::target::delivered_size;
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
 /// The number of bytes that one step of a scan reads. A step also ends after [`DECOMPRESSED_BYTES_MAX`] of records.
-const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// Returns the whole batches of a read that started at `from`, and the offset after them. An empty read ends at `bound`.
 fn batches(
@@ -49,7 +49,7 @@ fn read(
 
 /// Calls `visit` with the offset, the fields and the encoding of each record, and returns their total size. A transaction
 /// marker has no records.
-fn for_each_record(
+pub(crate) fn for_each_record(
     batch: &Batch,
     mut visit: impl FnMut(Offset, &RecordView<'_>, &[u8]) -> Result<(), DeliveryError>,
 ) -> Result<usize, DeliveryError> {
@@ -82,11 +82,6 @@ pub(crate) fn find_progress(
     found: &mut Option<Progress>,
 ) -> Result<Offset, DeliveryError> {
     let (batches, end) = read(log, range, CHUNK_BYTES)?;
-    let may_be_progress = |header: &BatchHeader| {
-        header.records_count == 1
-            && !header.has_producer_id()
-            && header.attributes.compression() == Ok(Compression::None)
-    };
     for batch in batches.iter().filter(|batch| may_be_progress(batch.header())) {
         for_each_record(batch, |offset, record, _| {
             if record.key == Some(PROGRESS_KEY) {
@@ -99,15 +94,20 @@ pub(crate) fn find_progress(
     Ok(end)
 }
 
-/// Applies the next chunk of committed records to `index`.
-pub(crate) fn extend_index(
+/// Returns whether a batch has the form in which the broker writes a progress record.
+pub(crate) fn may_be_progress(header: &BatchHeader) -> bool {
+    header.records_count == 1
+        && !header.has_producer_id()
+        && header.attributes.compression() == Ok(Compression::None)
+}
+
+/// Reads one chunk below the last stable offset. Returns the batches that are not aborted, and the end of the chunk.
+pub(crate) fn read_committed(
     log: &Log,
-    config: &ScheduleConfig,
-    finished: &Finished,
-    index: &mut Index,
-) -> Result<(), DeliveryError> {
-    let read = log.read_committed(index.end, CHUNK_BYTES, true)?;
-    let (batches, end) = batches(&read.slices, index.end, read.last_stable_offset)?;
+    from: Offset,
+) -> Result<(Vec<Batch>, Offset), DeliveryError> {
+    let read = log.read_committed(from, CHUNK_BYTES, true)?;
+    let (mut batches, end) = batches(&read.slices, from, read.last_stable_offset)?;
     let aborted =
         read.aborted.iter().map(|txn| ((txn.producer_id.0, txn.first_offset.0), txn.last_offset.0));
     let aborted: BTreeMap<_, _> = aborted.collect();
@@ -116,8 +116,20 @@ pub(crate) fn extend_index(
         let latest = aborted.range((producer, i64::MIN)..=(producer, base)).next_back();
         header.attributes.is_transactional() && latest.is_some_and(|(_, marker)| *marker >= base)
     };
+    batches.retain(|batch| !is_aborted(batch.header()));
+    Ok((batches, end))
+}
+
+/// Applies the next chunk of committed records to `index`.
+pub(crate) fn extend_index(
+    log: &Log,
+    config: &ScheduleConfig,
+    finished: &Finished,
+    index: &mut Index,
+) -> Result<(), DeliveryError> {
+    let (batches, end) = read_committed(log, index.end)?;
     let mut bytes = 0;
-    for batch in batches.iter().filter(|batch| !is_aborted(batch.header())) {
+    for batch in &batches {
         if bytes >= DECOMPRESSED_BYTES_MAX {
             index.end = index.end.max(Offset(batch.header().base_offset));
             return Ok(());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::blocking;
-use broker_schedule::{DeliveryError, Host, Scheduler, Target, deliver};
+use broker_schedule::{DeliveryError, Host, SchedulePartition, Scheduler, Target, deliver};
 use bytes::Bytes;
 use controller::BoxFuture;
 use protocol_codec::records::ValidatedBatch;
@@ -74,11 +74,21 @@ pub(crate) async fn run(context: Arc<ScheduleContext>) {
                 log_changed: Arc::default(),
             };
             partition.register(&leader.log_changed);
-            let task = tokio::spawn(deliver(leader, scheduler.clone(), state));
+            let task = tokio::spawn(lead(leader, state));
             tasks.insert(name.clone(), (partition.clone(), leadership.epoch, task));
         }
     }
     tasks.values().for_each(|(_, _, task)| task.abort());
+}
+
+/// Delivers the records of a partition, after restoring them if the cluster is being restored.
+async fn lead(leader: Leader, state: Arc<SchedulePartition>) {
+    if let Some(tier) = &leader.context.node.tier {
+        let key = (leader.partition.topic_id(), state.topic_partition().partition);
+        broker_restore::restore_schedule(tier, &leader, &state, key, leader.epoch).await;
+    }
+    let scheduler = leader.context.scheduler.clone();
+    deliver(leader, scheduler, state).await;
 }
 
 /// Appends a progress record as the leader of `epoch`, and waits until it is committed.

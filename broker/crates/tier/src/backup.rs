@@ -8,6 +8,8 @@
 //! The generation is that of the bucket's owner, so a fenced cluster never writes the newest backup. Backups are
 //! ordered by the numbers in their keys, from left to right. The time comes last, because clocks can go backwards.
 
+pub mod schedule;
+
 use std::fmt;
 
 use broker_bucket::{Bucket, BucketError};

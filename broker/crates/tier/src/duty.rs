@@ -30,6 +30,8 @@ pub(crate) struct Backups {
     /// The time at which the bucket last had the current offsets of this broker.
     offsets_current_at: Option<Instant>,
     error: Option<String>,
+    /// The time since which the backups of schedule partitions have been failing, and the last cause.
+    schedule_failure: Option<(Instant, String)>,
     /// Whether the upload of a metadata backup has failed since the last successful pass.
     pub(crate) is_put_failing: bool,
 }
@@ -38,7 +40,7 @@ pub(crate) struct Backups {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupAge {
     pub metadata: Duration,
-    /// Covers the groups that this broker coordinates.
+    /// Covers the groups that this broker coordinates, and the schedule partitions that it leads.
     pub offsets: Duration,
     /// The cause if a backup is overdue and this broker's last attempt has failed.
     pub error: Option<String>,
@@ -80,8 +82,13 @@ impl Tier {
         backups.pending = candidates.find(|(position, _)| Some(*position) > newest);
         let metadata = backups.pending.map_or(Duration::ZERO, |(_, since)| now - since);
         let offsets = now - *backups.offsets_current_at.get_or_insert(now);
-        let error =
-            backups.error.clone().filter(|_| metadata.max(offsets) > self.takeover_delay(1));
+        let (since, cause) = backups.schedule_failure.clone().unzip();
+        let offsets = offsets.max(now - since.unwrap_or(now));
+        let error = backups
+            .error
+            .clone()
+            .or(cause)
+            .filter(|_| metadata.max(offsets) > self.takeover_delay(1));
         Some(BackupAge { metadata, offsets, error })
     }
 
@@ -98,6 +105,13 @@ impl Tier {
         let mut backups = self.backups.lock();
         backups.is_put_failing = result.is_err();
         result.map(|()| backups.written = Some(key))
+    }
+
+    /// Records the cause of a failure in one pass over the schedule partitions, or `None` if all have a current backup.
+    pub fn note_schedule_backups(&self, error: Option<String>) {
+        let failure = &mut self.backups.lock().schedule_failure;
+        let since = failure.take().map_or_else(Instant::now, |(since, _)| since);
+        *failure = error.map(|error| (since, error));
     }
 
     /// Records the results of one pass of the backup task. Each is the cause of a failure, or `None`.

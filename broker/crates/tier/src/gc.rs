@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep};
 
 use self::schedule::{Observed, Schedule, Target};
 use crate::backup::newest_metadata;
+use crate::backup::schedule::ScheduleKey;
 use crate::error::TierError;
 use crate::{PartitionKey, Tier};
 
@@ -116,7 +117,9 @@ async fn collect_partition(
 async fn collect_topic(tier: &Tier, topic_id: Uuid) -> Result<usize, TierError> {
     let objects = tier.bucket().list(&topic_prefix(topic_id)).await?;
     let keys = objects.into_iter().map(|object| object.key);
-    let keys: Vec<String> = keys.filter(|key| ObjectKey::parse(key).is_some()).collect();
+    let keys: Vec<String> = keys
+        .filter(|key| ObjectKey::parse(key).is_some() || ScheduleKey::parse(key).is_some())
+        .collect();
     if keys.is_empty() && tier.image().tier.deleted_topics.contains(&topic_id) {
         let results =
             tier.controller().submit_tier(TierCommand::ForgetTopics(vec![topic_id])).await?;

@@ -222,7 +222,7 @@ fn a_destroyed_cluster_is_restored_on_fewer_brokers() {
     let third = node.start();
     let report = Cli::of("admin", third.bootstrap()).report(&bucket, "--yes");
     let orders = json!({
-        "name": "orders", "is_tiered": true, "partitions": 1,
+        "name": "orders", "is_tiered": true, "is_schedule": false, "partitions": 1,
         "replication_factor": 1, "previous_replication_factor": 3,
     });
     assert_eq!((&report["topics"][0], &report["groups"]), (&orders, &json!(3)), "{report}");

@@ -42,6 +42,8 @@ pub enum TierRequest {
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
+    /// Returns whether the leader of a schedule partition has restored its pending records. It needs ClusterAction.
+    IsScheduleRestored { topic: String, partition: i32 },
 }
 
 impl JsonRequest for TierRequest {
@@ -137,8 +139,10 @@ pub struct RestoreReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicReport {
     pub name: String,
-    /// A topic that is not tiered is restored without records.
+    /// A topic that is neither tiered nor a schedule topic is restored without records.
     pub is_tiered: bool,
+    #[serde(default)]
+    pub is_schedule: bool,
     pub partitions: usize,
     pub replication_factor: usize,
     pub previous_replication_factor: usize,

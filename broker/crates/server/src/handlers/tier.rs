@@ -44,7 +44,9 @@ async fn execute(
         TierRequest::Restore { .. }
         | TierRequest::RestoreReadOnly { .. }
         | TierRequest::Verify { .. } => Operation::Alter,
-        TierRequest::RestoreOffsets(_) | TierRequest::StoreBackup(_) => Operation::ClusterAction,
+        TierRequest::RestoreOffsets(_)
+        | TierRequest::StoreBackup(_)
+        | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
     })?;
     let tier = match broker.tier() {
         Some(tier) => tier,
@@ -59,6 +61,7 @@ async fn execute(
     let node = Node {
         tier,
         groups: broker.groups(),
+        scheduler: broker.scheduler(),
         client_for: &|id| broker.inter_broker_client(id),
         change_share: &|key, request| {
             let context = broker.share_context().clone();
@@ -88,6 +91,10 @@ async fn execute(
             let operator = Requester { principal, address: peer.ip() };
             let report = broker_restore::restore(&node, &url, dry_run, mode, operator).await;
             encode_body(&report.map_err(invalid)?)
+        }
+        TierRequest::IsScheduleRestored { topic, partition } => {
+            let result = broker_restore::is_schedule_restored(node.scheduler, &topic, partition);
+            encode_body(&result.map_err(invalid)?)
         }
         TierRequest::RestoreOffsets(commits) => {
             encode_body(&broker_restore::commit_offsets(&node, &commits).await)

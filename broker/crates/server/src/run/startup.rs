@@ -357,6 +357,7 @@ impl Node {
             let coordinators =
                 (self.broker.groups().clone(), self.broker.shares().coordinator().clone());
             broker_restore::start_backups(tier, coordinators, peers);
+            broker_restore::start_schedule_backups(tier, self.broker.scheduler().clone());
         }
         if let Some(gate) = self.broker.restore_gate() {
             gate.start().await;
