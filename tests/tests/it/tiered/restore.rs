@@ -2,6 +2,9 @@
 //!
 //! A test waits for a backup by repeating a dry run on the new cluster while the previous one is still running.
 
+mod contents;
+mod runbook;
+
 use std::fs;
 use std::process::Command;
 
