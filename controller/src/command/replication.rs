@@ -68,6 +68,10 @@ pub struct IsrChange {
     /// the leader to commit records alone.
     #[serde(default)]
     pub flushed: bool,
+    /// The sender is an in-sync follower that has records which the leader lacks, and requests the leadership. `isr` is
+    /// then ignored. A controller that does not know this field rejects the change, because the sender is not the leader.
+    #[serde(default)]
+    pub take_over: bool,
 }
 
 /// An ISR member with the broker epoch of its fetches (KIP-903). A broker that has restarted since may have lost

@@ -1,5 +1,6 @@
 //! AlterPartition: a partition leader changes the ISR (KIP-497). The checks and error codes are Kafka's. A replica is
-//! eligible only with the broker epoch in which it fetched (KIP-903).
+//! eligible only with the broker epoch in which it fetched (KIP-903). Unlike in Kafka, an in-sync follower can also
+//! request the leadership ([`IsrChange::take_over`]).
 
 use protocol_codec::{BrokerId, ErrorCode};
 
@@ -56,10 +57,20 @@ fn alter(
         return Err(ApiError::bare(ErrorCode::UnknownTopicOrPartition));
     };
     check(partition, broker_id, change)?;
+    let config = context.rules.election(&image.configs, &topic.name);
+    if change.take_over {
+        let is_sender = |id| id == broker_id && leadership::may_lead(image, partition, id, None);
+        let update =
+            PartitionUpdate::new(partition, config, &is_sender).build(topic_id, partition_id);
+        let update = update.filter(|update| update.leader == Some(Some(broker_id)));
+        out.push(MetadataRecord::PartitionChange(
+            update.ok_or(ApiError::bare(ErrorCode::IneligibleReplica))?,
+        ));
+        return Ok(());
+    }
     check_eligible(image, &change.isr)?;
 
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
-    let config = context.rules.election(&image.configs, &topic.name);
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     update.isr = change.isr.iter().map(|replica| replica.broker_id).collect();
     update.leader_recovery_state = LEADER_RECOVERED;
@@ -98,6 +109,13 @@ fn check(
     }
     if change.leader_epoch < partition.leader_epoch {
         return reject(ErrorCode::FencedLeaderEpoch);
+    }
+    if change.take_over {
+        return if partition.isr.contains(&broker_id) {
+            Ok(())
+        } else {
+            reject(ErrorCode::IneligibleReplica)
+        };
     }
     if partition.leader != Some(broker_id) {
         return reject(ErrorCode::InvalidRequest);

@@ -283,6 +283,7 @@ impl World {
             partition_epoch: state.partition_epoch,
             isr: isr.iter().map(member).collect(),
             flushed: true,
+            take_over: false,
         };
         let broker_id = state.leader.unwrap();
         let broker_epoch = self.epoch(broker_id);

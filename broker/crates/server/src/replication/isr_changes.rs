@@ -105,6 +105,7 @@ impl QueuedProposal {
             partition_epoch: self.proposal.partition_epoch,
             isr: isr.collect(),
             flushed: self.proposal.flushed,
+            take_over: false,
         }
     }
 }
