@@ -35,6 +35,8 @@
 //! | `recover.rs`, `leftovers.rs`, `producers.rs` | loading and recovery |
 //! | `truncate.rs` | truncation |
 //! | `retention.rs` | retention and file deletion |
+//! | `confirmed_start.rs` | the start offset that other replicas may follow |
+//! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `tiering.rs`, `export.rs` | the remote range and the two start offsets; reading sealed segments for an upload |
 //! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
@@ -54,6 +56,7 @@ pub(crate) mod cleaning;
 pub(crate) mod close;
 mod commit;
 pub mod config;
+pub mod confirmed_start;
 pub(crate) mod copy;
 pub(crate) mod deferred_wakes;
 pub(crate) mod durable;
@@ -74,6 +77,7 @@ pub mod producer_state;
 mod producers;
 pub mod read;
 pub mod recover;
+mod removal_offset;
 pub(crate) mod replace;
 pub mod retention;
 pub mod role;
@@ -165,6 +169,16 @@ pub struct Log {
     end: AtomicLogEnd,
     /// The start of the local data, which is the log start offset unless the log is tiered.
     local_start: AtomicOffset,
+    /// See `confirmed_start.rs`.
+    confirmed_start: AtomicOffset,
+    /// See [`Log::is_start_expired`].
+    expired_end: AtomicOffset,
+    /// See [`Log::set_replicated`].
+    is_replicated: AtomicBool,
+    /// See `removal_offset.rs`.
+    removal_offset: AtomicOffset,
+    /// See [`Log::set_awaits_followers`].
+    awaits_followers: AtomicBool,
     /// This replica's addition to [`RemoteRange::min_local_offset`]. See `uploaded_transactions.rs`.
     min_local: AtomicOffset,
     remote: ArcSwapOption<RemoteRange>,
@@ -271,6 +285,11 @@ impl Log {
             segments: ArcSwap::from_pointee(segments),
             end: AtomicLogEnd::new(end),
             local_start: AtomicOffset::new(start),
+            confirmed_start: AtomicOffset::new(Offset::ZERO),
+            expired_end: AtomicOffset::new(Offset::ZERO),
+            is_replicated: AtomicBool::new(false),
+            removal_offset: AtomicOffset::new(Offset::ZERO),
+            awaits_followers: AtomicBool::new(false),
             min_local: AtomicOffset::new(Offset::ZERO),
             remote: ArcSwapOption::empty(),
             has_remote: AtomicBool::new(false),
@@ -310,7 +329,13 @@ impl Log {
 
     /// Replaces the config. It takes effect with the next append or tick.
     pub fn update_config(&self, config: impl Into<Arc<LogConfig>>) {
-        self.config.store(config.into());
+        let limits = |config: &LogConfig| {
+            (config.cleanup_policy, config.retention_ms, config.retention_bytes)
+        };
+        let previous = self.config.swap(config.into());
+        if limits(&previous) != limits(&self.config()) {
+            self.expired_end.store(Offset::ZERO, Ordering::Release);
+        }
         self.mark_changed();
     }
 

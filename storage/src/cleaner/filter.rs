@@ -65,7 +65,7 @@ impl FilterRules<'_> {
     }
 
     /// Returns whether the tombstones or the marker of the batch may be deleted.
-    fn is_past_horizon(&self, header: &BatchHeader) -> bool {
+    pub(super) fn is_past_horizon(&self, header: &BatchHeader) -> bool {
         let has_passed =
             header.attributes.has_delete_horizon() && header.base_timestamp <= self.now_ms;
         has_passed && self.replicas_in_sync

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{BatchFilter, FilterRules, Retained};
 use super::reader::{BatchReader, ReadStep};
@@ -181,16 +183,24 @@ impl CompactionRun<'_> {
             };
             if result.retained != Retained::Whole {
                 self.start_writing(cleaned, segment)?;
+                if rules.is_past_horizon(&header) {
+                    cleaned.removal_offset = Some(Offset(header.next_offset()));
+                }
             }
             if retained.is_some_and(|retained| !cleaned.index_batch(&retained)) {
                 let reason = "the offset is too far from the base offset of its segment";
                 return Err(segment.corrupt(at, reason).into());
             }
-            if cleaned.pending.len() >= self.buffer_bytes() {
-                let bytes = cleaned.pending.len() as u64;
-                cleaned.write()?;
-                self.throttle_or_abort(bytes)?;
-            }
+            self.write_if_full(cleaned)?;
         }
+    }
+
+    fn write_if_full(&self, cleaned: &mut CleanedSegment) -> Result<(), CleanError> {
+        if cleaned.pending.len() < self.buffer_bytes() {
+            return Ok(());
+        }
+        let bytes = cleaned.pending.len() as u64;
+        cleaned.write()?;
+        self.throttle_or_abort(bytes)
     }
 }

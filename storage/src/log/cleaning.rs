@@ -76,9 +76,9 @@ impl Log {
         self.first_dirty_offset.store(offset.0, Ordering::Release);
     }
 
-    /// Records that the log has fetched compacted records, without declaring any of them clean. The first upload to
+    /// Records that another replica may have been compacted, without declaring any record clean. The first upload to
     /// tiered storage depends on this, even after `cleanup.policy` has changed.
-    pub(super) fn mark_compacted(&self) {
+    pub fn mark_compacted(&self) {
         self.first_dirty_offset.fetch_max(self.stored_start_offset().0, Ordering::AcqRel);
     }
 

@@ -77,6 +77,11 @@ pub struct ScheduleConfig {
 }
 
 impl LogConfig {
+    /// Returns whether `retention.ms` or `retention.bytes` deletes records.
+    pub fn has_retention_limit(&self) -> bool {
+        self.cleanup_policy.delete && (self.retention_ms >= 0 || self.retention_bytes >= 0)
+    }
+
     /// Returns `local.retention.ms`, with -2 resolved to `retention.ms`.
     pub fn effective_local_retention_ms(&self) -> i64 {
         if self.local_retention_ms == -2 { self.retention_ms } else { self.local_retention_ms }

@@ -8,6 +8,7 @@
 
 use std::io::IoSlice;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use protocol_codec::records::control::{ControlError, EndTransactionMarker};
@@ -126,7 +127,10 @@ impl Log {
         let Some(first) = incoming.first().map(|batch| &batch.info) else { return Ok(()) };
         let is_around = first.base_offset < end && end <= first.last_offset;
         if is_around || relative(end, first.last_offset).is_none() && first.base_offset > end {
+            // The inherited removal offset describes the batches that follow, so the truncation must not lower it.
+            let removal_offset = self.removal_offset();
             self.truncate_fully_and_start_at(first.base_offset, leader_epoch)?;
+            self.removal_offset.store(removal_offset, Ordering::Release);
         }
         Ok(())
     }

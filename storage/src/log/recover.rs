@@ -201,6 +201,7 @@ impl Log {
             log.load_min_local_offset()?;
         }
         log.start_at(open)?;
+        log.load_removal_offset(open, &names)?;
         log.mark_checkpointed();
         Ok((log, recovery))
     }

@@ -31,7 +31,8 @@ use crate::segment::{Segment, SegmentError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplaceOutcome {
     Done,
-    /// Nothing was replaced, because retention or a truncation has removed one of the segments, or tiering was enabled.
+    /// Nothing was replaced, because retention or a truncation has removed one of the segments, tiering was enabled,
+    /// or a replica that needs the removed tombstones has left the ISR.
     SegmentsChanged,
 }
 
@@ -112,6 +113,12 @@ impl Log {
             old.last().map_or(Offset::ZERO, |last| Offset(last.base_offset().0.saturating_add(1)));
         self.invalidate_replaced(below)?;
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
+        if let Some(offset) = cleaned.removal_offset {
+            self.raise_removal_offset(offset).map_err(failed)?;
+            if !self.are_replicas_in_sync() {
+                return Ok(ReplaceOutcome::SegmentsChanged);
+            }
+        }
         // Make all `.cleaned` names durable, so that a power failure cannot leave only some `.swap` files.
         self.fs().sync_dir(self.path()).map_err(failed)?;
         for suffix in cleaned.suffixes() {

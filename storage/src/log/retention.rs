@@ -85,7 +85,7 @@ pub enum DeleteRecordsError {
 
 impl Log {
     /// Advances the log start offset to `offset` and returns the new value. A lower offset changes nothing. The next
-    /// [`Log::delete_old_segments`] deletes the segments before it.
+    /// [`Log::delete_old_segments`] deletes the segments before it. `offset` also becomes the confirmed start offset.
     ///
     /// The change is durable once `log-start-offset-checkpoint` has been written.
     ///
@@ -100,6 +100,7 @@ impl Log {
         if offset > limit {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, limit });
         }
+        self.confirmed_start.fetch_max(offset, Ordering::AcqRel);
         self.move_start(&mut writer, offset);
         Ok(self.log_start_offset())
     }
@@ -220,6 +221,9 @@ impl Log {
         let Some((old, kept @ [first, ..])) = segments.split_at_checked(count) else {
             return Ok(0);
         };
+        if first.base_offset() > self.log_start_offset() && !self.is_tiered() {
+            self.expired_end.store(first.base_offset(), Ordering::Release);
+        }
         self.move_start(&mut writer, first.base_offset());
         self.segments.store(Arc::new(kept.to_vec()));
         writer.rolled.remove(old);

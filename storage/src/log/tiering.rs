@@ -117,7 +117,8 @@ impl Log {
     /// Returns the offset below which the local copies of the records in `range` must not be read.
     #[inline]
     pub(super) fn min_local_offset(&self, range: &RemoteRange) -> Offset {
-        range.min_local_offset.max(self.own_min_local_offset()).min(range.end_offset)
+        let own = self.own_min_local_offset().max(self.removal_offset());
+        range.min_local_offset.max(own).min(range.end_offset)
     }
 
     /// Returns the start offset of the local data regardless of the remote range. Checkpoints store this offset.

@@ -20,6 +20,7 @@ use super::read::with_next_base;
 use super::writer::{Writer, WriterGuard, WriterPhase};
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::reserve;
+use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -140,19 +141,45 @@ impl Log {
         self.truncate_fully(offset, Some(leader_epoch))
     }
 
+    /// Like [`Log::truncate_fully_and_start_at`], but keeps the old segments in `*.log.cut-*` files only if they have a
+    /// committed record at or after `lost_from`. Pass [`Offset::MAX`] if the leader has all records.
+    ///
+    /// # Errors
+    /// The errors of [`Log::truncate_to`].
+    pub fn restart_copy(
+        self: &Arc<Self>,
+        offset: Offset,
+        lost_from: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), TruncateError> {
+        self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
+        // After a crash, the old entries would hide the new copy, or declare it compacted.
+        for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
+            self.dir().write_checkpoint(self.fs(), name, |current| {
+                let mut offsets = current.clone();
+                if let Some(entry) = offsets.get_mut(&self.topic_partition) {
+                    *entry = offset.min(*entry);
+                }
+                offsets
+            });
+        }
+        Ok(self.check_writable()?)
+    }
+
     /// Does the work of [`Log::truncate_fully_and_start_at`]. A log that is being opened has no `leader_epoch`.
     pub(super) fn truncate_fully(
         self: &Arc<Self>,
         offset: Offset,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(), TruncateError> {
-        self.restart_at(offset, leader_epoch, None)
+        self.restart_at(offset, offset, leader_epoch, None)
     }
 
     /// Empties the log and restarts it at `offset`, optionally with the state of the records before it.
     fn restart_at(
         self: &Arc<Self>,
         offset: Offset,
+        lost_from: Offset,
         leader_epoch: Option<LeaderEpoch>,
         inherited: Option<InheritedState>,
     ) -> Result<(), TruncateError> {
@@ -165,7 +192,7 @@ impl Log {
             .map_err(|error| self.truncate_error(error))?;
         self.invalidate_journal()?;
         let _file_guard = self.file_lock.lock();
-        let mut loss = self.prepare_full_loss(offset)?;
+        let mut loss = self.prepare_full_loss(lost_from)?;
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let old = Vec::clone(&self.segments.load());
         let new = Arc::new(Segment::new(Arc::clone(self.segment_dir()), offset));
@@ -252,6 +279,9 @@ impl Log {
         self.durable_end.fetch_min(offset, Ordering::AcqRel);
         self.recovery_point.fetch_min(offset, Ordering::AcqRel);
         self.truncate_first_dirty_offset(offset);
+        self.limit_confirmed_start(offset);
+        self.expired_end.fetch_min(offset, Ordering::AcqRel);
+        self.removal_offset.fetch_min(offset, Ordering::AcqRel);
         self.publish_end(writer, None);
     }
 

@@ -11,7 +11,8 @@ use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::Offsets;
 use crate::files::checkpoint::offsets::{
-    CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::log::Log;
 
@@ -85,7 +86,7 @@ impl LogManager {
         }
     }
 
-    /// Writes the log start offsets that lie inside the first segment of their log.
+    /// Writes the log start offsets that lie inside the first segment of their log, and the confirmed start offsets.
     pub fn checkpoint_log_start_offsets(&self) {
         for (index, dir) in self.dirs.iter().enumerate() {
             self.write_log_start_offsets(index, dir);
@@ -175,6 +176,8 @@ impl LogManager {
     fn write_log_start_offsets(&self, index: usize, dir: &ManagedDir) -> bool {
         dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
             self.logs.read().log_start_offsets(index, previous, self.is_closed())
+        }) && dir.write_checkpoint(CONFIRMED_START_CHECKPOINT, |previous| {
+            self.logs.read().confirmed_starts(index, previous)
         })
     }
 
@@ -229,6 +232,7 @@ impl ManagedDir {
         [
             RECOVERY_POINT_CHECKPOINT,
             LOG_START_CHECKPOINT,
+            CONFIRMED_START_CHECKPOINT,
             CLEANER_CHECKPOINT,
             REPLICATION_CHECKPOINT,
         ]
@@ -282,6 +286,18 @@ impl LogTable {
             let first = entry.log.segment_offsets().first().copied().unwrap_or_default();
             if log_start_offset > first || is_closed && entry.log.has_remote_epochs() {
                 offsets.insert(partition.clone(), log_start_offset);
+            }
+        }
+        offsets
+    }
+
+    /// Returns the confirmed start offsets above zero in the log directory at `index`.
+    fn confirmed_starts(&self, index: usize, previous: &Offsets) -> Offsets {
+        let mut offsets = self.kept_entries(index, previous);
+        for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
+            let confirmed = entry.log.stored_confirmed_start();
+            if confirmed > Offset::ZERO {
+                offsets.insert(partition.clone(), confirmed);
             }
         }
         offsets

@@ -19,8 +19,8 @@ use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::checkpoint::offsets::{
-    self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
-    REPLICATION_CHECKPOINT, ReadCheckpointError,
+    self, CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, ReadCheckpointError,
 };
 use crate::files::clean_shutdown;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
@@ -41,6 +41,7 @@ pub(super) struct DirLoader<'a> {
     sync_later: bool,
     recovery_points: HashMap<TopicPartition, Offset>,
     log_start_offsets: HashMap<TopicPartition, Offset>,
+    confirmed_starts: HashMap<TopicPartition, Offset>,
     cleaner_offsets: HashMap<TopicPartition, Offset>,
     high_watermarks: HashMap<TopicPartition, Offset>,
     partition_dirs: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
@@ -85,6 +86,7 @@ impl ManagedDir {
         }
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
         let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
+        let confirmed_starts = self.read_checkpoint(CONFIRMED_START_CHECKPOINT)?;
         let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
         let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
         let checkpoints = [
@@ -108,6 +110,7 @@ impl ManagedDir {
             sync_later: !is_clean && self.should_sync_filesystem(partition_dirs.len()),
             recovery_points,
             log_start_offsets: log_starts,
+            confirmed_starts,
             cleaner_offsets: clean_points,
             high_watermarks,
             total: partition_dirs.len(),
@@ -245,6 +248,9 @@ impl DirLoader<'_> {
                 if let Some(topic_id) = topic_id {
                     log.identify(topic_id);
                 }
+                log.confirm_start(
+                    self.confirmed_starts.get(partition).copied().unwrap_or_default(),
+                );
                 match open.first_dirty_offset {
                     Some(clean_point) if clean_point <= log.log_end_offset() => {
                         log.set_first_dirty_offset(clean_point);

@@ -38,6 +38,8 @@ pub(crate) struct CleanedSegment {
     transactions: Vec<u8>,
     /// Batches that are not in the file yet.
     pub(crate) pending: Vec<u8>,
+    /// The end of the last batch that may have lost a tombstone or a transaction marker.
+    pub(crate) removal_offset: Option<Offset>,
 }
 
 impl CleanedSegment {
@@ -60,6 +62,7 @@ impl CleanedSegment {
             index_interval_bytes,
             transactions: Vec::new(),
             pending: Vec::new(),
+            removal_offset: None,
         }
     }
 

@@ -46,8 +46,8 @@ impl Log {
         Ok(Some(loss))
     }
 
-    /// Prepares a full truncation for a leader whose log starts at `offset`. Returns `None` if all
-    /// committed records are before `offset`: the leader has deleted those on purpose.
+    /// Prepares a full truncation. Returns `None` if all committed records are before `offset`:
+    /// the leader has those records, or has deleted them on purpose.
     pub(super) fn prepare_full_loss(
         &self,
         offset: Offset,

@@ -42,7 +42,7 @@ impl Log {
             // Producer expiry needs the current time and runs separately.
             producers: ProducerStateManager::from_entries(entries, 0, i64::MAX),
         };
-        self.restart_at(offset, Some(leader_epoch), Some(state))
+        self.restart_at(offset, offset, Some(leader_epoch), Some(state))
     }
 
     /// Replaces the files of the segments `old` with the state in `writer`.
