@@ -33,6 +33,7 @@ pub mod ports;
 pub mod process;
 pub mod proxy;
 pub mod reassignment;
+pub mod replica;
 pub mod rng;
 pub mod runbook;
 pub mod schedule;

@@ -26,6 +26,7 @@ mod procedures;
 mod read;
 mod replicas;
 mod restore;
+mod switching;
 mod uploads;
 
 /// A topic name and a partition index.

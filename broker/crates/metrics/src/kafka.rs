@@ -306,6 +306,12 @@ pub fn unclean_elections(out: &mut Exposition, count: u64) {
     out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", help, &[], count);
 }
 
+/// Writes the number of partitions in which another replica lacks records that this broker retains.
+pub fn incomplete_partitions(out: &mut Exposition, count: usize) {
+    let help = "Partitions in which another replica lacks old records that this broker retains.";
+    out.gauge("barnabas_partitions_with_incomplete_replicas", help, &[], count as f64);
+}
+
 /// Writes how often a replica on this broker had to remove committed records.
 pub fn truncations(out: &mut Exposition, below_high_watermark: u64) {
     let help = "Truncations that removed committed records because the leader did not have them. The \

@@ -9,6 +9,8 @@
 //! | `changes` | logs leader and ISR changes with their causes |
 //! | [`isr_changes`] | sends ISR changes to the controller |
 //! | [`isr_checks`] | the periodic check for lagging followers |
+//! | [`start_checks`] | finds and repairs replicas that lack old records |
+//! | [`fetch_tags`] | the tagged fields of a follower's fetch |
 //! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
 //! | [`fetcher`] | the replica fetchers |
 //! | [`controlled_shutdown`] | moves leadership to other replicas during controlled shutdown |
@@ -31,6 +33,7 @@ pub(crate) mod coordinator_log;
 pub(crate) mod deletion;
 pub(crate) mod directory_assignments;
 pub(crate) mod fetch_session;
+pub(crate) mod fetch_tags;
 pub(crate) mod fetcher;
 pub(crate) mod follower;
 pub(crate) mod isr_changes;
@@ -42,6 +45,7 @@ pub(crate) mod partition;
 pub(crate) mod produce_wait;
 pub(crate) mod purgatory;
 pub(crate) mod replica_manager;
+pub(crate) mod start_checks;
 #[cfg(test)]
 mod tests;
 pub(crate) mod throttle;

@@ -26,6 +26,8 @@ fn directory() -> PathBuf {
 pub(crate) fn assert_matches_kafka(ours: &str, run_on_kafka: impl FnOnce() -> String) {
     thread_local!(static COMPARED: Cell<bool> = const { Cell::new(false) });
     assert!(!COMPARED.replace(true), "a test can have only one transcript: split this test");
+    let (ours, run_on_kafka) =
+        (&*without_absent_tags(ours), || without_absent_tags(&run_on_kafka()));
     let test = std::thread::current().name().expect("called on the test's own thread").to_owned();
     if test.contains("ecosystem::") {
         return assert_same(("Barnabas", ours), ("Kafka", &run_on_kafka()), "");
@@ -46,6 +48,14 @@ pub(crate) fn assert_matches_kafka(ours: &str, run_on_kafka: impl FnOnce() -> St
         Ok(other) => panic!("BARNABAS_TRANSCRIPTS is {other:?}, expected `record` or `check`"),
     }
     assert_same(("Barnabas", ours), ("Kafka's transcript", &read()), &fix);
+}
+
+/// Removes the lines of our own tagged fields that have their default values, and so were not in the response.
+fn without_absent_tags(transcript: &str) -> String {
+    let is_absent = |line: &str| {
+        line.starts_with("barnabas_") && (line.ends_with(": -1,") || line.ends_with(": false,"))
+    };
+    transcript.split_inclusive('\n').filter(|line| !is_absent(line.trim())).collect()
 }
 
 /// Asserts that two named transcripts are equal. A failure shows each differing line below the label of its entry.

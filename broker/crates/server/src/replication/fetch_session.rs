@@ -16,6 +16,8 @@ use broker_config::FetchConfig;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
+use super::fetch_tags::FollowerTags;
+
 pub(crate) use session::{CachedPartition, FetchSession, SessionView};
 
 /// The idle time after which a session can be evicted for a new one, as in Kafka.
@@ -78,6 +80,7 @@ pub struct FetchPosition {
     pub current_leader_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
     pub log_start_offset: Option<Offset>,
+    pub tags: FollowerTags,
 }
 
 /// The offsets last sent to the client for a partition.
@@ -85,6 +88,8 @@ pub struct FetchPosition {
 pub struct SentOffsets {
     pub high_watermark: Offset,
     pub log_start_offset: Offset,
+    /// For a consumer, this is the log start offset.
+    pub confirmed_start: Offset,
 }
 
 impl FetchSessionCache {
@@ -258,6 +263,7 @@ mod tests {
             current_leader_epoch: None,
             last_fetched_epoch: None,
             log_start_offset: None,
+            tags: FollowerTags::default(),
         }
     }
 

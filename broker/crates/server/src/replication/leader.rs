@@ -26,13 +26,17 @@ use std::sync::Arc;
 use controller::command::InSyncReplica;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
+use super::fetch_tags::FollowerTags;
 use super::isr_reason::IsrReason;
 
 mod full_disks;
 mod idle_fetch;
+mod recopy;
 mod view;
 
 pub(crate) use idle_fetch::{IdleFetch, LastFetch};
+pub(crate) use recopy::FollowerStart;
+use recopy::Recopy;
 pub(crate) use view::ReadableReplica;
 
 /// How long the high watermark waits for a follower that is about to join. Without this wait, a follower that trails a
@@ -91,6 +95,9 @@ struct FollowerState {
     end: Option<Offset>,
     /// The follower's log start offset, if known.
     log_start: Option<Offset>,
+    /// See [`FollowerTags::is_start_expired`].
+    is_start_expired: bool,
+    recopy: Recopy,
     is_isr_eligible: bool,
     is_disk_full: bool,
     is_caught_up: bool,
@@ -122,6 +129,7 @@ pub struct FollowerFetch {
     pub offset: Offset,
     /// The follower's log start offset.
     pub log_start: Option<Offset>,
+    pub tags: FollowerTags,
     /// Whether the broker is registered with this epoch and is neither fenced nor shutting down.
     pub is_isr_eligible: bool,
     /// Whether the follower's log directory is full.
@@ -195,6 +203,8 @@ impl FollowerState {
             broker_epoch: -1,
             end: None,
             log_start: None,
+            is_start_expired: false,
+            recopy: Recopy::None,
             is_isr_eligible: false,
             is_disk_full: false,
             is_caught_up: false,
@@ -216,12 +226,14 @@ impl FollowerState {
         self.is_isr_eligible = fetch.is_isr_eligible;
         self.is_disk_full = fetch.is_disk_full;
         self.log_start = fetch.log_start;
+        self.is_start_expired = fetch.tags.is_start_expired;
         (self.end, self.leader_end, self.fetched_ms) = (Some(fetch.offset), log_end, now_ms);
     }
 
     fn is_about_to_join(&self, epoch_start: Offset, now_ms: i64) -> bool {
         let is_recent = now_ms - self.fetched_ms <= JOIN_WAIT_MS;
-        self.is_isr_eligible && self.is_caught_up && self.end >= Some(epoch_start) && is_recent
+        let is_eligible = self.is_isr_eligible && self.recopy != Recopy::Discarding;
+        is_eligible && self.is_caught_up && self.end >= Some(epoch_start) && is_recent
     }
 }
 
@@ -284,6 +296,7 @@ impl LeaderState {
             let mut follower = follower.cloned().unwrap_or_else(|| FollowerState::new(*id, now_ms));
             // A follower that has just left the ISR may be dead. It becomes eligible again with its next fetch.
             follower.is_isr_eligible &= self.isr.contains(id) || !before.contains(id);
+            follower.recopy = follower.recopy.after_change(*id, &self.isr, self.has_elr);
             follower
         });
         self.followers = followers.collect();
@@ -374,7 +387,9 @@ impl LeaderState {
         let mut isr = vec![InSyncReplica { broker_id: self.node_id, broker_epoch: -1 }];
         for follower in &self.followers {
             let was_in = self.isr.contains(&follower.id);
-            let reason = if was_in {
+            let reason = if follower.recopy == Recopy::LeavingIsr {
+                Some(IsrReason::Incomplete { broker_id: follower.id })
+            } else if was_in {
                 self.lagging(follower, log, now_ms)
             } else {
                 self.joining(follower, log, now_ms)

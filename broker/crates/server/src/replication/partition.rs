@@ -3,6 +3,7 @@
 //! The leader's handling of followers is in `partition/followers.rs`. A partition with a single replica does not use
 //! it.
 
+mod completeness;
 mod followers;
 mod initial_copy;
 mod remote;
@@ -32,8 +33,10 @@ use super::isr_changes::IsrChangeQueue;
 use super::isr_checks::IsrChecks;
 use super::leader::{IsrChanged, LeaderState};
 use super::purgatory::{OffsetKind, Purgatory};
+use super::start_checks::StartChecks;
 use crate::error_mapping::ToErrorCode;
 
+pub(crate) use completeness::StartComparison;
 pub(crate) use replica_summary::ReplicaSummary;
 
 /// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
@@ -49,6 +52,7 @@ pub struct ReplicaContext {
     pub lag_time_max_ms: i64,
     pub isr_changes: IsrChangeQueue,
     pub isr_checks: IsrChecks,
+    pub start_checks: StartChecks,
     pub isr_counters: IsrCounters,
 }
 
@@ -94,6 +98,7 @@ pub struct Partition {
     is_isr_check_scheduled: AtomicBool,
     /// The last result of [`LeaderState::depends_on_full_disks`].
     depends_on_full_disks: AtomicBool,
+    completeness: completeness::Completeness,
     this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
@@ -184,6 +189,7 @@ impl Partition {
             awaits_reset: AtomicBool::new(false),
             is_isr_check_scheduled: AtomicBool::new(false),
             depends_on_full_disks: AtomicBool::new(false),
+            completeness: completeness::Completeness::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
             counters,
@@ -194,7 +200,10 @@ impl Partition {
                 if let Some(partition) = Weak::upgrade(&weak) {
                     partition.waiters.wake(match advanced {
                         AdvancedOffset::HighWatermark => OffsetKind::HighWatermark,
-                        AdvancedOffset::LogStart => OffsetKind::All,
+                        AdvancedOffset::LogStart => {
+                            partition.schedule_start_check();
+                            OffsetKind::All
+                        }
                     });
                 }
             }));
@@ -287,22 +296,15 @@ impl Partition {
         isr_changed
     }
 
-    /// Informs the log whether all replicas are in sync. Followers need this too, because any of them may become the
-    /// leader and have to serve returning replicas.
-    fn note_replicas(&self, registration: &PartitionRegistration) {
-        if let Some(log) = &self.log {
-            let is_in_sync = |id| registration.isr.contains(id);
-            log.set_replicas_in_sync(registration.replicas.iter().all(is_in_sync));
-        }
-    }
-
     /// Sets the log's role. This happens before the change is published, so that the log rejects late appends.
     /// `has_led` is true if the log was the leader in the previous epoch, so that it matches tiered storage.
     fn take_role(&self, registration: &PartitionRegistration, has_led: bool) {
         let Some(log) = &self.log else { return };
+        self.reset_completeness();
         let epoch = registration.leader_epoch;
         let is_leader = registration.leader == Some(self.shared.node_id);
         if is_leader {
+            log.set_awaits_followers(registration.replicas.len() > 1);
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
         }
@@ -320,6 +322,7 @@ impl Partition {
     pub fn update_config(&self, config: Arc<LogConfig>) {
         if let Some(log) = &self.log {
             log.update_config(config);
+            self.schedule_start_check();
             self.schedule_isr_check();
         }
     }

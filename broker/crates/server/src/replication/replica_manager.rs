@@ -385,6 +385,11 @@ impl ReplicaManager {
         }
     }
 
+    /// Returns the state that all replicas share.
+    pub(crate) fn context(&self) -> &ReplicaContext {
+        &self.shared
+    }
+
     /// Applies a new config to the logs of a topic.
     pub fn update_config(&self, topic: &str, config: &LogConfig) {
         let topics = self.topics();

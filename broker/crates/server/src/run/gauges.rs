@@ -131,6 +131,7 @@ fn replica_activity(broker: &Broker, out: &mut Exposition) {
     }
     broker_metrics::schedule::collect(broker.scheduler(), broker.clock().estimate_ms(), out);
     kafka::directory_moves(out, broker.log_manager().move_status());
+    kafka::incomplete_partitions(out, broker.replicas().context().start_checks.incomplete_count());
     kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
 }
 

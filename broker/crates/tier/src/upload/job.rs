@@ -31,6 +31,13 @@ fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
     pointer.end_offset.max(log.local_log_start_offset())
 }
 
+/// Returns whether an upload that begins at `from` depends on the state of other replicas.
+fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
+    // All replicas delete the offsets that a commit skips. A follower that has them takes over and uploads them.
+    from > pointer.end_offset && log.may_others_retain_before(from)
+        || pointer.manifest.is_none() && log.awaits_followers()
+}
+
 impl JobState {
     /// Returns whether a job may have something to do. Performs no I/O.
     pub(super) fn has_work(&self, partition: &LedPartition, pointer: &ManifestPointer) -> bool {
@@ -104,6 +111,9 @@ pub(super) async fn prepare(
     let writer = tier.writer(key).await?;
     let (old, log) = (*writer.pointer(), writer.partition().log.clone());
     let from = next_offset(&log, &old);
+    if must_await_followers(&log, &old, from) {
+        return Ok(None);
+    }
     // A gap that appears only because the pointer is outdated is harmless, because the controller rejects the commit.
     let has_gap = from > old.end_offset && old.has_records();
     let pointer = if has_gap {
@@ -127,7 +137,7 @@ pub(super) async fn prepare(
     let mut draft = Draft { manifest, pointer };
 
     // The policy may have changed to `delete` after the replicas were compacted.
-    let is_compacted = log.config().cleanup_policy.compact || log.first_dirty_offset().is_some();
+    let is_compacted = log.may_be_compacted();
     if !log.config().remote_log_copy_disable && log.uploadable_end() > from {
         if !is_compacted || old.manifest.is_some() {
             state.verify_after_failure(tier, &writer, from, None).await?;
@@ -136,6 +146,10 @@ pub(super) async fn prepare(
             state.verify_after_failure(tier, &writer, from, Some(end)).await?;
             draft.add_all(tier, &writer, end).await?;
         }
+    }
+    if old.manifest.is_none() && !is_compacted && log.may_be_compacted() {
+        // A compacted replica has returned during the upload.
+        return Ok(None);
     }
     state.trimmed_at = Some(pointer.start_offset);
     if has_gap && draft.pointer == pointer {

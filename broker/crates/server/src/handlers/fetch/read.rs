@@ -18,6 +18,7 @@ use crate::replication::consumer_read::{ConsumerRead, ConsumerReadError, Source}
 use crate::replication::fetch_session::{
     CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
 };
+use crate::replication::fetch_tags::LeaderTags;
 use crate::replication::partition::{PartitionData, PartitionError};
 use crate::replication::purgatory::OffsetKind;
 
@@ -63,6 +64,7 @@ pub(super) struct PartitionRead {
     /// How long a rate limit withholds records from the follower, or zero.
     pub(super) throttle_time: Duration,
     pub(super) source: Source,
+    pub(super) tags: LeaderTags,
     /// Its offsets are valid only if there is no error.
     pub(super) data: PartitionData,
 }
@@ -116,6 +118,7 @@ impl FetchParams<'_> {
         matches!(self.reader, FetchReader::Follower(_))
             && cached.zip(read.offsets()).is_some_and(|(cached, now)| {
                 now.log_start_offset > cached.log_start_offset
+                    || now.confirmed_start > cached.confirmed_start
                     || self.fetch_from_follower && now.high_watermark > cached.high_watermark
             })
     }
@@ -141,7 +144,7 @@ pub(super) fn read_all(
             _ => may_read(name),
         };
         last_authorized = Some((name, may_read));
-        let read = if !may_read {
+        let mut read = if !may_read {
             PartitionRead {
                 was_found: false,
                 ..PartitionRead::error(ErrorCode::TopicAuthorizationFailed)
@@ -149,6 +152,7 @@ pub(super) fn read_all(
         } else {
             read_partition(entry, params, (remaining, held_bytes), bytes == 0)
         };
+        compare_replicas(entry, params.reader, &mut read);
         match read.source {
             Source::Local => {}
             Source::Remote { held_bytes: held } => held_bytes += held,
@@ -172,6 +176,22 @@ pub(super) fn read_all(
     // As in Kafka, `min_bytes` neither delays remote records nor ends the wait for them.
     enough |= held_bytes > 0 || params.min_bytes == 0 && !is_downloading;
     (reads, enough)
+}
+
+/// Adds the tagged fields for a follower, and keeps a consumer from skipping records that only other replicas have.
+fn compare_replicas(entry: &CachedPartition, reader: FetchReader, read: &mut PartitionRead) {
+    let Ok(partition) = &entry.partition else { return };
+    let offset = entry.position.fetch_offset;
+    if let Some((follower, start)) = reader.follower().zip(read.log_start_offset) {
+        read.tags = partition.leader_tags(follower.broker_id(), offset, start);
+        if read.tags.must_recopy {
+            (read.error, read.data) = (ErrorCode::OffsetOutOfRange, PartitionData::default());
+        }
+    } else if read.error == ErrorCode::OffsetOutOfRange
+        && partition.log().is_some_and(|log| partition.awaits_takeover(log))
+    {
+        read.error = ErrorCode::NotLeaderOrFollower;
+    }
 }
 
 /// Returns the topic name, or `None` for an unknown topic id. It works without a local replica too, so that an
@@ -277,7 +297,12 @@ impl PartitionRead {
     /// Returns the offsets of the log, or `None` if the read failed.
     pub(super) fn offsets(&self) -> Option<SentOffsets> {
         let log_start_offset = self.log_start_offset.filter(|_| self.error == ErrorCode::None)?;
-        Some(SentOffsets { high_watermark: self.data.high_watermark, log_start_offset })
+        let confirmed_start = self.tags.confirmed_start.unwrap_or(log_start_offset);
+        Some(SentOffsets {
+            high_watermark: self.data.high_watermark,
+            log_start_offset,
+            confirmed_start,
+        })
     }
 
     /// Returns the last stable offset if the reader has reached it and an open transaction hides further records.
@@ -298,6 +323,7 @@ impl PartitionRead {
             read_committed: false,
             throttle_time: Duration::ZERO,
             source: Source::Local,
+            tags: LeaderTags::default(),
             data: PartitionData::default(),
         }
     }

@@ -205,6 +205,7 @@ impl Follower {
             broker_epoch,
             offset,
             log_start,
+            tags: wanted.tags,
             is_isr_eligible,
             is_disk_full,
         };

@@ -90,6 +90,7 @@ impl FetchReply {
             preferred_read_replica: BrokerId::to_wire(read.preferred),
             ..Default::default()
         };
+        read.tags.encode(&mut data);
         // As in Kafka, the list is empty instead of null if the partition was not found.
         if read.was_found {
             let aborted = read.data.aborted.iter().map(|txn| AbortedTransaction {

@@ -11,6 +11,7 @@ use crate::replication::HostedPartition;
 use crate::replication::fetch_session::{
     FINAL_EPOCH, FetchKey, FetchPosition, FetchSession, INITIAL_EPOCH, SessionOwner, next_epoch,
 };
+use crate::replication::fetch_tags::FollowerTags;
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -232,5 +233,6 @@ fn fetch_position(partition: &FetchPartition) -> FetchPosition {
         current_leader_epoch: LeaderEpoch::from_wire(partition.current_leader_epoch),
         last_fetched_epoch: LeaderEpoch::from_wire(partition.last_fetched_epoch),
         log_start_offset: Offset::from_wire(partition.log_start_offset),
+        tags: FollowerTags::decode(partition),
     }
 }

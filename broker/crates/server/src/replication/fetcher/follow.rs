@@ -8,12 +8,15 @@ use broker_tier::bootstrap::FollowerBootstrap;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
+use storage::log::confirmed_start::PrefixRetention;
 use storage::log::leader_epoch_cache::EpochEndOffset;
+use storage::log::truncate::TruncateError;
 use storage::{CommitLimit, Log};
 
 use super::session::FollowerPosition;
 use super::{RETRY_BACKOFF, key};
 use crate::replication::Partition;
+use crate::replication::fetch_tags::{FollowerTags, LeaderTags};
 use crate::replication::follower::{
     FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action,
 };
@@ -36,6 +39,14 @@ pub(crate) enum Followup {
     Bootstrap,
 }
 
+/// The state of the leader's log in one response.
+#[derive(Clone, Copy, Debug)]
+struct LeaderLog {
+    epoch: LeaderEpoch,
+    start: Option<Offset>,
+    tags: LeaderTags,
+}
+
 /// Returns the position for a partition's next fetch, or `None` if its log is unavailable.
 pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
@@ -47,6 +58,7 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
         offset: end,
         last_fetched_epoch: log.epoch_for_offset(end - 1),
         log_start_offset: log.log_start_offset(),
+        tags: FollowerTags::of(log),
     })
 }
 
@@ -68,10 +80,15 @@ impl Partition {
             log_start_offset: Offset::from_wire(data.log_start_offset),
             high_watermark: Offset::from_wire(data.high_watermark),
         };
+        let leader =
+            LeaderLog { epoch, start: response.log_start_offset, tags: LeaderTags::decode(data) };
         let own = LocalOffsets { start: log.local_log_start_offset(), end: log.log_end_offset() };
         match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
             FollowerAction::Append { high_watermark, log_start_offset } => {
                 self.note_leader_high_watermark(high_watermark);
+                if let Some(followup) = self.check_tombstones(log, &leader, high_watermark) {
+                    return followup;
+                }
                 let records = data.records.as_ref().and_then(|records| records.in_memory());
                 let records = records.cloned().unwrap_or_default();
                 let followup = self.append_from_leader(log, epoch, &records, now_ms);
@@ -80,7 +97,7 @@ impl Partition {
                     || log.dir().is_full() && self.leadership().epoch == epoch
                 {
                     log.set_committed(CommitLimit::UpTo(high_watermark));
-                    follow_log_start(log, log_start_offset);
+                    self.follow_log_start(log, log_start_offset, leader.tags);
                 }
                 followup
             }
@@ -92,11 +109,22 @@ impl Partition {
                 );
                 if log.dir().is_full() {
                     // The truncation may have to wait for the space that this frees.
-                    follow_log_start(log, response.log_start_offset);
+                    self.follow_log_start(log, leader.start, leader.tags);
                 }
                 Followup::Truncate { to }
             }
-            FollowerAction::StartAt(offset) => self.start_at(log, offset, epoch),
+            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.restart(
+                log,
+                &leader,
+                Offset::MAX,
+                "the leader has earlier records than this replica",
+            ),
+            FollowerAction::StartAt(offset) => self.restart(
+                log,
+                &leader,
+                offset,
+                "no local record is known to match the leader's log",
+            ),
             FollowerAction::Bootstrap => Followup::Bootstrap,
             FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
                 Followup::Backoff(RETRY_BACKOFF)
@@ -104,25 +132,93 @@ impl Partition {
         }
     }
 
-    fn start_at(&self, log: &Arc<Log>, offset: Offset, epoch: LeaderEpoch) -> Followup {
+    /// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
+    /// committed records from `lost_from` on, or unexpired records before the leader's first one.
+    fn restart(
+        &self,
+        log: &Arc<Log>,
+        leader: &LeaderLog,
+        lost_from: Offset,
+        cause: &str,
+    ) -> Followup {
+        let (own, leader, offset) = (Arc::clone(log), *leader, leader.start.unwrap_or_default());
         tracing::warn!(
-            partition = %self.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
-            "Truncating the log fully and starting at offset {offset}: no local record is known to \
-             match the leader's log"
+            partition = %log.topic_partition(), epoch = leader.epoch.0, end = log.log_end_offset().0,
+            "Truncating the log fully and starting at offset {offset}: {cause}"
         );
-        let emptied = Arc::clone(log);
-        let empty = move || emptied.truncate_fully_and_start_at(offset, epoch);
-        match log.dir().io().run_unless_hung(empty) {
-            Some(Ok(())) => Followup::Advanced,
-            None => Followup::Backoff(WRITE_FAILURE_BACKOFF),
-            Some(Err(error)) => {
-                tracing::error!(partition = %self.topic_partition(), "Failed to truncate the log fully: {error}");
-                if log.dir().is_full() {
-                    // Unlike the truncation, this needs no free space.
-                    follow_log_start(log, Some(offset.min(log.high_watermark())));
-                }
-                Followup::Backoff(WRITE_FAILURE_BACKOFF)
-            }
+        let wall_ms = self.trusted_wall_ms();
+        let job = move || {
+            // A log that lacks the newer records cannot determine whether the leader has applied `retention.bytes`.
+            let unexpired_from = leader.tags.confirmed_start.filter(|_| {
+                own.config().retention_bytes < 0
+                    && !matches!(
+                        own.retention_before(offset, wall_ms),
+                        Ok(PrefixRetention::Expired)
+                    )
+            });
+            own.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
+        };
+        if run_job(log, "truncate the log fully", job) {
+            return Followup::Advanced;
+        }
+        if log.dir().is_full() {
+            // Unlike the truncation, this needs no free space.
+            let confirmed = leader.tags.confirmed_start.unwrap_or(offset).min(log.high_watermark());
+            self.follow_log_start(log, Some(confirmed), LeaderTags::default());
+        }
+        Followup::Backoff(WRITE_FAILURE_BACKOFF)
+    }
+
+    /// Keeps this log from missing tombstones or markers. Returns `None` if the records of the response may be appended.
+    fn check_tombstones(
+        &self,
+        log: &Arc<Log>,
+        leader: &LeaderLog,
+        high_watermark: Offset,
+    ) -> Option<Followup> {
+        if leader.tags.is_tiered && !log.is_tiered() {
+            // Until the metadata arrives, local compaction could remove the tombstone of an uploaded record.
+            return Some(Followup::Backoff(RETRY_BACKOFF));
+        }
+        let (removal_offset, epoch) = (leader.tags.removal_offset?, leader.epoch);
+        if self.copy_epoch() == Some(epoch) && log.removal_offset() >= removal_offset {
+            // All local records are from this leader, which has removed no tombstone since the first of them.
+            return None;
+        }
+        // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it.
+        if log.size() > 0 && log.log_end_offset() < high_watermark {
+            let cause = format!(
+                "the leader has removed tombstones or transaction markers below offset {removal_offset}"
+            );
+            return Some(self.restart(log, leader, Offset::MAX, &cause));
+        }
+        let (own, is_empty) = (Arc::clone(log), log.size() == 0);
+        let inherit = move || own.inherit_removal_offset(removal_offset, epoch);
+        if !run_job(log, "store the leader's removal offset", inherit) {
+            return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
+        }
+        if is_empty {
+            self.set_copy_epoch(epoch);
+        }
+        None
+    }
+
+    /// Deletes the records below the leader's confirmed start offset, once the local high watermark has reached it. A
+    /// tiered log takes its start offset from the metadata image instead.
+    fn follow_log_start(&self, log: &Log, leader_start: Option<Offset>, tags: LeaderTags) {
+        let Some(start) = leader_start else { return };
+        let (confirmed, own) =
+            (tags.confirmed_start.unwrap_or(start), log.confirmed_start_offset());
+        self.note_leader_start(if confirmed < start { start } else { Offset::ZERO });
+        if start < own {
+            // After an unclean election, these offsets can belong to other records than the deleted ones.
+            log.limit_confirmed_start(confirmed);
+        } else if confirmed > own
+            && confirmed <= log.high_watermark()
+            && !log.is_tiered()
+            && let Err(error) = log.delete_records_before(confirmed)
+        {
+            tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
         }
     }
 
@@ -158,15 +254,15 @@ impl Partition {
     }
 }
 
-/// Advances the log start offset to the leader's, once the local high watermark has reached it. A tiered log takes
-/// its start offset from the metadata image instead.
-fn follow_log_start(log: &Log, leader_log_start: Option<Offset>) {
-    if let Some(leader_log_start) = leader_log_start
-        && leader_log_start > log.log_start_offset()
-        && leader_log_start <= log.high_watermark()
-        && !log.is_tiered()
-        && let Err(error) = log.delete_records_before(leader_log_start)
-    {
-        tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
+/// Runs `job` unless the log directory is hung, and returns whether it has succeeded.
+fn run_job(
+    log: &Log,
+    action: &str,
+    job: impl FnOnce() -> Result<(), TruncateError> + Send + 'static,
+) -> bool {
+    let result = log.dir().io().run_unless_hung(job);
+    if let Some(Err(error)) = &result {
+        tracing::error!(partition = %log.topic_partition(), "Failed to {action}: {error}");
     }
+    matches!(result, Some(Ok(())))
 }

@@ -7,6 +7,7 @@ use protocol_codec::{LeaderEpoch, Offset, Uuid};
 
 use super::PartitionKey;
 use crate::replication::fetch_session::{INITIAL_EPOCH, next_epoch};
+use crate::replication::fetch_tags::FollowerTags;
 
 /// The position from which a follower fetches a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +16,7 @@ pub(crate) struct FollowerPosition {
     pub(crate) offset: Offset,
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
     pub(crate) log_start_offset: Offset,
+    pub(crate) tags: FollowerTags,
 }
 
 /// The session state as it was sent to the leader.
@@ -107,7 +109,7 @@ impl FollowerPosition {
             fetch_offset: self.offset.0,
             last_fetched_epoch: LeaderEpoch::to_wire(self.last_fetched_epoch),
             log_start_offset: self.log_start_offset.0,
-            ..FetchPartition::default()
+            ..self.tags.encode()
         }
     }
 }
@@ -121,6 +123,11 @@ mod tests {
         offset: Offset::ZERO,
         last_fetched_epoch: None,
         log_start_offset: Offset::ZERO,
+        tags: FollowerTags {
+            confirmed_start: Offset::ZERO,
+            removal_offset: None,
+            is_start_expired: false,
+        },
     };
 
     /// Otherwise the leader would keep responding immediately with an error for the removed partition.

@@ -43,6 +43,7 @@ impl Scenario {
             log_start,
             is_isr_eligible: true,
             is_disk_full: false,
+            tags: FollowerTags::default(),
         };
         self.leader.fetched(fetch, self.log.end, now_ms)
     }
@@ -368,5 +369,25 @@ fn follower_that_is_behind_or_out_of_sync_is_not_idle() {
     for (id, offset) in [(1, 9), (2, 10)] {
         scenario.fetch(id, offset, 0);
         assert!(scenario.leader.start_idle_fetch(BrokerId(id), Offset(10), &session).is_none());
+    }
+}
+
+#[test]
+fn a_follower_discards_its_log_only_while_two_other_replicas_are_in_sync() {
+    let follower = BrokerId(2);
+    assert!(!Scenario::with_isr(&[0, 2]).leader.start_recopy(follower, 1));
+    assert!(!Scenario::with_isr(&[0, 1, 2]).leader.start_recopy(follower, 3));
+    for (isr, elr, discards) in
+        [(2, &[][..], true), (2, &[follower][..], false), (1, &[][..], false)]
+    {
+        let mut scenario = Scenario::with_isr(&[0, 1, 2]);
+        assert!(scenario.leader.start_recopy(follower, 2));
+        assert!(!scenario.leader.start_recopy(BrokerId(1), 2));
+        assert_eq!(scenario.proposed(1), Some(vec![0, 1]));
+        assert!(!scenario.leader.must_discard(follower));
+        scenario.leader.apply_metadata(registered(2, &REPLICAS[..isr], elr), 2);
+        assert_eq!(scenario.leader.must_discard(follower), discards);
+        scenario.fetch(2, 10, 3);
+        assert_eq!(scenario.proposed(3).is_none(), discards, "it must not rejoin with its old log");
     }
 }

@@ -2,7 +2,7 @@
 
 use protocol_codec::{BrokerId, Offset};
 
-use super::{FollowerState, LeaderOffsets, LeaderState, PendingIsr};
+use super::{FollowerState, LeaderOffsets, LeaderState, PendingIsr, Recopy};
 
 /// A follower that can serve a consumer's fetch offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl LeaderState {
     pub(crate) fn is_stable(&self, log: LeaderOffsets, now_ms: i64) -> bool {
         let is_follower_stable = |follower: &FollowerState| {
             if self.isr.contains(&follower.id) {
-                follower.end == Some(log.end)
+                follower.end == Some(log.end) && follower.recopy != Recopy::LeavingIsr
             } else {
                 !follower.is_about_to_join(self.epoch_start, now_ms)
             }

@@ -9,18 +9,30 @@ use protocol_codec::{BrokerId, Offset};
 use storage::{AppendError, CommitLimit, Log, catch_panic};
 
 use super::Partition;
+use super::completeness::lacks_remote_tombstones;
 use crate::replication::leader::{
     self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
     LeaderState, ProposalResult, ReadableReplica, RegisteredState,
 };
 
 impl Partition {
+    /// Informs the log whether all replicas are in sync. Followers need this too, because any of them may become the
+    /// leader and have to serve returning replicas.
+    pub(super) fn note_replicas(&self, registration: &PartitionRegistration) {
+        if let Some(log) = &self.log {
+            let is_in_sync = |id| registration.isr.contains(id);
+            log.set_replicated(registration.replicas.len() > 1);
+            log.set_replicas_in_sync(registration.replicas.iter().all(is_in_sync));
+        }
+    }
+
     /// Initializes the leader state, for a partition with or without followers.
     pub(super) fn init_leader_state(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
         let mut followers = self.followers.lock();
         self.depends_on_full_disks.store(false, Ordering::Relaxed);
         if registration.replicas.len() <= 1 {
             *followers = None;
+            log.set_awaits_followers(false);
             log.set_committed(CommitLimit::SoleReplica);
             if log.durable_end() < log.log_end_offset() {
                 // Records that were appended during the last step of a reassignment have no second copy anymore.
@@ -72,6 +84,7 @@ impl Partition {
         session: &LastFetch,
     ) -> Result<Option<IdleFetch>, FollowerFetchError> {
         let now_ms = self.shared.clock.monotonic_ms();
+        fetch.is_isr_eligible &= !lacks_remote_tombstones(log, &fetch);
         let (has_deleted, idle) = match &mut *self.followers.lock() {
             None => return Err(FollowerFetchError::NotAReplica),
             Some(state) => {
@@ -80,8 +93,9 @@ impl Partition {
                 fetch.is_isr_eligible &= !fetch.is_disk_full
                     || state.needs_full_follower(fetch.broker_id, self.min_isr(log));
                 state.fetched(fetch, log_end, now_ms)?;
+                let has_confirmed = self.compare_follower(log, state, &fetch);
                 let idle = state.start_idle_fetch(fetch.broker_id, log_end, session);
-                (state.low_watermark() != before, idle)
+                (has_confirmed || state.low_watermark() != before, idle)
             }
         };
         if has_deleted {
@@ -168,6 +182,9 @@ impl Partition {
         let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return false };
         let now_ms = self.shared.clock.monotonic_ms();
         state.apply_idle_fetches();
+        if log.awaits_followers() && state.have_successors_fetched() {
+            log.set_awaits_followers(false);
+        }
         state.limit_epoch_start(log.log_end_offset());
         let min_isr = self.min_isr(log);
         self.depends_on_full_disks.store(state.depends_on_full_disks(min_isr), Ordering::Relaxed);

@@ -37,9 +37,17 @@ impl ReplicaManager {
         let topics = self.topics();
         for id in &delta.pointers_changed {
             let partition = topics.by_id(&id.0).and_then(|topic| topic.partition(id.1));
-            if let Some(log) = partition.and_then(|partition| partition.log()) {
+            if let Some(partition) = partition
+                && let Some(log) = partition.log()
+            {
+                // Without the remote range, each replica starts at its own first local record.
+                partition.allow_takeover();
+                let start = log.log_start_offset();
                 let activity = format_args!("applying the pointer of {}", log.topic_partition());
                 catch_panic(activity, || log.set_remote(remote_range(image, *id)));
+                if log.log_start_offset() != start {
+                    partition.schedule_start_check();
+                }
             }
         }
     }

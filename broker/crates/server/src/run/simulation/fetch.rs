@@ -94,6 +94,7 @@ impl World {
                 current_leader_epoch: Some(position.leader_epoch),
                 last_fetched_epoch: position.last_fetched_epoch.filter(|_| !ignores_epoch),
                 log_start_offset: Some(position.log_start_offset),
+                tags: position.tags,
             };
             let (broker_id, broker_epoch) = (process.id(), process.epoch.get());
             let fetch = Fetch { partition, broker_id, broker_epoch, wanted: fetch_position };
@@ -160,7 +161,14 @@ impl World {
         let (waiter, deadline) = (Arc::new(Notify::new()), Instant::now() + FETCH_WAIT);
         replica.register(&waiter);
         loop {
-            let data = read(&replica, &fetch.wanted);
+            let mut data = read(&replica, &fetch.wanted);
+            if let Some(start) = Offset::from_wire(data.log_start_offset) {
+                let tags = replica.leader_tags(fetch.broker_id, fetch.wanted.fetch_offset, start);
+                if tags.must_recopy {
+                    data = failed(ErrorCode::OffsetOutOfRange, start.0);
+                }
+                tags.encode(&mut data);
+            }
             let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
             let should_respond =
                 has_records || data.error_code != 0 || data.diverging_epoch.epoch >= 0;

@@ -293,6 +293,10 @@ impl World {
             let (reporter, node) = (own.replicas.log_reporter(), own.id());
             reporter.run(&own.replicas, &own.controller, node, own.epoch.clone()).await;
         });
+        let own = process.clone();
+        process.spawn(async move {
+            own.replicas.context().start_checks.run(&own.replicas, &own.controller).await;
+        });
         let mut lifecycle = BrokerLifecycle::start(heartbeater).await.unwrap();
         self.serve(&process);
 

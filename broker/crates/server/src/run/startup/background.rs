@@ -32,6 +32,7 @@ use crate::replication::coordinator_log::ReplicaLog;
 use crate::replication::isr_changes::IsrChangeQueue;
 use crate::replication::isr_checks::IsrChecks;
 use crate::replication::partition::{IsrCounters, ReplicaContext};
+use crate::replication::start_checks::StartChecks;
 use crate::schedule::{self, ScheduleContext};
 use crate::share::ShareManager;
 
@@ -50,6 +51,7 @@ pub(in crate::run) fn replica_manager(
         lag_time_max_ms: config.replication.replica_lag_time_max_ms,
         isr_changes: IsrChangeQueue::default(),
         isr_checks: IsrChecks::default(),
+        start_checks: StartChecks::default(),
         isr_counters: IsrCounters::default(),
     };
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
@@ -116,6 +118,8 @@ pub(super) fn start_replication(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
     tokio::spawn(async move {
         isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
     });
+    let (replicas, controller) = (broker.replicas().clone(), broker.controller().clone());
+    tokio::spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
     let lag_broker = broker.clone();
     tokio::spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());

@@ -1,4 +1,5 @@
-//! A race between threads in `update_hwm_and_isr`, which the single-threaded cluster simulation cannot produce.
+//! A race between threads in `update_hwm_and_isr`, which the single-threaded cluster simulation cannot produce, and
+//! the tagged fields of a fetch.
 
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
@@ -11,6 +12,8 @@ use storage::{
 };
 
 use super::*;
+use crate::replication::fetch_tags::{FollowerTags, LeaderTags};
+use crate::replication::fetcher::follow::Followup;
 use crate::replication::partition::ReplicaContext;
 
 const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
@@ -36,6 +39,7 @@ fn lead(logs: &LogManager) -> Arc<Partition> {
         lag_time_max_ms: 30_000,
         isr_changes: Default::default(),
         isr_checks: Default::default(),
+        start_checks: Default::default(),
         isr_counters: Default::default(),
     };
     shared.epoch.set(1);
@@ -72,6 +76,7 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
                 offset: Offset(1),
                 is_disk_full: false,
                 log_start: Some(Offset::ZERO),
+                tags: Default::default(),
                 is_isr_eligible: true,
             };
             let now_ms = partition.shared.clock.monotonic_ms();
@@ -93,5 +98,102 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
 
         assert_eq!(log.high_watermark(), high_watermark);
         assert_eq!(partition.shared.isr_changes.has_pending(), is_proposed);
+    }
+}
+
+/// Makes `partition` follow broker 1 in `epoch`, and applies a response with one record at `offset`.
+fn receive(partition: &Arc<Partition>, epoch: i32, offset: i64, tags: LeaderTags) -> Followup {
+    partition.update(&PartitionRegistration {
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[1, 2]),
+        leader: Some(BrokerId(1)),
+        leader_epoch: LeaderEpoch(epoch),
+        ..PartitionRegistration::default()
+    });
+    let mut builder = BatchBuilder::new();
+    builder.append(Clock::new().wall_ms(), Some(b"key"), None, &[]).unwrap();
+    let mut batch = builder.build().unwrap().to_vec();
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    let mut data = protocol_codec::messages::fetch::PartitionData {
+        high_watermark: 20,
+        log_start_offset: 0,
+        records: Some(bytes::Bytes::from(batch).into()),
+        ..Default::default()
+    };
+    tags.encode(&mut data);
+    partition.follow(LeaderEpoch(epoch), &data, 0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_appends_no_tombstone_before_it_knows_that_the_topic_is_tiered() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let tiered = Arc::new(LogConfig { remote_storage_enable: true, ..LogConfig::default() });
+    partition.update_config(tiered.clone());
+    let tags = partition.leader_tags(BrokerId(1), Offset::ZERO, Offset::ZERO);
+    for (config, end) in [(Arc::default(), 0), (tiered, 1)] {
+        partition.update_config(config);
+        receive(&partition, 1, 0, tags);
+        assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_below_the_removal_offset_has_one_source() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    for (epoch, removal, end) in
+        [(1, 9, 1), (1, 9, 2), (2, 9, 0), (2, 9, 1), (2, 10, 0), (2, 10, 1)]
+    {
+        let tags = LeaderTags { removal_offset: Some(Offset(removal)), ..LeaderTags::default() };
+        receive(&partition, epoch, log.log_end_offset().0, tags);
+        assert_eq!(log.log_end_offset(), Offset(end), "epoch {epoch}, removal offset {removal}");
+    }
+    assert_eq!(log.removal_offset(), Offset(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_join() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    (0..2).for_each(|_| append_one_record(log));
+    for (uploaded, joins) in [(1, false), (2, true)] {
+        log.set_remote(Some(storage::RemoteRange {
+            start_offset: Offset::ZERO,
+            end_offset: Offset(uploaded),
+            last_epoch: Some(LEADER_EPOCH),
+            min_local_offset: Offset::ZERO,
+            commit_epoch: Some(LEADER_EPOCH),
+        }));
+        let fetch = FollowerFetch {
+            broker_id: BrokerId(2),
+            broker_epoch: 1,
+            offset: Offset(2),
+            log_start: Some(Offset::ZERO),
+            tags: FollowerTags { removal_offset: Some(Offset(2)), ..FollowerTags::default() },
+            is_disk_full: false,
+            is_isr_eligible: true,
+        };
+        partition.follower_fetched(log, fetch, &LastFetch::default()).unwrap();
+        assert_eq!(partition.shared.isr_changes.has_pending(), joins);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_deleted() {
+    for (confirmed, losses) in [(-1, 0), (0, 1)] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        receive(&partition, 1, 0, LeaderTags::default());
+        let data = protocol_codec::messages::fetch::PartitionData {
+            error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+            log_start_offset: 10,
+            barnabas_confirmed_start: confirmed,
+            ..Default::default()
+        };
+        assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
+        assert_eq!(logs.truncations_below_high_watermark(), losses);
     }
 }

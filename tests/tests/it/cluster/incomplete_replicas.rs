@@ -1,0 +1,100 @@
+//! One replica's missing records are not deleted from the others, but deliberate deletions reach all replicas.
+
+use std::fs;
+
+use protocol_codec::messages::delete_records;
+use tests::client::Client;
+use tests::cluster::{Cluster, NODES, wait_until};
+use tests::configs;
+use tests::metrics::{scrape, value};
+use tests::ports::free_port;
+use tests::replica::{start_offset, wait_for_start};
+use tests::runbook::{assign, check_on_every_replica, read_all};
+use tests::schedule::{PartitionClient, Record};
+use tests::topics::create_topic_on;
+
+/// Creates a topic with three records, each in its own segment.
+fn fill(cluster: &Cluster, topic: &str, replicas: &[i32]) {
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    create_topic_on(&mut client, topic, replicas);
+    let mut producer = PartitionClient::new(&cluster.bootstrap(), topic);
+    for digit in ["0", "1", "2"] {
+        producer.write(&[Record::new(digit.repeat(600_000))]);
+    }
+}
+
+const SMALL_SEGMENTS: (&str, &str) = ("log.segment.bytes", "1048576");
+
+#[test]
+fn a_replica_without_its_first_segment_is_repaired_and_deletes_nothing() {
+    let mut cluster = Cluster::new(&[SMALL_SEGMENTS]);
+    let http = format!("127.0.0.1:{}", free_port());
+    cluster.configure(1, "barnabas.http.listeners", &format!("http://{http}"));
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    fill(&cluster, "pair", &[1, 2]);
+    let expected = read_all(&cluster.bootstrap(), "pair");
+    cluster.stop(2);
+    fs::remove_file(cluster.data_of(2).join(format!("pair-0/{:020}.log", 0))).unwrap();
+    cluster.start_all();
+    cluster.wait_until_healthy();
+
+    // The incomplete replica leads, and the complete one takes over.
+    cluster.stop(1);
+    assert_eq!(cluster.leader("pair", 0, 1), 2);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert_eq!(start_offset(&cluster, 1, "pair"), Some(0));
+    assert_eq!(cluster.leader("pair", 0, 2), 1);
+    assert!(read_all(&cluster.bootstrap(), "pair") == expected);
+
+    // One of two copies is never discarded, so the repair needs the third replica that the runbook adds.
+    let incomplete = || value(&scrape(&http), "barnabas_partitions_with_incomplete_replicas");
+    let _ = cluster.broker(1).process().wait_for_line("broker 2 lacks the records below offset 1");
+    assert_eq!((incomplete(), start_offset(&cluster, 2, "pair")), (Some(1.0), Some(1)));
+    assign(&cluster.bootstrap(), "pair", &[NODES.to_vec()]);
+    wait_for_start(&cluster, 2, "pair", 0);
+    wait_until("the repair is complete", || (incomplete() == Some(0.0)).then_some(()));
+    check_on_every_replica(&cluster.bootstrap(), "pair", &expected);
+}
+
+#[test]
+fn only_deletions_that_hold_for_all_replicas_spread() {
+    let mut cluster = Cluster::new(&[SMALL_SEGMENTS, ("log.initial.task.delay.ms", "0")]);
+    cluster.configure(1, "log.retention.check.interval.ms", "50");
+    cluster.configure(1, "log.retention.bytes", "1500000");
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    for topic in ["drifted", "expired", "trimmed"] {
+        fill(&cluster, topic, &NODES);
+    }
+
+    // Only the leader's config deletes the first record. Its replica is repaired once the configs agree.
+    PartitionClient::new(&cluster.bootstrap(), "drifted")
+        .write(&[Record::new("3".repeat(600_000))]);
+    wait_for_start(&cluster, 1, "drifted", 1);
+    let _ = cluster.leader("drifted", 0, 1);
+    let drifted = read_all(&cluster.bootstrap(), "drifted");
+    assert_eq!(drifted.len(), 4);
+    configs::set(&mut client, (configs::TOPIC, "drifted"), &[("retention.bytes", "-1")]);
+    wait_for_start(&cluster, 1, "drifted", 0);
+    check_on_every_replica(&cluster.bootstrap(), "drifted", &drifted);
+
+    // Node 3 misses two deletions, and returns after the limit was raised and the other nodes have restarted.
+    let expected = read_all(&cluster.bootstrap(), "trimmed").split_off(2);
+    cluster.stop(3);
+    configs::set(&mut client, (configs::TOPIC, "expired"), &[("retention.bytes", "1")]);
+    wait_for_start(&cluster, 2, "expired", 2);
+    configs::set(&mut client, (configs::TOPIC, "expired"), &[("retention.bytes", "-1")]);
+    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+    let topics = vec![delete_records::DeleteRecordsTopic { name: "trimmed".into(), partitions }];
+    let response = client.call(2, &delete_records::Request { topics, timeout_ms: 30_000 });
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 2, "{response:?}");
+    cluster.stop_together(&[1, 2]);
+    cluster.start_all();
+    for topic in ["expired", "trimmed"] {
+        wait_for_start(&cluster, 3, topic, 2);
+        check_on_every_replica(&cluster.bootstrap(), topic, &expected);
+    }
+}

@@ -1,0 +1,133 @@
+//! Enabling and stopping tiering while the replicas of a partition have different local logs.
+
+use tests::cluster::NODES;
+use tests::configs::{self, TOPIC};
+use tests::replica::{has_removed, start_offset, wait_for_start};
+use tests::runbook::{assign, check_on_every_replica, on_every_replica, read_all};
+use tests::schedule::{PartitionClient, Record};
+use tests::topics::create_topic_on;
+
+use super::*;
+use crate::commands::run_cli;
+
+const ENABLE: &str = "remote.storage.enable=true retention.ms=-1";
+const DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true --yes";
+
+fn set(cluster: &Cluster, topic: &str, configs: &str) {
+    let _ = run_cli(&cluster.bootstrap(), &format!("config set --topic {topic} {configs}")).ok();
+}
+
+/// The runbook "Stop tiering". Node 3 is replaced first, so it has none of the uploaded records on its disk.
+#[test]
+fn stopping_keeps_the_records_that_any_replica_has() {
+    let bucket = TestBucket::directory();
+    let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.max.lag.ms", "100")]);
+    cluster.wait_until_healthy();
+    let (bootstrap, topics) = (cluster.bootstrap(), ["follows", "leads", "toggled"]);
+    for topic in topics {
+        create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), topic, &NODES);
+        set(&cluster, topic, ENABLE);
+        let mut leader = connect_to_leader(&cluster, (topic, 0));
+        produce(&mut leader, (topic, 0), 0..100);
+        wait_until_uploaded(&mut leader, (topic, 0), 100);
+    }
+    let expected = read_all(&bootstrap, "follows");
+    assert_eq!(expected.len(), 100);
+    cluster.stop(3);
+    cluster.wipe(3);
+    cluster.start_all();
+    set(
+        &cluster,
+        "follows",
+        "remote.log.copy.disable=true local.retention.ms=-2 local.retention.bytes=-2",
+    );
+    check_on_every_replica(&bootstrap, "follows", &expected);
+
+    for topic in ["leads", "toggled"] {
+        assign(&bootstrap, topic, &[vec![3, 1, 2]]);
+    }
+    topics.iter().for_each(|topic| set(&cluster, topic, DISABLE));
+    // The first upload of the incomplete leader must not commit its start offset.
+    set(&cluster, "toggled", ENABLE);
+    wait_until("a complete replica leads", || {
+        assert_ne!(start_offset(&cluster, 1, "leads"), Some(100), "node 1 has deleted its records");
+        (read_all(&bootstrap, "leads") == expected).then_some(())
+    });
+    wait_until_uploaded_by_any(&cluster, "toggled", 100);
+    for topic in topics {
+        wait_for_start(&cluster, 3, topic, 0);
+        check_on_every_replica(&bootstrap, topic, &expected);
+    }
+
+    set(&cluster, "toggled", DISABLE);
+    bucket.wait_until_empty("topics/");
+    cluster.stop_together(&NODES);
+    NODES.into_iter().for_each(|id| cluster.configure(id, "barnabas.tier.url", ""));
+    cluster.start_all();
+    wait_for_start(&cluster, 3, "toggled", 0);
+    check_on_every_replica(&bootstrap, "toggled", &expected);
+}
+
+/// Like [`wait_until_uploaded`], but follows leader changes.
+fn wait_until_uploaded_by_any(cluster: &Cluster, topic: &str, end_offset: i64) {
+    wait_until(&format!("{topic} is uploaded up to {end_offset}"), || {
+        let last =
+            list_offset(&mut connect_to_leader(cluster, (topic, 0)), (topic, 0), LATEST_TIERED);
+        last.ok().filter(|last| last + 1 >= end_offset)
+    });
+}
+
+#[test]
+fn a_key_that_only_followers_have_compacted_stays_deleted() {
+    const NAME: &str = "formerly-compacted";
+    let bucket = TestBucket::directory();
+    let extra = [("log.cleaner.backoff.ms", "50"), ("log.segment.bytes", "1048576")];
+    let mut cluster = Cluster::new(&properties(&bucket, &extra));
+    cluster.configure(1, "log.cleaner.enable", "false");
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    let (bootstrap, mut client) = (cluster.bootstrap(), Client::connect(&cluster.bootstrap_of(1)));
+    create_topic_on(&mut client, NAME, &NODES);
+    let mut writer = PartitionClient::new(&bootstrap, NAME);
+    // The large records keep the value and its tombstone in separate segments.
+    let large = |key: &str| Record::new("x".repeat(700_000)).key(key);
+    writer.write(&[large("first"), Record::new("value").key("deleted")]);
+    writer.write(&[large("second")]);
+    let tombstone = writer.write(&[Record::tombstone("deleted")]);
+    set(
+        &cluster,
+        NAME,
+        "cleanup.policy=compact delete.retention.ms=0 min.cleanable.dirty.ratio=0 segment.ms=1",
+    );
+    wait_until("the followers have removed the tombstone", || {
+        writer.write(&[Record::new("").key("filler")]);
+        [2, 3].into_iter().all(|id| has_removed(&cluster, id, NAME, tombstone)).then_some(())
+    });
+
+    // These limits make only the segment with the value due for an upload.
+    configs::set(
+        &mut client,
+        (TOPIC, NAME),
+        &[("cleanup.policy", "delete"), ("retention.ms", "-1")],
+    );
+    let tiering = [
+        ("remote.storage.enable", "true"),
+        ("local.retention.bytes", "500000"),
+        ("remote.copy.lag.ms", "-1"),
+    ];
+    configs::set(&mut client, (TOPIC, NAME), &tiering);
+    wait_until_uploaded(&mut client, (NAME, 0), 2);
+    on_every_replica(&bootstrap, NAME, |leader| {
+        wait_until_only_remote(&mut Client::connect(&cluster.bootstrap_of(leader)), (NAME, 0), 2);
+        let records = read_all(&bootstrap, NAME);
+        let has_value = |key: &str| {
+            let last = records.iter().rfind(|record| record.key.as_deref() == Some(key.as_bytes()));
+            last.is_some_and(|record| record.value.is_some())
+        };
+        assert_eq!(
+            ["first", "second", "deleted"].map(has_value),
+            [true, true, false],
+            "leader {leader}"
+        );
+    });
+}
