@@ -108,6 +108,7 @@ fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client> {
     let mut clients = node.links.0.lock();
     if clients.get(&(id, link)).is_none_or(|client| *client.address() != address) {
         let purpose = match link {
+            Link::Backups => "backups".to_owned(),
             Link::Coordinators => "coordinators".to_owned(),
             Link::Produce => format!("writer-{}", image.brokers.get(node.node_id)?.incarnation_id),
         };
