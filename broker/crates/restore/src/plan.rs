@@ -207,7 +207,14 @@ impl Inputs<'_> {
                 for (index, offset, _) in &mut partitions {
                     let known = known_ends.entry((topic.id, *index)).or_default();
                     *known = (*known).max(*offset);
-                    let end = self.pointer((topic.id, *index)).unwrap_or_default().end_offset.0;
+                    let pointer = self.pointer((topic.id, *index)).unwrap_or_default();
+                    let (start, end) = (pointer.start_offset.0, pointer.end_offset.0);
+                    // If the bucket lacks the oldest segments, `auto.offset.reset` could skip the others too.
+                    let previous_start =
+                        self.backup.image.tier.pointer((topic.id, *index)).start_offset;
+                    if (previous_start.0..start).contains(offset) {
+                        *offset = start;
+                    }
                     if *offset > end {
                         *offset = end;
                         clamped.insert(group.clone());

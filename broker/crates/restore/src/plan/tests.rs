@@ -71,6 +71,16 @@ fn offsets_are_clamped_and_those_of_unknown_partitions_are_dropped() {
 }
 
 #[test]
+fn an_offset_in_a_missing_segment_moves_to_the_restored_start_offset() {
+    let backup = &backup(vec![group("g", ORDERS, 0, 5)]);
+    let pointer = backup.image.tier.pointer((ORDERS, 0)).starting_at(Offset(30));
+    let manifests = &Manifests { newer: [((ORDERS, 0), pointer)].into(), ..Manifests::default() };
+    let (current, topic_defaults) = (&image(&[]), &TopicDefaults::new());
+    let plan = Inputs { backup, manifests, current, topic_defaults, generation: 2 }.plan().unwrap();
+    assert_eq!(plan.groups, [group("g", ORDERS, 0, 30)]);
+}
+
+#[test]
 fn two_restores_of_one_backup_share_no_epoch_or_producer_id() {
     let backup = backup(Vec::new());
     let epoch =
