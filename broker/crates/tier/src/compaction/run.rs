@@ -92,7 +92,8 @@ impl Plan {
         {
             let (complete, _) =
                 segments.split_at(segments.partition_point(|it| it.end_offset <= open));
-            let (first_dirty, now_ms) = (self.dirty.offsets.start, self.target.tier.wall_ms());
+            let (first_dirty, now_ms) =
+                (self.dirty.offsets.start, self.target.tier.now().earliest_ms);
             self.dirty =
                 DirtyRange::of(complete, self.start_offset, first_dirty, &self.config, now_ms);
         }
