@@ -113,6 +113,10 @@ impl Partition {
                 }
                 Followup::Truncate { to }
             }
+            // This response may have been delayed while another fetcher completed the copy and rejoined the ISR.
+            _ if leader.tags.must_recopy && self.replication().is_in_sync_here => {
+                Followup::Backoff(RETRY_BACKOFF)
+            }
             FollowerAction::StartAt(_) if leader.tags.must_recopy => self.restart(
                 log,
                 &leader,

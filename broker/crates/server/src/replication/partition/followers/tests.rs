@@ -197,3 +197,27 @@ async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_
         assert_eq!(logs.truncations_below_high_watermark(), losses);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_follower_outside_the_isr_discards_its_log() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    receive(&partition, 1, 0, LeaderTags::default());
+    let data = protocol_codec::messages::fetch::PartitionData {
+        error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+        log_start_offset: 0,
+        barnabas_recopy: true,
+        ..Default::default()
+    };
+    for (isr, end) in [(&[0, 1, 2][..], 1), (&[1, 2], 0)] {
+        partition.update(&PartitionRegistration {
+            replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+            isr: BrokerId::list_from_wire(isr),
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(1),
+            ..PartitionRegistration::default()
+        });
+        partition.follow(LeaderEpoch(1), &data, 0);
+        assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end), "ISR {isr:?}");
+    }
+}
