@@ -150,7 +150,8 @@ impl Partition {
             partition = %log.topic_partition(), epoch = leader.epoch.0, end = log.log_end_offset().0,
             "Truncating the log fully and starting at offset {offset}: {cause}"
         );
-        let wall_ms = self.trusted_wall_ms();
+        // A broker that returns after a long time fetches before its clock is confirmed.
+        let wall_ms = Some(self.estimated_wall_ms());
         let job = move || {
             // A log that lacks the newer records cannot determine whether the leader has applied `retention.bytes`.
             let unexpired_from = leader.tags.confirmed_start.filter(|_| {

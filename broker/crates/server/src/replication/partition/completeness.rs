@@ -166,8 +166,13 @@ impl Partition {
         log.confirmed_start_offset() > confirmed
     }
 
+    /// Returns the most likely time in epoch milliseconds, even while the system clock is suspect.
+    pub(crate) fn estimated_wall_ms(&self) -> i64 {
+        self.shared.clock.estimate_ms()
+    }
+
     /// Returns the time in epoch milliseconds, or `None` while the system clock is suspect.
-    pub(crate) fn trusted_wall_ms(&self) -> Option<i64> {
+    fn trusted_wall_ms(&self) -> Option<i64> {
         let now = self.shared.clock.read();
         (now.earliest_ms == now.latest_ms).then_some(now.earliest_ms)
     }

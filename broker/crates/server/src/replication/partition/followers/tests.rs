@@ -3,6 +3,7 @@
 
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
+use broker_common::clock::trust::Trust;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Uuid};
 use storage::fs::MemFs;
@@ -30,12 +31,16 @@ fn open_logs() -> LogManager {
 
 /// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
 fn lead(logs: &LogManager) -> Arc<Partition> {
+    lead_with_clock(logs, Clock::new())
+}
+
+fn lead_with_clock(logs: &LogManager, clock: Clock) -> Arc<Partition> {
     let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
     let shared = ReplicaContext {
         node_id: BrokerId(0),
         epoch: BrokerEpoch::default(),
-        clock: Clock::new(),
+        clock,
         lag_time_max_ms: 30_000,
         isr_changes: Default::default(),
         isr_checks: Default::default(),
@@ -220,4 +225,24 @@ async fn only_a_follower_outside_the_isr_discards_its_log() {
         partition.follow(LeaderEpoch(1), &data, 0);
         assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end), "ISR {isr:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_follower_reports_no_loss_of_expired_records_before_its_clock_is_confirmed() {
+    let logs = open_logs();
+    let unconfirmed = Clock::checked(Trust { is_enabled: true, ..Trust::default() });
+    let partition = lead_with_clock(&logs, unconfirmed);
+    let log = partition.log().unwrap();
+    append_one_record(log);
+    log.set_committed(CommitLimit::UpTo(Offset(1)));
+    log.become_follower(LeaderEpoch(1));
+    assert_eq!(log.high_watermark(), Offset(1));
+    let data = protocol_codec::messages::fetch::PartitionData {
+        error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+        log_start_offset: 10,
+        barnabas_confirmed_start: 0,
+        ..Default::default()
+    };
+    assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
+    assert_eq!(logs.truncations_below_high_watermark(), 0);
 }
