@@ -49,6 +49,8 @@ pub(super) struct DeletableSegments {
 /// The rules that select the segments to delete.
 #[derive(Debug)]
 struct RetentionLimits {
+    /// The size of the log that counts against `bytes`.
+    size: u64,
     /// Segments that end at or before this offset are deleted.
     start_offset: Offset,
     /// `bytes` and `ms` apply only to segments that end at or before this offset.
@@ -310,6 +312,7 @@ impl Log {
         if !config.remote_storage_enable && remote.is_none() {
             let limit = |limit| if config.cleanup_policy.delete { limit } else { -1 };
             return Ok(RetentionLimits {
+                size: self.size_for_retention(config)?,
                 start_offset: self.log_start_offset(),
                 end_offset: Offset::MAX,
                 bytes: limit(config.retention_bytes),
@@ -321,6 +324,7 @@ impl Log {
         let expired_end =
             remote.map_or(Offset::MAX, |range| range.start_offset.max(self.stored_start_offset()));
         let mut limits = RetentionLimits {
+            size: self.size(),
             start_offset: self.log_start_offset().min(expired_end),
             end_offset: Offset::ZERO,
             bytes: config.effective_local_retention_bytes(),
@@ -337,6 +341,17 @@ impl Log {
         Ok(limits)
     }
 
+    /// Returns the size that counts against `retention.bytes`. A replicated log omits its uncommitted records, because
+    /// a follower that does not have them yet would conclude that the deleted records are missing by mistake.
+    fn size_for_retention(&self, config: &LogConfig) -> Result<u64, SegmentError> {
+        let size = self.size();
+        let is_above_limit = u64::try_from(config.retention_bytes).is_ok_and(|limit| size > limit);
+        if !is_above_limit || !self.is_replicated.load(Ordering::Acquire) {
+            return Ok(size);
+        }
+        Ok(size.saturating_sub(self.size_from(self.high_watermark())?))
+    }
+
     fn deletable_of(
         &self,
         segments: &[Arc<Segment>],
@@ -346,7 +361,7 @@ impl Log {
         let end = self.end.load();
         let high_watermark = self.high_watermark();
         let limit = u64::try_from(limits.bytes).ok();
-        let mut excess = limit.and_then(|limit| self.size().checked_sub(limit));
+        let mut excess = limit.and_then(|limit| limits.size.checked_sub(limit));
         let mut deletable = DeletableSegments { segments: Vec::new(), end_offset: end.offset };
         for (segment, next_base) in with_next_base(segments, 0) {
             let end_offset = next_base.unwrap_or(end.offset);

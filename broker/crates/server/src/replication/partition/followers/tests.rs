@@ -246,3 +246,17 @@ async fn a_returning_follower_reports_no_loss_of_expired_records_before_its_cloc
     assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
     assert_eq!(logs.truncations_below_high_watermark(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn records_that_an_in_sync_follower_lacks_do_not_count_against_retention_bytes() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    log.update_config(LogConfig { retention_bytes: 1, segment_bytes: 100, ..LogConfig::default() });
+    (0..2).for_each(|_| append_one_record(log));
+    for (committed, start) in [(1, 0), (2, 1)] {
+        log.set_committed(CommitLimit::UpTo(Offset(committed)));
+        log.delete_old_segments(0).unwrap();
+        assert_eq!(log.log_start_offset(), Offset(start), "high watermark {committed}");
+    }
+}
