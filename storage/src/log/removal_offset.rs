@@ -16,7 +16,7 @@ use super::truncate::TruncateError;
 use crate::fs::{read_file, replace_file};
 use crate::segment::SegmentError;
 
-/// The file with the removal offset. Only logs that lack a tombstone or a marker have one.
+/// The file with the removal offset. A log that has never been compacted has none.
 pub(super) const REMOVAL_OFFSET_FILE: &str = "barnabas-removal-offset";
 
 const VERSION: u8 = 0;
@@ -64,6 +64,20 @@ impl Log {
             self.dir().handle_write_error(&source, &format!("write of {}", path.display()));
             SegmentError::Io { path, source }.into()
         })
+    }
+
+    /// Creates the file of a replicated log if it is missing. Call it before the first dirty offset advances, which a
+    /// startup would otherwise use instead, so that each lagging follower would discard its log.
+    pub(crate) fn store_removal_offset(&self) {
+        let _no_sync = self.sync_lock.lock();
+        let path = self.path().join(REMOVAL_OFFSET_FILE);
+        if self.is_replicated.load(Ordering::Acquire)
+            && self.lock_to_write().is_ok()
+            && !self.fs().exists(&path).unwrap_or(false)
+            && let Err(error) = self.raise_removal_offset(Offset::ZERO)
+        {
+            self.dir().handle_write_error(&error, &format!("write of {}", path.display()));
+        }
     }
 
     /// Durably raises the removal offset. The caller holds `sync_lock`, which excludes a move and the deletion.

@@ -133,6 +133,7 @@ impl LogManager {
         if !log.sync_partition_dir() {
             return;
         }
+        log.store_removal_offset();
         log.set_first_dirty_offset(offset);
         if let Some((index, dir)) = self.dir_of(log) {
             self.write_cleaner_offsets(index, dir);

@@ -102,3 +102,26 @@ fn a_restored_node_revives_no_key_transaction_or_cancelled_record() {
     check_on_every_replica(&bootstrap, "plain", &plain);
     assert!(!cluster.broker(3).process().output().contains("Truncated below the high watermark"));
 }
+
+#[test]
+fn a_follower_that_has_missed_no_tombstone_keeps_its_log_after_the_leader_restarts() {
+    let mut cluster = Cluster::start(&[("log.cleaner.backoff.ms", "50")]);
+    cluster.wait_until_healthy();
+    create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "keys", 1, EAGER_COMPACTION);
+    let mut writer = PartitionClient::new(&cluster.bootstrap(), "keys");
+    writer.write(&[Record::new("x").key("kept")]);
+    cluster.stop(3);
+    let filler = [Record::new("x").key("filler")];
+    // The second round ensures that the first compaction has been checkpointed.
+    for _ in 0..2 {
+        let offset = writer.write(&filler);
+        wait_until(&format!("offset {offset} is removed"), || {
+            writer.write(&filler);
+            [1, 2].into_iter().all(|id| has_removed(&cluster, id, "keys", offset)).then_some(())
+        });
+    }
+    cluster.stop_together(&[1, 2]);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert!(!cluster.broker(3).process().output().contains("Truncating the log fully"));
+}
