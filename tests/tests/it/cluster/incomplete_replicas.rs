@@ -9,7 +9,7 @@ use tests::configs;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::replica::{start_offset, wait_for_start};
-use tests::runbook::{assign, check_on_every_replica, read_all};
+use tests::runbook::{assign, check_on_every_replica, read_all, start_reassignment};
 use tests::schedule::{PartitionClient, Record};
 use tests::topics::create_topic_on;
 
@@ -97,4 +97,29 @@ fn only_deletions_that_hold_for_all_replicas_spread() {
         wait_for_start(&cluster, 3, topic, 2);
         check_on_every_replica(&cluster.bootstrap(), topic, &expected);
     }
+}
+
+/// Starts a cluster in which node 1 leads the topic `pair`, and the follower on node 2 lacks offset 0.
+fn start_with_incomplete_follower() -> Cluster {
+    let mut cluster = Cluster::start(&[
+        SMALL_SEGMENTS,
+        ("offsets.topic.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "pair", &[1, 2]);
+    cluster.stop(2);
+    fs::remove_file(cluster.data_of(2).join(format!("pair-0/{:020}.log", 0))).unwrap();
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    cluster
+}
+
+#[test]
+fn a_reassignment_does_not_remove_the_only_complete_replica() {
+    let cluster = start_with_incomplete_follower();
+    start_reassignment(&cluster.bootstrap(), "pair", &[vec![2]]);
+    let _ = cluster.broker(1).process().wait_for_line("Requesting the leadership");
+    assert_eq!(cluster.leader("pair", 0, 2), 1);
+    assert_eq!(read_all(&cluster.bootstrap(), "pair").len(), 3);
 }

@@ -94,12 +94,15 @@ impl Partition {
     /// Returns whether a follower with earlier records may soon replace this leader. A consumer must then not be sent to
     /// the log start offset, because it would skip those records.
     pub(crate) fn awaits_takeover(&self, log: &Log) -> bool {
-        let start = log.log_start_offset();
-        log.confirmed_start_offset() < start
+        self.is_start_in_doubt(log) && self.low_watermark(log) < Some(log.log_start_offset())
+    }
+
+    /// Returns the result of [`Partition::awaits_takeover`] if an in-sync follower may start earlier. It takes no lock.
+    pub(super) fn is_start_in_doubt(&self, log: &Log) -> bool {
+        log.confirmed_start_offset() < log.log_start_offset()
             && self.shared.clock.monotonic_ms()
                 < self.completeness.takeover_until_ms.load(Ordering::SeqCst)
             && !log.is_start_expired()
-            && self.low_watermark(log) < Some(start)
     }
 
     /// Records the leader's log start offset if it is not confirmed, or zero.

@@ -193,7 +193,11 @@ impl Partition {
             leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
             leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
         });
-        if let Some(target) = state.flush_target(offsets(log), min_isr) {
+        // The fsync completes a reassignment, which must not remove a follower that is about to take over.
+        if let Some(target) = state.flush_target(offsets(log), min_isr)
+            && !(self.is_start_in_doubt(log)
+                && state.low_watermark() < Some(log.log_start_offset()))
+        {
             let partition = Arc::downgrade(self);
             log.request_sync(move || {
                 if let Some(partition) = partition.upgrade() {
