@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use protocol_codec::messages::delete_records;
+use protocol_codec::messages::{delete_records, elect_leaders};
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs;
@@ -11,6 +11,7 @@ use tests::ports::free_port;
 use tests::replica::{start_offset, wait_for_start};
 use tests::runbook::{assign, check_on_every_replica, read_all, start_reassignment};
 use tests::schedule::{PartitionClient, Record};
+use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic_on;
 
 /// Creates a topic with three records, each in its own segment.
@@ -117,9 +118,37 @@ fn start_with_incomplete_follower() -> Cluster {
 
 #[test]
 fn a_reassignment_does_not_remove_the_only_complete_replica() {
-    let cluster = start_with_incomplete_follower();
+    let mut cluster = start_with_incomplete_follower();
     start_reassignment(&cluster.bootstrap(), "pair", &[vec![2]]);
     let _ = cluster.broker(1).process().wait_for_line("Requesting the leadership");
     assert_eq!(cluster.leader("pair", 0, 2), 1);
     assert_eq!(read_all(&cluster.bootstrap(), "pair").len(), 3);
+}
+
+#[test]
+fn a_share_group_skips_no_record_while_an_incomplete_replica_leads() {
+    let mut cluster = start_with_incomplete_follower();
+    let connect = |id| Client::connect(&cluster.bootstrap_of(id));
+    start_from_earliest(&mut connect(1), "pair");
+    let mut coordinator = connect(cluster.coordinator("pair", -1));
+    let [mut on_complete, mut on_incomplete] =
+        [1, 2].map(|id: u8| ShareMember::join(&mut coordinator, connect(id.into()), "pair", id));
+    start_reassignment(&cluster.bootstrap(), "pair", &[vec![2, 1]]);
+    let elect =
+        elect_leaders::Request { election_type: 0, topic_partitions: None, timeout_ms: 30_000 };
+    let epoch = || Some(cluster.metadata(2, Some("pair"))?.topics[0].partitions[0].leader_epoch);
+    let before = wait_until("the leader epoch is known", epoch);
+    let _ = connect(2).call(2, &elect);
+    wait_until("node 2 has been elected", || epoch().filter(|now| *now > before));
+
+    // The takeover ends this fetch.
+    on_incomplete.start_waiting();
+    assert_eq!(acquired(&on_incomplete.finish_waiting().unwrap()), 0);
+    let _ = cluster.broker(1).process().wait_for_line("Requesting the leadership");
+    wait_until("node 1 leads again", || {
+        let leader = cluster.metadata(1, Some("pair"))?.topics[0].partitions[0].leader_id;
+        (leader == 1).then_some(())
+    });
+    let response = on_complete.get(Acknowledge::Accept);
+    assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset, 0);
 }

@@ -97,6 +97,13 @@ impl Partition {
         self.is_start_in_doubt(log) && self.low_watermark(log) < Some(log.log_start_offset())
     }
 
+    /// Returns the offset below which a share group may skip all records. It is below the log start offset while
+    /// [`Partition::awaits_takeover`] is true.
+    pub(crate) fn deleted_end(&self, log: &Log) -> Offset {
+        let start = log.log_start_offset();
+        if self.awaits_takeover(log) { log.confirmed_start_offset() } else { start }
+    }
+
     /// Returns the result of [`Partition::awaits_takeover`] if an in-sync follower may start earlier. It takes no lock.
     pub(super) fn is_start_in_doubt(&self, log: &Log) -> bool {
         log.confirmed_start_offset() < log.log_start_offset()

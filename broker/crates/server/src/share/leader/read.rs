@@ -113,8 +113,7 @@ impl ShareLeader {
             if leadership.epoch != self.epoch {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
-            let log_start = log.log_start_offset();
-            let Some(from) = self.next_offset(now_ms, log_start)? else {
+            let Some(from) = self.next_offset(now_ms, log)? else {
                 return Ok(FetchedRecords::default());
             };
             if from >= log.high_watermark() {
@@ -163,7 +162,7 @@ impl ShareLeader {
         tier: Option<&Arc<Tier>>,
     ) -> Result<Option<usize>, ErrorCode> {
         let (log, _) = self.partition.leader_log(None).map_err(|error| error.error_code())?;
-        let Some(from) = self.next_offset(now_ms, log.log_start_offset())? else { return Ok(None) };
+        let Some(from) = self.next_offset(now_ms, log)? else { return Ok(None) };
         if from >= log.high_watermark() {
             return Ok(Some(0));
         }
@@ -188,14 +187,16 @@ impl ShareLeader {
         limits.run(&self.partition, log, tier)
     }
 
-    /// Returns the first acquirable offset, or `None` if there is none or the state is still loading.
-    fn next_offset(&self, now_ms: i64, log_start: Offset) -> Result<Option<Offset>, ErrorCode> {
+    /// Returns the first acquirable offset, or `None` if there is none, only a follower has its record, or the state is
+    /// still loading.
+    fn next_offset(&self, now_ms: i64, log: &Log) -> Result<Option<Offset>, ErrorCode> {
         if matches!(*self.stage.lock(), super::LeaderStage::New | super::LeaderStage::Loading) {
             return Ok(None);
         }
+        let (log_start, deleted_end) = (log.log_start_offset(), self.partition.deleted_end(log));
         self.serving(|serving| {
-            serving.partition.log_starts_at(log_start.0);
-            Ok(serving.partition.next_offset(now_ms).map(Offset))
+            serving.partition.log_starts_at(deleted_end.0);
+            Ok(serving.partition.next_offset(now_ms).map(Offset).filter(|next| *next >= log_start))
         })
     }
 }
