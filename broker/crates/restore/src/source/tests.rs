@@ -158,7 +158,8 @@ async fn a_resumed_restore_keeps_its_backup_unless_another_cluster_took_over() {
 
     let metadata = format::encode_metadata(&image(1), &format::MetadataHeader::default()).unwrap();
     let offsets = |group: &str| {
-        format::encode(&[GroupOffsets { group: group.into(), topics: Vec::new() }]).unwrap()
+        format::encode(&[GroupOffsets { group: group.into(), is_share: false, topics: Vec::new() }])
+            .unwrap()
     };
     store.insert("metadata/2-1-9-0", metadata.clone());
     store.insert("metadata/2-1-10-0", metadata.clone());
