@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
-use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
+use raft::eraftpb::{Entry, EntryType, Message, Snapshot};
 use raft::{RawNode, StateRole};
 
 use super::access_propagation::AccessPropagation;
@@ -34,7 +34,7 @@ use crate::config::ControllerConfig;
 use crate::config_rules::ConfigRules;
 use crate::error::ControllerError;
 use crate::image::voters::Voter;
-use crate::image::{LogPosition, MetadataImage, history_of};
+use crate::image::{LogPosition, MetadataImage};
 use crate::log_reports::LogReports;
 use crate::mutation_quota::MutationBuckets;
 use crate::publisher::{Publication, Reply};
@@ -236,6 +236,7 @@ impl RaftNode {
             return Ok(());
         }
         if recovery::is_recovery_message(&message) {
+            self.check_history(message.term.cast_unsigned())?;
             self.step_recovery(from, &message);
             return Ok(());
         }
@@ -255,15 +256,7 @@ impl RaftNode {
             return Ok(());
         }
         self.contacts.record_message(message.from, from);
-        let is_from_leader = matches!(
-            message.get_msg_type(),
-            MessageType::MsgHeartbeat | MessageType::MsgAppend | MessageType::MsgSnapshot
-        );
-        let own = self.raw.store().store.last();
-        if is_from_leader && own.index > 0 && own.history() < history_of(message.term) {
-            // Raft would detect that locally committed entries are not committed, and panic.
-            return Err(RaftNodeError::Diverged);
-        }
+        self.check_history(message.term)?;
         self.detect_lost_entries(&message)?;
         self.await_slow_vote(&message);
         if !self.recovery.may_receive(&message) {

@@ -25,6 +25,7 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Message, MessageType};
 
 use super::node::{RaftNode, RaftNodeError};
+use crate::image::history_of;
 use crate::image::voters::VoterSet;
 use crate::record::encoding;
 
@@ -121,6 +122,18 @@ impl RaftNode {
     pub(super) fn is_recovering_sole_voter(&self) -> bool {
         !matches!(self.recovery.phase, RecoveryPhase::Done)
             && self.image.voters.is_sole_voter(self.local_voter())
+    }
+
+    /// Fails if a peer's `term` shows that an unsafe recovery has superseded this node's log. Former voters must not
+    /// adopt that term, because they could then elect one of themselves and overwrite the recovered log.
+    pub(super) fn check_history(&mut self, term: u64) -> Result<(), RaftNodeError> {
+        let store = &mut self.raw.mut_store().store;
+        if store.last().index == 0 || store.last().history() >= history_of(term) {
+            return Ok(());
+        }
+        // After a restart, this node votes only when the recovered node has responded, which fails here again.
+        store.set_restored(true)?;
+        Err(RaftNodeError::Diverged)
     }
 
     /// Handles a probe or the response to one.

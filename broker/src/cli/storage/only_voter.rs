@@ -1,8 +1,11 @@
 //! `barnabas storage only-voter`: unsafe recovery of a metadata quorum that has lost its majority.
 
 use std::fmt::Write as _;
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
+use std::time::Duration;
 
+use broker_common::address::Address;
 use broker_config::{BrokerConfig, Sources};
 use broker_server::run::settings;
 use clap::Args;
@@ -16,6 +19,9 @@ use storage::{LockedDirs, MetadataLocation};
 /// The maximum number of partitions to list by name.
 const LISTED_MAX: usize = 10;
 
+/// A former voter that accepts no connection within this time counts as stopped.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OnlyVoterArgs {
     /// The server.properties file of this node.
@@ -23,6 +29,9 @@ pub(in crate::cli) struct OnlyVoterArgs {
     /// Show what would be lost without changing anything.
     #[arg(long)]
     dry_run: bool,
+    /// Continue even if the address of another voter accepts connections, for example because of a proxy.
+    #[arg(long)]
+    force: bool,
     /// Set a config, overriding the file and the environment. May be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
@@ -33,12 +42,13 @@ pub(in crate::cli) struct OnlyVoterArgs {
 pub(in crate::cli) struct OnlyVoter {
     sources: Sources,
     dry_run: bool,
+    force: bool,
 }
 
 impl OnlyVoterArgs {
     pub(in crate::cli) fn into_command(self, environment: Vec<(String, String)>) -> OnlyVoter {
-        let Self { file, dry_run, overrides } = self;
-        OnlyVoter { sources: Sources { file, overrides, environment }, dry_run }
+        let Self { file, dry_run, force, overrides } = self;
+        OnlyVoter { sources: Sources { file, overrides, environment }, dry_run, force }
     }
 }
 
@@ -60,10 +70,38 @@ impl OnlyVoter {
         let survivor = UnsafeRecovery::prepare(&store, me).map_err(failed)?;
         let report = report(&survivor, me.node_id, self.dry_run);
         if !self.dry_run {
+            if !self.force {
+                check_stopped(&survivor, &config)?;
+            }
             survivor.execute(&mut store).map_err(failed)?;
         }
         Ok(report)
     }
+}
+
+/// Fails if another voter is still running, because the recovery would then create a second cluster.
+fn check_stopped(survivor: &UnsafeRecovery, config: &BrokerConfig) -> Result<(), String> {
+    let accepts = |address: &Address| {
+        let mut resolved = (&*address.host, address.port).to_socket_addrs().into_iter().flatten();
+        resolved.any(|at| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).is_ok())
+    };
+    for id in survivor.lost_voters() {
+        let listed = config.controller.quorum.iter().find(|node| node.node_id == Some(*id));
+        let registered = || {
+            let at = survivor.image().controllers.get(*id)?.endpoint.clone()?;
+            Some(Address::new(at.host, at.port))
+        };
+        if let Some(address) =
+            listed.map(|node| node.address.clone()).or_else(registered).filter(accepts)
+        {
+            return Err(format!(
+                "voter {id} still accepts connections at {address}, but all other voters must be \
+                 stopped. If it has its data, start this node to restore the quorum. Otherwise stop \
+                 it, or pass --force if the address belongs to a proxy"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Describes the change and the data that is lost.

@@ -9,7 +9,8 @@ use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::environment::barnabas_binary;
 use tests::ports::free_port;
-use tests::tool::{output_of, run};
+use tests::runbook::{Record, check_on_every_replica, read_all};
+use tests::tool::{ToolOutput, kcat, output_of, run};
 
 use super::{create_topic, others, wait_for_topic};
 use crate::commands::run_cli;
@@ -121,23 +122,72 @@ fn kafka_tool_adds_and_removes_voters() {
     fourth.stop();
 }
 
-#[test]
-fn sole_survivor_recovers_the_quorum() {
-    let mut cluster = Cluster::start(&[]);
+/// Starts a cluster, and returns it with the records of its topic `survives`.
+fn cluster_with_records() -> (Cluster, Vec<Record>) {
+    let cluster = Cluster::start(&[]);
     cluster.wait_until_healthy();
     create_topic(&cluster, 1, "survives");
     wait_for_topic(&cluster, 2, "survives");
+    let arguments = "-P -t survives -X enable.idempotence=true -X sticky.partitioning.linger.ms=0";
+    let _ = kcat(&cluster.bootstrap(), arguments, &"record\n".repeat(100));
+    let records = read_all(&cluster.bootstrap(), "survives");
+    assert_eq!(records.len(), 100);
     cluster.wait_until_healthy();
-    NODES.into_iter().for_each(|id| cluster.kill(id));
+    (cluster, records)
+}
+
+fn only_voter(cluster: &Cluster, options: &[&str]) -> ToolOutput {
+    let mut command = Command::new(barnabas_binary());
+    output_of(
+        command.args(["storage", "only-voter"]).arg(cluster.properties_of(2)).args(options),
+        "",
+    )
+}
+
+/// Follows "The controller quorum is lost" in docs/OPERATIONS.md.
+#[test]
+fn sole_survivor_recovers_the_quorum() {
+    let (mut cluster, records) = cluster_with_records();
+    [2, 1].into_iter().for_each(|id| cluster.kill(id));
+    let rejected = only_voter(&cluster, &[]).failed();
+    assert!(rejected.contains("voter 3 still accepts connections"), "{rejected}");
+    cluster.kill(3);
     [1, 3].into_iter().for_each(|id| cluster.wipe(id));
 
-    let mut command = Command::new(barnabas_binary());
-    command.args(["storage", "only-voter"]).arg(cluster.properties_of(2));
-    let output = output_of(&mut command, "").ok();
+    assert!(only_voter(&cluster, &["--dry-run"]).ok().contains("Node 2 would be the only voter"));
+    let output = only_voter(&cluster, &[]).ok();
     assert!(output.contains("Node 2 is the only voter"), "{output}");
     cluster.start_all();
     NODES.into_iter().for_each(|id| wait_for_topic(&cluster, id, "survives"));
     wait_for_members(&cluster, 1, &[1, 2, 3], &[]);
     // The surviving replica now leads every partition, and the others replicate from it.
     cluster.wait_until_healthy();
+    check_on_every_replica(&cluster.bootstrap(), "survives", &records);
+}
+
+#[test]
+fn former_voters_do_not_continue_as_a_second_cluster() {
+    let (mut cluster, records) = cluster_with_records();
+    NODES.into_iter().for_each(|id| cluster.kill(id));
+    let _ = only_voter(&cluster, &[]).ok();
+    // The former voters have a majority, and the recovered node is not running yet.
+    [1, 3].into_iter().for_each(|id| cluster.launch(id));
+    [1, 3].into_iter().for_each(|id| cluster.wait_until_serving(id));
+    cluster.launch(2);
+    for id in [1, 3] {
+        let _ = cluster.broker(id).process().wait_for_line("has diverged from the cluster's");
+        cluster.kill(id);
+    }
+
+    // After a restart they wait for the recovered node, even if it is unreachable.
+    cluster.wait_until_serving(2);
+    cluster.kill(2);
+    [1, 3].into_iter().for_each(|id| cluster.launch(id));
+    for id in [1, 3] {
+        let _ = cluster.broker(id).process().wait_for_line("The node rejoins the quorum when");
+        cluster.kill(id);
+        cluster.wipe(id);
+    }
+    cluster.start_all();
+    check_on_every_replica(&cluster.bootstrap(), "survives", &records);
 }
