@@ -2,15 +2,16 @@
 //!
 //! The node does not vote until it has decided. Existing metadata always wins: a new or wiped node joins as a new
 //! member and replicates the metadata. A new cluster is created only when all configured voters have responded and none
-//! has metadata. The voter with the lowest ID creates it, and the others then join it like any existing cluster. No
-//! cluster is created while a node has partition logs, because they show that a cluster existed and that its metadata
-//! is missing.
+//! has metadata. The voter with the lowest ID creates it, provided that the others expect it to. They then join it like
+//! any existing cluster. No cluster is created while a node has partition logs, because they show that a cluster existed
+//! and that its metadata is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol_codec::BrokerId;
 
+use crate::image::MetadataImage;
 use crate::image::voters::Voter;
 use crate::raft::node::RaftNodeError;
 use crate::raft::start;
@@ -26,6 +27,9 @@ pub struct PeerInfo {
     pub membership: Option<ClusterMembership>,
     /// Whether the node's log directories held partitions at startup.
     pub has_logs: bool,
+    /// The node's [`BootstrapNode::initial_voters`], with -1 for an ID that it does not know yet. Empty if the node
+    /// expects no particular creator or runs release 0.1.0.
+    pub initial_voters: Vec<BrokerId>,
 }
 
 /// A cluster ID and its voters, as known to one node.
@@ -79,9 +83,21 @@ pub enum BootstrapError {
     DuplicateNodeId(BrokerId),
     #[error(
         "node {0} has partition logs, but no controller has the cluster metadata. Mount or restore the \
-         metadata log directory of a controller, or empty all log directories to create a new cluster"
+         metadata log directory of a controller, or empty all log directories and restart all nodes to create a \
+         new cluster"
     )]
     MetadataMissing(BrokerId),
+    #[error(
+        "node {0} belongs to a cluster in which this node was the only voter, but this node has no \
+         metadata. Mount or restore its metadata log directory. To create a new cluster instead, stop \
+         all nodes and empty their directories"
+    )]
+    SoleVoterLost(BrokerId),
+    #[error(
+        "the directory IDs of nodes {0} and {1} start with the same 8 bytes, but voters need random \
+         IDs. Format the nodes again with IDs from `kafka-storage random-uuid`"
+    )]
+    SimilarDirectoryIds(BrokerId, BrokerId),
 }
 
 impl BootstrapNode {
@@ -107,9 +123,18 @@ impl BootstrapNode {
                     return Err(BootstrapError::TwoClusters { first, second });
                 }
             }
-            return Ok(BootstrapAction::Join(cluster.clone()));
+            let mut reported = peers.values().filter_map(|peer| peer.membership.as_ref());
+            let has_other_voter = |cluster: &&ClusterMembership| {
+                cluster.voters.iter().any(|voter| voter.node_id != self.local.node_id)
+            };
+            let cluster = reported.find(has_other_voter).cloned();
+            let lost = BootstrapError::SoleVoterLost(first.from.node_id);
+            return cluster.map(BootstrapAction::Join).ok_or(lost);
         }
         let action = self.plan_new_cluster(peers);
+        if let BootstrapAction::Create(cluster) = &action {
+            check_raft_ids(&cluster.voters)?;
+        }
         let with_logs = peers.values().find(|peer| peer.has_logs).map(|peer| peer.from);
         match (with_logs.or(self.has_logs.then_some(self.local)), action) {
             (Some(node), BootstrapAction::Create(_) | BootstrapAction::WaitForCreator { .. }) => {
@@ -122,15 +147,27 @@ impl BootstrapNode {
     fn plan_new_cluster(&self, peers: &BTreeMap<BrokerId, PeerInfo>) -> BootstrapAction {
         let mut voters = Vec::new();
         let mut missing = Vec::new();
+        // A voter that expects another creator could end up in two clusters.
+        let agrees = |peer: &PeerInfo| {
+            peer.initial_voters.is_empty()
+                || peer.initial_voters.iter().min() == self.initial_voters.iter().min()
+        };
         for node_id in &self.initial_voters {
             match peers.get(node_id) {
                 _ if *node_id == self.local.node_id => voters.push(self.local),
-                Some(peer) => voters.push(peer.from),
-                None => missing.push(*node_id),
+                Some(peer) if agrees(peer) => voters.push(peer.from),
+                Some(_) | None => missing.push(*node_id),
             }
         }
         voters.sort_unstable();
         voters.dedup();
+        // Of several nodes that were formatted with `--standalone`, the one with the lowest ID creates the cluster.
+        let is_standalone = |peer: &&PeerInfo| peer.initial_voters == [peer.from.node_id];
+        if let Some(creator) = peers.values().find(is_standalone).map(|peer| peer.from.node_id)
+            && creator < self.local.node_id
+        {
+            return BootstrapAction::WaitForCreator { creator };
+        }
         match voters.first() {
             Some(creator) if missing.is_empty() && *creator == self.local => {
                 BootstrapAction::Create(ClusterMembership {
@@ -168,12 +205,43 @@ impl BootstrapNode {
     }
 }
 
+fn check_raft_ids(voters: &[Voter]) -> Result<(), BootstrapError> {
+    let mut seen = BTreeMap::new();
+    for voter in voters {
+        if let Some(other) = seen.insert(voter.raft_id(), voter.node_id) {
+            return Err(BootstrapError::SimilarDirectoryIds(other, voter.node_id));
+        }
+    }
+    Ok(())
+}
+
 impl PeerInfo {
+    /// Returns true if the cluster of this peer has a voter with the node ID of `local` and another directory.
+    pub fn has_predecessor_of(&self, local: Voter) -> bool {
+        let mut voters = self.membership.iter().flat_map(|cluster| &cluster.voters);
+        self.from.node_id != local.node_id
+            && voters.any(|voter| voter.node_id == local.node_id && *voter != local)
+    }
+
+    /// Returns true if `local` lost its directory as a voter of this peer's cluster, and then created the cluster of
+    /// `image` with the same ID.
+    ///
+    /// A peer with outdated metadata of the same cluster can report a former directory too. But such a peer is
+    /// registered in `image`, unless an unsafe recovery has removed it.
+    pub fn reveals_second_cluster(&self, local: Voter, image: &MetadataImage) -> bool {
+        self.has_predecessor_of(local)
+            && self.cluster_id == image.cluster_id
+            && image.voters.is_sole_voter(&local)
+            && image.last_applied.history() == 0
+            && image.controllers.get(self.from.node_id).is_none()
+            && image.brokers.get(self.from.node_id).is_none()
+    }
+
     /// Returns true if both nodes have metadata, and that metadata belongs to two different clusters.
     ///
     /// The cluster ID alone does not decide this, because users copy it from examples. Nodes of one cluster have a
     /// voter in common. Each node counts as part of its own cluster, because a starting node reports the voters of
-    /// its last snapshot, and all of them may have been replaced since.
+    /// its own log, and all of them may have been replaced since.
     pub fn is_from_other_cluster_than(&self, other: &Self) -> bool {
         let (Some(ours), Some(theirs)) = (&self.membership, &other.membership) else {
             return false;
@@ -184,18 +252,19 @@ impl PeerInfo {
     }
 }
 
-/// Reads the cluster membership from `store`, for handshakes before the raft node has started. Returns `None` if the
-/// node has no metadata and must bootstrap first.
+/// Reads the metadata in `store`, for finding the other nodes before the raft node has started. The image may include
+/// entries that are not committed.
 ///
 /// # Errors
 /// [`RaftNodeError`] if the metadata cannot be read.
-pub fn membership(
-    store: &dyn RaftStore,
-    local: Voter,
-) -> Result<Option<ClusterMembership>, RaftNodeError> {
-    let Some(image) = start::image_with_cluster_id(store)? else { return Ok(None) };
+pub fn stored_image(store: &dyn RaftStore) -> Result<MetadataImage, RaftNodeError> {
+    start::replay_all(store)
+}
+
+/// Returns the cluster of a [`stored_image`], or `None` if the node has no metadata and must bootstrap first.
+pub fn membership(image: &MetadataImage, local: Voter) -> Option<ClusterMembership> {
     let voters = if image.voters.is_empty() { vec![local] } else { image.voters.voters.clone() };
-    Ok(image.cluster_id.map(|cluster_id| ClusterMembership { cluster_id, voters }))
+    image.cluster_id.clone().map(|cluster_id| ClusterMembership { cluster_id, voters })
 }
 
 #[cfg(test)]

@@ -22,6 +22,10 @@ pub struct ControllerConfig {
     pub voters: Vec<Voter>,
     /// The node IDs of the voters in the configuration. A listed node that is not a member requests to join.
     pub configured_voters: Vec<BrokerId>,
+    /// Whether only an operator adds voters (KIP-853). `configured_voters` then serves only to find the leader.
+    pub is_dynamic: bool,
+    /// The feature levels of a cluster that this node creates. If it is empty, the highest supported levels apply.
+    pub initial_features: Vec<(Arc<str>, i16)>,
     /// The address of this node, for peers whose configuration does not list it.
     pub endpoint: Option<ControllerEndpoint>,
     /// The ID for a new cluster. An existing cluster must match it.
@@ -60,6 +64,8 @@ impl ControllerConfig {
             local,
             voters: vec![local],
             configured_voters: vec![node_id],
+            is_dynamic: false,
+            initial_features: Vec::new(),
             endpoint: None,
             cluster_id: Some(cluster_id.into()),
             bootstrap_credentials: Vec::new(),

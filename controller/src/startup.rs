@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::config::ControllerConfig;
 use crate::config_rules::ConfigRules;
+use crate::error::ControllerError;
 use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::observer::fallback;
 use crate::peers::Peers;
@@ -36,7 +37,8 @@ impl ControllerNode {
         let (handle, receiver) = ControllerHandle::new(&config, peers.clone())?;
         let node = RaftNode::new(config.clone(), store, rules)?;
         // The local metadata may be stale: another member may have replaced this node.
-        let needs_join = is_configured_voter && !node.image().voters.is_sole_voter(&local);
+        let is_alone = node.is_only_member();
+        let needs_join = is_configured_voter && (!is_alone || endpoint.is_some());
         let shared = handle.shared.clone();
         shared.set_quorum(node.quorum_status());
         let publisher = Publisher::start(listener, shared.clone()).map_err(StartError::Thread)?;
@@ -48,7 +50,12 @@ impl ControllerNode {
             .spawn(move || driver.run())
             .map_err(StartError::Thread)?;
         if needs_join && let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(handle.clone().maintain_membership(endpoint));
+            let handle = handle.clone();
+            runtime.spawn(async move {
+                if !is_alone || wait_for_other_member(&handle).await.is_ok() {
+                    handle.maintain_membership(endpoint).await;
+                }
+            });
         }
         // A sole voter with an endpoint may be joined by other voters later.
         if (!handle.others.is_empty() || config.endpoint.is_some())
@@ -57,5 +64,16 @@ impl ControllerNode {
             runtime.spawn(fallback::run(handle.clone(), config, publications));
         }
         Ok(handle)
+    }
+}
+
+/// Waits until the quorum has a second member, which needs this node's endpoint.
+async fn wait_for_other_member(handle: &ControllerHandle) -> Result<(), ControllerError> {
+    loop {
+        let applied = handle.image().last_applied.index;
+        if handle.image().voters.members().any(|member| *member != handle.local_voter()) {
+            return Ok(());
+        }
+        handle.wait_for_applied(applied + 1).await?;
     }
 }

@@ -34,7 +34,13 @@ impl SimulatedNodes {
         let from = Voter { node_id: BrokerId(node_id), directory_id };
         self.by_id.insert(
             node_id,
-            PeerInfo { from, cluster_id: None, membership: None, has_logs: false },
+            PeerInfo {
+                from,
+                cluster_id: None,
+                membership: None,
+                has_logs: false,
+                initial_voters: vec![],
+            },
         );
     }
 
@@ -228,7 +234,7 @@ fn reports_conflicting_clusters_and_duplicate_ids() {
 fn reads_membership_from_store() {
     let local = Voter { node_id: BrokerId(1), directory_id: Uuid::ONE };
     let store = MemStore::new();
-    assert_eq!(membership(&store, local).unwrap(), None);
+    assert_eq!(membership(&stored_image(&store).unwrap(), local), None);
     let config = crate::ControllerConfig {
         local,
         voters: vec![local],
@@ -239,7 +245,7 @@ fn reads_membership_from_store() {
         crate::testing::start_without_peers(config, Box::new(store.clone()), listener).unwrap();
     crate::testing::block_on(node.shutdown());
     let expected = ClusterMembership { cluster_id: "c".into(), voters: vec![local] };
-    assert_eq!(membership(&store, local).unwrap(), Some(expected));
+    assert_eq!(membership(&stored_image(&store).unwrap(), local), Some(expected));
 }
 
 /// Covers a broker-only node or a new controller. The voters do not wait for it, even if it has the lowest ID.
@@ -263,5 +269,57 @@ fn no_cluster_is_created_while_a_node_has_partition_logs() {
     nodes.up.push(3);
     for node_id in 1..=3 {
         assert_eq!(nodes.decide(node_id), Err(BootstrapError::MetadataMissing(BrokerId(2))));
+    }
+}
+
+#[test]
+fn voter_that_expects_another_creator_is_not_counted() {
+    let mut nodes = SimulatedNodes::new();
+    nodes.up = vec![1, 2, 3];
+    for other_list in [&[2][..], &[2, 3], &[0, 1, 2], &[-1, 1, 2]] {
+        nodes.by_id.get_mut(&2).unwrap().initial_voters = broker_ids(other_list);
+        assert_eq!(nodes.decide(1).ok(), missing(&[2]), "{other_list:?}");
+    }
+    nodes.by_id.get_mut(&2).unwrap().initial_voters = broker_ids(&[1, 2]);
+    assert!(matches!(nodes.decide(1), Ok(BootstrapAction::Create(_))));
+}
+
+#[test]
+fn voters_with_the_same_raft_id_are_rejected() {
+    let mut nodes = SimulatedNodes::new();
+    nodes.up = vec![1, 2, 3];
+    nodes.by_id.get_mut(&2).unwrap().from.directory_id = Uuid::ZERO;
+    nodes.by_id.get_mut(&3).unwrap().from.directory_id = Uuid::ONE;
+    assert_eq!(nodes.decide(1), Err(BootstrapError::SimilarDirectoryIds(BrokerId(2), BrokerId(3))));
+}
+
+#[test]
+fn outdated_or_foreign_peer_reveals_no_second_cluster() {
+    use crate::image::controllers::{ControllerRegistration, VoterOverride};
+    use crate::image::voters::VoterSet;
+
+    let mut nodes = SimulatedNodes::new();
+    for node_id in 1..=3 {
+        nodes.start(node_id);
+    }
+    nodes.wipe(1);
+    let (local, cluster_id) = (nodes.by_id[&1].from, Some("new-of-1".into()));
+    let voters = Arc::new(VoterSet::new(vec![local]));
+    let image = MetadataImage { cluster_id, voters, ..MetadataImage::default() };
+    let peer = PeerInfo { cluster_id: image.cluster_id.clone(), ..nodes.by_id[&2].clone() };
+    assert!(peer.reveals_second_cluster(local, &image));
+
+    let foreign = MetadataImage { cluster_id: Some("other".into()), ..image.clone() };
+    let recovered =
+        MetadataImage { last_applied: image.last_applied.next_history(), ..image.clone() };
+    let mut shrunk = image;
+    let voter_override = VoterOverride::Removed(peer.from.directory_id);
+    shrunk.controllers.register(&ControllerRegistration {
+        id: BrokerId(2),
+        endpoint: None,
+        voter_override,
+    });
+    for image in [foreign, recovered, shrunk] {
+        assert!(!peer.reveals_second_cluster(local, &image));
     }
 }

@@ -321,9 +321,14 @@ impl RaftNode {
             .unresponsive
             .iter()
             .filter(|(_, ticks)| **ticks >= LEARNER_TIMEOUT_TICKS);
+        let configured_voters = if self.config.is_dynamic {
+            members.voters.iter().map(|voter| voter.node_id).collect()
+        } else {
+            self.config.configured_voters.clone()
+        };
         MembershipView {
             local: *self.local_voter(),
-            configured_voters: self.config.configured_voters.clone(),
+            configured_voters,
             controllers: self.image.controllers.clone(),
             joining: self.pending_membership.joining.clone(),
             expired: expired.map(|(voter, _)| *voter).collect(),

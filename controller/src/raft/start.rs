@@ -31,11 +31,14 @@ pub(super) fn start_image(
             image
         }
         None if store.last().index == 0 && config.voters.contains(&config.local) => {
-            let image = MetadataImage {
+            let mut image = MetadataImage {
                 cluster_id: config.cluster_id.clone(),
                 voters: Arc::new(VoterSet::new(config.voters.clone())),
                 ..MetadataImage::default()
             };
+            for (name, level) in &config.initial_features {
+                image.features.set(name, *level);
+            }
             // No other node can reach this one, so its first entries can share one fsync. See `RaftNode::submit`.
             store.defer_fsync(config.voters == [config.local] && config.endpoint.is_none());
             return install(store, image, FIRST);
@@ -77,21 +80,8 @@ pub(super) fn install(
     Ok((image, bytes.len() as u64))
 }
 
-/// Returns an image that identifies the cluster, or `None` if the node has no metadata. It may be stale, because the
-/// cluster ID never changes.
-pub(crate) fn image_with_cluster_id(
-    store: &dyn RaftStore,
-) -> Result<Option<MetadataImage>, RaftNodeError> {
-    if let Some((_, bytes)) = store.read_snapshot()? {
-        return Ok(Some(snapshot::decode(&bytes)?));
-    }
-    // Only an earlier release without voter sets writes entries without a snapshot.
-    let image = replay_all(store)?;
-    Ok(image.cluster_id.is_some().then_some(image))
-}
-
 /// Returns the image after replaying the whole log, which is fully committed on a sole voter.
-pub(super) fn replay_all(store: &dyn RaftStore) -> Result<MetadataImage, RaftNodeError> {
+pub(crate) fn replay_all(store: &dyn RaftStore) -> Result<MetadataImage, RaftNodeError> {
     let mut image = match store.read_snapshot()? {
         Some((_, bytes)) => snapshot::decode(&bytes)?,
         None => MetadataImage::default(),

@@ -3,6 +3,7 @@
 //! This file tests metadata agreement. Client-visible behavior is in `failover.rs` (node loss under load), `group.rs`
 //! (coordinator loss) and `chaos.rs` (random faults with a history check).
 
+mod bootstrap;
 mod chaos;
 mod deleted_topics;
 mod describe_producers;

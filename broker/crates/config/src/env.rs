@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use super::initial_topics;
-use super::quorum::VOTERS;
+use super::quorum::{SERVERS, VOTERS};
 use super::reader::ADD_SCRAM;
 use super::settings::{Origin, Setting, Settings};
 
@@ -16,6 +16,8 @@ use super::settings::{Origin, Setting, Settings};
 pub struct Environment {
     pub settings: Settings,
     pub cluster_id: Option<String>,
+    /// See [`crate::BrokerConfig::format_args`].
+    pub format_args: Vec<String>,
     /// Log messages about ignored variables and derived configs.
     pub notes: Vec<String>,
     /// The path where the Docker image looks for a mounted `server.properties`.
@@ -176,8 +178,8 @@ impl Environment {
     }
 
     /// Extracts the initial voters (`--initial-controllers ID@HOST:PORT:DIRECTORY-ID,...`) and the bootstrap users
-    /// (`--add-scram SCRAM-SHA-512=[name=admin,password=secret]`) from the format arguments. Formatting itself is not
-    /// needed.
+    /// (`--add-scram SCRAM-SHA-512=[name=admin,password=secret]`) from the format arguments. The other arguments are
+    /// kept for the bootstrap.
     fn add_format_args(&mut self, words: &str) {
         let mut words = words.split_whitespace().flat_map(|word| {
             // The value itself may contain `=`.
@@ -190,7 +192,7 @@ impl Environment {
             match word {
                 "--initial-controllers" | "-I" => self.add_initial_controllers(value()),
                 "--add-scram" | "-S" => users.push(value()),
-                _ => {}
+                _ => self.format_args.push(word.trim_matches(['"', '\'']).to_owned()),
             }
         }
         if !users.is_empty() && !self.settings.contains_key(ADD_SCRAM) {
@@ -206,7 +208,10 @@ impl Environment {
             voter.to_owned()
         };
         let voters: Vec<String> = controllers.split(',').map(voter).collect();
-        if !self.settings.contains_key(VOTERS) {
+        if voters.len() == 1 && self.settings.contains_key(SERVERS) {
+            // The bootstrap servers may lead to controllers that were added later.
+            self.format_args.extend(["--initial-controllers".to_owned(), controllers.to_owned()]);
+        } else if !self.settings.contains_key(VOTERS) {
             self.set(VOTERS, &voters.join(","), FORMAT);
         }
     }
@@ -338,6 +343,7 @@ mod tests {
         let parsed = environment(&[("STORAGE_FORMAT_ARGS", words)]);
         assert_eq!(value(&parsed, "controller.quorum.voters"), Some("1@a:9093,2@[::1]:9094"));
         let parsed = environment(&[("STORAGE_FORMAT_ARGS", "--standalone")]);
+        assert_eq!(parsed.format_args, ["--standalone"]);
         assert_eq!(parsed.settings, Settings::new());
     }
 

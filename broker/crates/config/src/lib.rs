@@ -67,7 +67,7 @@ pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS};
 pub use tier::TierConfig;
 
 use self::bootstrap_users::BootstrapUser;
-use self::quorum::ConfiguredController;
+use self::quorum::{ConfiguredController, QuorumKind};
 use self::quota::Windows;
 use broker_common::logging::LogFormat;
 use controller::command::NewTopic;
@@ -86,6 +86,8 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// The cluster ID to format empty directories with, if one was given.
     pub cluster_id: Option<String>,
+    /// The options of `kafka-storage format` in `STORAGE_FORMAT_ARGS`, without those that set configs.
+    pub format_args: Vec<String>,
     pub listeners: Listeners,
     /// `None` if no authorizer is configured, which allows all operations.
     pub authorizer: Option<AuthorizerConfig>,
@@ -337,8 +339,9 @@ pub struct ShareConfig {
 /// The configuration of the metadata quorum and of broker sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerConfig {
-    /// The configured controllers. Empty on a standalone node.
+    /// The configured controllers. Empty if the configuration names no node other than this one.
     pub quorum: Vec<ConfiguredController>,
+    pub quorum_kind: QuorumKind,
     /// The directory that contains the metadata log.
     pub metadata_log_dir: PathBuf,
     /// `None` uses the controller's own default, which keeps startup fast.
@@ -409,7 +412,8 @@ impl BrokerConfig {
     /// # Errors
     /// [`ConfigError`] for the first config that is invalid or unsupported.
     pub fn load(sources: &Sources) -> Result<LoadedConfig, ConfigError> {
-        let load::Merged { mut settings, cluster_id, notes, mut warnings } = sources.merge()?;
+        let load::Merged { mut settings, cluster_id, format_args, notes, mut warnings } =
+            sources.merge()?;
         check::validate_values(&settings, &mut warnings)?;
         load::mirror_node_id(&mut settings);
         let mut layers = Layers { static_configs: Arc::new(settings), ..Layers::default() };
@@ -421,6 +425,7 @@ impl BrokerConfig {
         }
         let mut config = Self::from_layers(layers, &mut warnings)?;
         config.cluster_id = cluster_id;
+        config.format_args = format_args;
         warnings.extend(zookeeper::check(&config)?);
         warnings.extend(initial_topics::warnings(&config));
         warnings.extend(advice::advice(&config));
@@ -458,17 +463,12 @@ impl BrokerConfig {
         check::validate_constraints(&layers)?;
         let node_id = check::node_id(&layers)?;
         let roles = quorum::roles(&layers)?;
-        let quorum = quorum::listed(&layers, node_id, roles)?;
-        let host_name = host_name();
-        let listeners = listeners::build(&layers, &host_name, roles, !quorum.is_empty())?;
+        let mut quorum = quorum::listed(&layers, node_id, roles)?;
+        let needs_listener = quorum.iter().any(|node| node.node_id != Some(node_id));
+        let listeners = listeners::build(&layers, &host_name(), roles, needs_listener)?;
+        let quorum_kind = quorum::classify(&mut quorum, node_id, &listeners);
         let read = Reader::new(&layers, quorum::expected_brokers(roles, &quorum, &listeners))?;
         let authorizer = authorizer::build(&layers, &listeners, warnings)?;
-        let endpoints = listeners.advertised.iter().chain(&listeners.controller);
-        let own_hosts: Vec<&str> =
-            endpoints.map(|endpoint| &*endpoint.host).chain([&*host_name]).collect();
-        if roles.is_controller() {
-            warnings.extend(quorum::single_address_warning(&layers, &own_hosts));
-        }
         let own = listeners.bound.iter().chain(&listeners.controller);
         for name in own.map(|endpoint| &endpoint.name) {
             let protocol = listeners.protocol(name);
@@ -485,6 +485,7 @@ impl BrokerConfig {
             roles,
             rack: read.text("broker.rack"),
             cluster_id: None,
+            format_args: Vec::new(),
             listeners,
             authorizer,
             network: read.network(),
@@ -503,7 +504,7 @@ impl BrokerConfig {
             transactions: read.transactions(warnings),
             share: read.share(warnings),
             coordinators: CoordinatorsConfig::read(&read)?,
-            controller: read.controller(&storage, quorum)?,
+            controller: read.controller(&storage, quorum, quorum_kind)?,
             storage,
             peers: PeerConfig::read(&read),
             balancer: BalancerConfig::read(&read),

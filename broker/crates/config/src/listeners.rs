@@ -222,7 +222,7 @@ fn validate_roles(
     if controller.is_empty() && (has_quorum && roles.is_controller() || !roles.is_broker()) {
         return Err(
             "a member of the metadata quorum needs a controller listener: add CONTROLLER://:9093 \
-             and controller.listener.names=CONTROLLER",
+             and controller.listener.names=CONTROLLER, or set process.roles=broker",
         );
     }
     Ok(())

@@ -122,6 +122,7 @@ impl BrokerConfig {
         };
         let mut config = Self::from_layers(layers, &mut Vec::new())?;
         config.cluster_id.clone_from(&self.cluster_id);
+        config.format_args.clone_from(&self.format_args);
         Ok(config)
     }
 }

@@ -32,6 +32,7 @@ pub struct Sources {
 pub(super) struct Merged {
     pub settings: Settings,
     pub cluster_id: Option<String>,
+    pub format_args: Vec<String>,
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
 }
@@ -116,13 +117,14 @@ impl Sources {
     /// Returns all configs that could be read, and the first error.
     fn gather(&self) -> (Merged, Result<(), ConfigError>) {
         let mut merged = Merged::default();
-        let Environment { settings, cluster_id, notes, mounted } =
+        let Environment { settings, cluster_id, format_args, notes, mounted } =
             env::read(self.environment.clone());
         let in_image = mounted.is_some();
         let file = self.file.clone().or(mounted.filter(|path| path.exists()));
         let mut result = file.as_ref().map_or(Ok(()), |path| merged.add_file(path));
         merged.settings.extend(settings);
         merged.cluster_id = cluster_id;
+        merged.format_args = format_args;
         merged.notes.extend(notes);
         for given in &self.overrides {
             result = result.and(merged.add_override(given));

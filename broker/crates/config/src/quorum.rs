@@ -1,7 +1,5 @@
 //! The configured metadata quorum: the node's roles, the voters and their addresses.
 
-use std::net::IpAddr;
-
 use broker_common::address::Address;
 use protocol_codec::BrokerId;
 
@@ -33,7 +31,7 @@ pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
     }
 }
 
-/// Returns the configured controllers, or an empty list if this node is the only one.
+/// Returns the configured controllers, which may include this node.
 ///
 /// # Errors
 /// The list is malformed or conflicts with the node's roles.
@@ -68,17 +66,46 @@ pub(super) fn listed(
             voters.push(ConfiguredController { node_id: None, address });
         }
     }
-    match roles {
-        ProcessRoles::Broker if voters.is_empty() => {
-            let reason = "a broker-only node needs the addresses of the controllers: set \
-                 controller.quorum.bootstrap.servers";
-            return Err(reject("process.roles", reason));
-        }
-        ProcessRoles::Broker => {}
-        ProcessRoles::Controller | ProcessRoles::Both if voters.len() < 2 => voters.clear(),
-        ProcessRoles::Controller | ProcessRoles::Both => {}
+    if roles == ProcessRoles::Broker && voters.is_empty() {
+        let reason = "a broker-only node needs the addresses of the controllers: set \
+             controller.quorum.bootstrap.servers";
+        return Err(reject("process.roles", reason));
     }
     Ok(voters)
+}
+
+/// Determines the kind of the quorum, and empties `listed` if its only entry stands for this node.
+pub(super) fn classify(
+    listed: &mut Vec<ConfiguredController>,
+    node_id: BrokerId,
+    listeners: &Listeners,
+) -> QuorumKind {
+    let (kind, is_alone) = match &listed[..] {
+        [] => (QuorumKind::Unset, true),
+        [only] if only.node_id == Some(node_id) => {
+            let unverified = Some(only.address.clone()).filter(|at| !is_own(at, listeners));
+            (QuorumKind::Static { unverified }, true)
+        }
+        [first, ..] if first.node_id.is_some() => (QuorumKind::Static { unverified: None }, false),
+        [only] => (QuorumKind::Dynamic, is_own(&only.address, listeners)),
+        [..] => (QuorumKind::Dynamic, false),
+    };
+    if is_alone {
+        listed.clear();
+    }
+    kind
+}
+
+/// Returns true if the configuration shows that `address` is a controller listener of this node. Whether any other name
+/// leads to this node is known only after a handshake.
+fn is_own(address: &Address, listeners: &Listeners) -> bool {
+    let is_localhost = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
+    let accepts_localhost =
+        |host: &str| is_localhost(host) || matches!(host, "" | "0.0.0.0" | "::");
+    let own = listeners.controller.iter().chain(&listeners.advertised_controller);
+    own.filter(|own| own.port == address.port).any(|own| {
+        *own.host == *address.host || (is_localhost(&address.host) && accepts_localhost(&own.host))
+    })
 }
 
 /// Returns the expected number of brokers, if it is known: 1 if no other node can join, otherwise one per controller.
@@ -88,29 +115,12 @@ pub(super) fn expected_brokers(
     listeners: &Listeners,
 ) -> Option<usize> {
     let is_closed = listeners.controller.is_empty();
-    let is_known = roles == ProcessRoles::Both && (is_closed || !listed.is_empty());
+    let is_known = roles == ProcessRoles::Both && (is_closed || listed.len() > 1);
     is_known.then_some(listed.len().max(1))
 }
 
-/// Returns a warning if the bootstrap list is one address of another host, such as a headless service. Each node would
-/// then bootstrap its own cluster. `own_hosts` are this node's hostnames.
-pub(super) fn single_address_warning(layers: &Layers, own_hosts: &[&str]) -> Option<String> {
-    if layers.get(VOTERS).is_some_and(|voters| !split_list(&voters.value).is_empty()) {
-        return None;
-    }
-    let servers = split_list(&layers.get(SERVERS)?.value);
-    let [server] = &servers[..] else { return None };
-    let host = parse_address(server)?.host;
-    let is_local = host.parse().map_or(&*host == "localhost", |ip: IpAddr| ip.is_loopback());
-    (!is_local && !own_hosts.contains(&&*host)).then(|| {
-        format!(
-            "{SERVERS}={server} has only one address, so this node forms a single-node cluster. \
-             If there are more nodes, list all of them on every node"
-        )
-    })
-}
-
-fn parse_voter(text: &str) -> Option<ConfiguredController> {
+/// Parses `id@host:port`.
+pub fn parse_voter(text: &str) -> Option<ConfiguredController> {
     let (id, address) = text.split_once('@')?;
     let node_id = BrokerId::from_wire(id.trim().parse().ok()?)?;
     Some(ConfiguredController { node_id: Some(node_id), address: parse_address(address)? })
@@ -120,6 +130,27 @@ fn parse_address(text: &str) -> Option<Address> {
     let (host, port) = text.trim().rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     (!host.is_empty()).then_some(Address::new(host, port.parse().ok()?))
+}
+
+/// The config key from which a node learns its controllers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum QuorumKind {
+    /// Neither key is set.
+    Unset,
+    /// `controller.quorum.voters`
+    Static {
+        /// The address of the only voter, if that voter has this node's ID but the address matches none of its listeners.
+        unverified: Option<Address>,
+    },
+    /// `controller.quorum.bootstrap.servers` (KIP-853)
+    Dynamic,
+}
+
+impl QuorumKind {
+    /// Returns whether `controller.quorum.voters` is set.
+    pub fn is_static(&self) -> bool {
+        matches!(self, Self::Static { .. })
+    }
 }
 
 /// A quorum node from the configuration.

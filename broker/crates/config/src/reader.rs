@@ -28,7 +28,7 @@ use crate::bootstrap_users::BootstrapUser;
 use crate::groups::Assignor;
 use crate::groups::MembershipConfig;
 use crate::groups::{AssignmentInterval, ConsumerGroupConfig, MigrationPolicy, StreamsConfig};
-use crate::quorum::ConfiguredController;
+use crate::quorum::{ConfiguredController, QuorumKind};
 use crate::quota::Windows;
 
 /// The key that lists the bootstrap SCRAM users.
@@ -455,12 +455,14 @@ impl<'a> Reader<'a> {
         &self,
         storage: &StorageConfig,
         quorum: Vec<ConfiguredController>,
+        quorum_kind: QuorumKind,
     ) -> Result<ControllerConfig, ConfigError> {
         const SNAPSHOT_BYTES: &str = "metadata.log.max.record.bytes.between.snapshots";
         let given = self.text("metadata.log.dir").map(PathBuf::from);
         let first = || storage.log_dirs.first().cloned().unwrap_or_default();
         Ok(ControllerConfig {
             quorum,
+            quorum_kind,
             metadata_log_dir: given.unwrap_or_else(first),
             metadata_log_max_record_bytes_between_snapshots: self
                 .layers

@@ -457,16 +457,21 @@ fn accepts_testcontainers_environment() {
 }
 
 #[test]
-fn warns_about_single_bootstrap_address() {
-    let text = "log.dirs=/x\nadvertised.listeners=PLAINTEXT://kafka-1:9092\n";
-    let warnings = |servers: &str| {
-        let servers = format!("{text}controller.quorum.bootstrap.servers={servers}");
-        load(&servers).unwrap().warnings.join("\n")
+fn single_bootstrap_address_is_kept_unless_it_is_a_listener_of_this_node() {
+    let text = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\n\
+        advertised.listeners=PLAINTEXT://shared:9092,CONTROLLER://kafka-1:9093\n";
+    let listed = |server: &str| {
+        let text = format!("{text}controller.quorum.bootstrap.servers={server}");
+        load(&text).unwrap().config.controller.quorum.len()
     };
-    assert!(warnings("kafka-headless:9093").contains("this node forms a single-node cluster"));
     for own in ["kafka-1:9093", "localhost:9093", "127.0.0.1:9093", "[::1]:9093"] {
-        assert_eq!(warnings(own), "", "{own}");
+        assert_eq!(listed(own), 0, "{own}");
     }
+    for other in ["kafka-2:9093", "shared:9093", "kafka-1:9094", "localhost:9094"] {
+        assert_eq!(listed(other), 1, "{other}");
+    }
+    let without_listener = load("controller.quorum.bootstrap.servers=kafka-1:9093").unwrap_err();
+    assert!(without_listener.contains("or set process.roles=broker"), "{without_listener}");
 }
 
 #[test]

@@ -9,6 +9,7 @@
 //! | [`directories`] | the directories' cluster and node, that they are unused, and that Kafka shut down cleanly |
 //! | [`partitions`] | the location of each partition, and that it has no open transaction |
 //! | [`coordinators`] | groups in `__consumer_offsets` and transactions in `__transaction_state` |
+//! | [`mod@format`] | the options of `kafka-storage format` |
 //! | [`report`] | the summary for the operator |
 //! | [`fingerprint`] | at each later startup, that Kafka has not run since the import |
 //!
@@ -18,6 +19,7 @@
 mod coordinators;
 mod directories;
 mod fingerprint;
+pub mod format;
 mod partitions;
 mod report;
 
@@ -131,6 +133,12 @@ impl Import {
         let source = self.source()?;
         let fs: Arc<dyn Fs> = Arc::new(RealFs);
         let plan = plan(&*fs, &source)?;
+        // Each controller would become the only voter of its own cluster.
+        let formatted = format::FormatOptions::read_kafka(&*fs, source.metadata_dir()?)?;
+        if formatted.is_some_and(|options| options.quorum == format::InitialQuorum::Configured) {
+            let reason = "Kafka has never run on this directory, so it needs no import: start Barnabas on it";
+            return Err(ImportErrors::single(reason).into());
+        }
         let report = plan.report.to_string();
         if self.dry_run {
             return Ok(format!("{report}Dry run: nothing was changed.\n"));

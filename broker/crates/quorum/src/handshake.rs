@@ -15,7 +15,7 @@ use protocol_codec::messages::quorum_hello::{
 use protocol_codec::wire::EncodeError;
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
-use super::QuorumIdentity;
+use super::{LEARNED_ADDRESSES_MAX, QuorumIdentity};
 
 /// The versions of the quorum protocol that this release supports.
 const VERSIONS: RangeInclusive<i16> = 0..=0;
@@ -40,6 +40,8 @@ pub enum QuorumHandshakeError {
          super.users on all nodes"
     )]
     Denied,
+    #[error("it has lost its directory and created a second cluster, so it shuts down")]
+    SecondCluster,
 }
 
 /// Builds this node's handshake message, including the known controller addresses.
@@ -66,6 +68,7 @@ fn encode(peer: &PeerInfo) -> QuorumNode {
         voters: membership.map(|c| c.voters.iter().map(voter).collect()).unwrap_or_default(),
         controllers: Vec::new(),
         has_logs: peer.has_logs,
+        initial_voters: peer.initial_voters.iter().map(|id| id.0).collect(),
     }
 }
 
@@ -88,7 +91,14 @@ pub fn decode(hello: &QuorumNode) -> Result<PeerInfo, QuorumHandshakeError> {
     // A node that has metadata always reports voters.
     let cluster_id = reported_id.clone().filter(|_| !voters.is_empty());
     let membership = cluster_id.map(|cluster_id| ClusterMembership { cluster_id, voters });
-    Ok(PeerInfo { from, cluster_id: reported_id, membership, has_logs: hello.has_logs })
+    let initial_voters = hello.initial_voters.iter().copied().map(BrokerId).collect();
+    Ok(PeerInfo {
+        from,
+        cluster_id: reported_id,
+        membership,
+        has_logs: hello.has_logs,
+        initial_voters,
+    })
 }
 
 /// Decodes a peer's handshake response.
@@ -96,6 +106,9 @@ pub fn decode(hello: &QuorumNode) -> Result<PeerInfo, QuorumHandshakeError> {
 /// # Errors
 /// The peer denied the request or runs an incompatible release.
 pub fn decode_response(response: &Response) -> Result<PeerInfo, QuorumHandshakeError> {
+    if response.error_code == ErrorCode::InconsistentClusterId.code() {
+        return Err(QuorumHandshakeError::SecondCluster);
+    }
     if response.error_code != ErrorCode::None.code() {
         return Err(QuorumHandshakeError::Denied);
     }
@@ -125,6 +138,20 @@ pub fn learn_addresses(hello: &QuorumNode, identity: &QuorumIdentity) {
     };
     let from = Voter { node_id: BrokerId(hello.node_id), directory_id: hello.directory_id };
     identity.merge_addresses(from, hello.controllers.iter().map(at));
+}
+
+/// Records a handshake request that arrives during startup, for [`crate::discovery`].
+pub fn record_caller(hello: &QuorumNode, identity: &QuorumIdentity) {
+    let Ok(peer) = decode(hello) else { return };
+    if check_cluster(&peer, identity).is_err() {
+        return;
+    }
+    learn_addresses(hello, identity);
+    let mut callers = identity.callers.lock();
+    callers.remove(&peer.from.node_id);
+    if (peer.membership.is_some() || peer.has_logs) && callers.len() < LEARNED_ADDRESSES_MAX {
+        callers.insert(peer.from.node_id, peer);
+    }
 }
 
 /// Logs an error if a peer has this cluster's ID but a different quorum. That happens when two clusters were
@@ -227,7 +254,8 @@ mod tests {
                 from: local,
                 cluster_id: Some("c".into()),
                 membership: None,
-                has_logs: false
+                has_logs: false,
+                initial_voters: Vec::new(),
             }
         );
 

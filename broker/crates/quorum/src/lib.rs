@@ -3,6 +3,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod brokers;
+pub mod discovery;
 pub mod handshake;
 pub mod peers;
 
@@ -16,6 +17,7 @@ use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
+use tokio::sync::watch;
 
 /// The maximum number of controller addresses learned from peers. Every handshake includes them and must stay small.
 const LEARNED_ADDRESSES_MAX: usize = 64;
@@ -33,6 +35,12 @@ pub struct QuorumIdentity {
     membership: ArcSwapOption<ClusterMembership>,
     /// The advertised controller addresses, used for controllers that the configuration does not list.
     addresses: Mutex<BTreeMap<BrokerId, Address>>,
+    /// See [`PeerInfo::initial_voters`].
+    initial_voters: Mutex<Vec<BrokerId>>,
+    /// The latest handshake of each node that contacted this one during startup. The configuration may not list them.
+    callers: Mutex<BTreeMap<BrokerId, PeerInfo>>,
+    /// The node whose handshake has shown that this node created a second cluster.
+    second_cluster: watch::Sender<Option<BrokerId>>,
 }
 
 impl QuorumIdentity {
@@ -45,6 +53,9 @@ impl QuorumIdentity {
             cluster_id: OnceLock::new(),
             membership: ArcSwapOption::empty(),
             addresses: Mutex::default(),
+            initial_voters: Mutex::default(),
+            callers: Mutex::default(),
+            second_cluster: watch::Sender::new(None),
         }
     }
 
@@ -127,6 +138,27 @@ impl QuorumIdentity {
     pub fn peer_info(&self) -> PeerInfo {
         let membership = self.membership.load_full().map(|known| ClusterMembership::clone(&known));
         let cluster_id = self.cluster_id().or(self.expected.as_ref()).cloned();
-        PeerInfo { from: self.local, cluster_id, membership, has_logs: self.has_logs }
+        PeerInfo {
+            from: self.local,
+            cluster_id,
+            membership,
+            has_logs: self.has_logs,
+            initial_voters: self.initial_voters.lock().clone(),
+        }
+    }
+
+    /// Sets the initial voters that this node reports in handshakes.
+    pub fn set_initial_voters(&self, node_ids: Vec<BrokerId>) {
+        *self.initial_voters.lock() = node_ids;
+    }
+
+    /// Records that the handshake of `peer` has shown that this node created a second cluster.
+    pub fn report_second_cluster(&self, peer: BrokerId) {
+        self.second_cluster.send_replace(Some(peer));
+    }
+
+    /// Subscribes to [`Self::report_second_cluster`].
+    pub fn watch_second_cluster(&self) -> watch::Receiver<Option<BrokerId>> {
+        self.second_cluster.subscribe()
     }
 }

@@ -130,6 +130,8 @@ impl QuorumPeers {
                 continue;
             }
             if let Ok(response) = peer.commands.call(0, &request).await {
+                // The peer may have learned addresses since the connection was opened.
+                handshake::learn_addresses(&response.sender, &self.identity);
                 responses.extend(handshake::decode_response(&response));
             }
         }

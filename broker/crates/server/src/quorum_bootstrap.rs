@@ -1,17 +1,15 @@
-//! The cluster bootstrap: until a node knows its cluster, it repeats handshakes with the configured controllers,
-//! responds to theirs, and follows the decision of [`controller::bootstrap`].
+//! Responds to handshakes and health checks while a node starts. [`broker_quorum::discovery`] is the sending side.
 //!
 //! No ACLs are available yet, so if an authorizer is configured, only super users can complete a handshake.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_quorum::QuorumIdentity;
+use broker_quorum::discovery::HANDSHAKE_INTERVAL;
 use broker_quorum::handshake;
-use broker_quorum::peers::QuorumPeers;
 use broker_security::authenticator::startup_auth;
 use broker_security::authenticator::startup_auth::FrameOutcome;
 use broker_security::context::{ConnectionInfo, ListenerKind, RequestContext};
@@ -19,12 +17,11 @@ use broker_security::{Authorizer, Decision, Operation, Purpose, Resource};
 use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::output::Output;
 use bytes::BytesMut;
-use controller::bootstrap::{BootstrapAction, BootstrapError, BootstrapNode, PeerInfo};
 use protocol_codec::frame::{FrameDecoder, encode_response};
 use protocol_codec::header::RequestHeader;
-use protocol_codec::messages::{api_versions, quorum_hello};
+use protocol_codec::messages::{Message as _, api_versions, quorum_hello};
 use protocol_codec::wire::Reader;
-use protocol_codec::{ApiKey, BrokerId, ErrorCode};
+use protocol_codec::{ApiKey, ErrorCode};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -34,12 +31,6 @@ use tokio_util::codec::Decoder;
 use crate::net::accept::Acceptor;
 use crate::net::listener::Listener;
 
-/// The interval between handshake rounds.
-const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The interval between log messages about missing voters.
-pub(crate) const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(5);
-
 /// The maximum size of a handshake frame.
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
@@ -48,17 +39,6 @@ const CONNECTIONS_MAX: usize = 64;
 
 /// An idle connection is closed after this long to free its slot.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Waits until it is known which cluster this node creates or joins.
-pub(crate) async fn find_cluster(
-    node: BootstrapNode,
-    identity: &Arc<QuorumIdentity>,
-    peers: &QuorumPeers,
-    listeners: &[Listener],
-    authorizer: &Arc<dyn Authorizer>,
-) -> BootstrapAction {
-    respond_during(listeners, identity, authorizer, decide(node, peers)).await
-}
 
 /// Runs `work` while responding to handshakes and health checks. Other requests close the connection.
 pub(crate) async fn respond_during<T>(
@@ -70,36 +50,6 @@ pub(crate) async fn respond_during<T>(
     tokio::select! {
         done = work => done,
         never = serve_handshakes(listeners, identity, authorizer) => match never {},
-    }
-}
-
-async fn decide(mut node: BootstrapNode, peers: &QuorumPeers) -> BootstrapAction {
-    let mut log_at = Instant::now() + WAIT_LOG_INTERVAL;
-    let mut last_error: Option<BootstrapError> = None;
-    loop {
-        // Use only the current responses, because a node that responded earlier may have stopped.
-        let responses: BTreeMap<BrokerId, PeerInfo> =
-            peers.handshake_all().await.into_iter().map(|g| (g.from.node_id, g)).collect();
-        node.initial_voters = peers.configured_ids();
-        match node.decide(&responses) {
-            Ok(BootstrapAction::Wait { .. } | BootstrapAction::WaitForCreator { .. }) => {
-                last_error = None
-            }
-            Ok(action) => return action,
-            Err(error) if last_error.as_ref() == Some(&error) => {}
-            Err(error) => {
-                tracing::error!("This node cannot join its cluster: {error}");
-                last_error = Some(error);
-            }
-        }
-        if Instant::now() >= log_at {
-            log_at = Instant::now() + WAIT_LOG_INTERVAL;
-            if let Some(missing) = peers.missing() {
-                tracing::info!("No cluster yet, {missing}");
-                broker_common::systemd::status(&format!("No cluster yet, {missing}"));
-            }
-        }
-        sleep(HANDSHAKE_INTERVAL).await;
     }
 }
 
@@ -164,12 +114,20 @@ async fn serve_connection(
                         return output.write_all(&mut transport).await;
                     }
                 };
-            let header = RequestHeader::decode(&mut Reader::new(frame)).map_err(|e| invalid(&e))?;
+            let mut reader = Reader::new(frame);
+            let header = RequestHeader::decode(&mut reader).map_err(|e| invalid(&e))?;
             let (id, into) = (header.correlation_id, BytesMut::new());
             let encoded = match (header.api_key, header.api_version) {
                 // Quorum details are not revealed on client listeners.
                 (ApiKey::QuorumHello, 0) if acceptor.info.kind == ListenerKind::Controller => {
                     let response = handshake_response(identity, authorizer, &client, header);
+                    if response.error_code == ErrorCode::None.code() {
+                        let request = quorum_hello::Request::decode(&mut reader, 0);
+                        handshake::record_caller(
+                            &request.map_err(|e| invalid(&e))?.sender,
+                            identity,
+                        );
+                    }
                     encode_response::<quorum_hello::Request>(into, 0, id, &response)
                 }
                 // A health check. The empty API list shows that the node is alive but not serving yet.

@@ -1,15 +1,16 @@
 //! Emulates `kafka-storage` for scripts that format directories before starting a broker. Barnabas formats them by
-//! itself, so this only matters for setting the cluster ID.
+//! itself, so this only matters for setting the cluster ID, the initial voters and the feature levels.
 
 use std::path::PathBuf;
 
 use broker_config::{BrokerConfig, Sources};
+use broker_import::format::{self, FormatOptions};
 use broker_server::run::settings;
 use clap::{Args, Parser, Subcommand};
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::RealFs;
 use storage::random_id::random_uuid;
-use storage::{LockedDirs, MetadataLocation};
+use storage::{DataDirsConfig, LockedDirs, MetadataLocation};
 
 use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
@@ -45,12 +46,21 @@ struct Format {
     /// Skip directories that are already formatted.
     #[arg(short = 'g', long)]
     ignore_formatted: bool,
-    /// Ignored: this is the default if the file lists no other controllers.
-    #[arg(short, long)]
+    /// Create a cluster in which this node is the only voter.
+    #[arg(short, long, group = "quorum")]
     standalone: bool,
-    /// Ignored: the voters come from the file or are discovered by the controllers.
-    #[arg(short = 'N', long)]
+    /// Join an existing cluster, and never create one.
+    #[arg(short = 'N', long, group = "quorum")]
     no_initial_controllers: bool,
+    /// Create a cluster with these voters. Use the same list on each of them.
+    #[arg(short = 'I', long, group = "quorum", value_name = "ID@HOST:PORT:DIRECTORY-ID,...")]
+    initial_controllers: Option<String>,
+    /// Start a new cluster with the feature levels of this Kafka release.
+    #[arg(short, long, value_name = "VERSION")]
+    release_version: Option<String>,
+    /// Start a new cluster with this feature level. May be repeated.
+    #[arg(short, long, value_name = "NAME=LEVEL")]
+    feature: Vec<String>,
     /// Not supported: use barnabas.add.scram in server.properties.
     #[arg(short = 'S', long, value_name = "USER")]
     add_scram: Vec<String>,
@@ -94,7 +104,7 @@ impl Format {
                  the node creates the users at startup",
             ));
         }
-        let config = load(self.config)?;
+        let config = load(self.config.clone())?;
         let dirs = directories(&config);
         let mut new = Vec::new();
         for dir in &dirs {
@@ -113,13 +123,52 @@ impl Format {
         if new.is_empty() {
             return print("All of the log directories are already formatted.\n");
         }
-        let failed = |error: storage::DataDirsError| Failure::new(error.to_string());
-        // No topics exist yet, so there is no metadata to locate.
-        let locked =
-            LockedDirs::lock(&settings::data_dirs(&config), MetadataLocation::Remote, &RealFs);
-        drop(locked.map_err(failed)?.format(Some(self.cluster_id), &RealFs).map_err(failed)?);
+        self.format(&config).map_err(|error| Failure::new(error.to_string()))?;
         let lines = new.iter().map(|dir| format!("Formatting {}.\n", dir.display()));
         print(&lines.collect::<String>())
+    }
+
+    fn format(&self, config: &BrokerConfig) -> Result<(), Box<dyn std::error::Error>> {
+        let words = self.bootstrap_options(config);
+        let options = FormatOptions::parse(words.iter().map(String::as_str))?;
+        options.validate(config)?;
+        let dirs = DataDirsConfig {
+            cluster_id: Some(self.cluster_id.clone()),
+            ..settings::data_dirs(config)
+        };
+        // No topics exist yet, so there is no metadata to locate.
+        let lock = || LockedDirs::lock(&dirs, MetadataLocation::Remote, &RealFs);
+        let mut locked = lock()?;
+        if !words.is_empty() && !locked.is_metadata_dir_formatted() {
+            let node_id = config.node_id;
+            let own = options.controllers().iter().find(|(node, _)| node.node_id == Some(node_id));
+            let directory_id = Some(own.map_or_else(random_uuid, |(_, id)| Ok(*id))?);
+            let meta =
+                MetaProperties { cluster_id: self.cluster_id.clone(), node_id, directory_id };
+            format::write(&RealFs, &config.controller.metadata_log_dir, &meta, &words)?;
+            // Locking again reads the new file.
+            drop(locked);
+            locked = lock()?;
+        }
+        drop(locked.format(None, &RealFs)?);
+        Ok(())
+    }
+
+    /// Returns the options that the node needs at startup, as words without whitespace.
+    fn bootstrap_options(&self, config: &BrokerConfig) -> Vec<String> {
+        // As in Kafka, this option has no effect on a static quorum.
+        let joins = self.no_initial_controllers && !config.controller.quorum_kind.is_static();
+        let mut words = Vec::new();
+        words.extend(self.standalone.then_some("--standalone"));
+        words.extend(joins.then_some("--no-initial-controllers"));
+        for (option, values) in [
+            ("--initial-controllers", self.initial_controllers.as_slice()),
+            ("--release-version", self.release_version.as_slice()),
+            ("--feature", self.feature.as_slice()),
+        ] {
+            words.extend(values.iter().flat_map(|value| [option, value.as_str()]));
+        }
+        words.iter().map(|word| word.replace(char::is_whitespace, "")).collect()
     }
 }
 

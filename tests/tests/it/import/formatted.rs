@@ -91,6 +91,9 @@ fn formatted_cluster_keeps_its_scram_users() {
     });
     let mut cluster = Cluster::new(&[]);
     for (id, kafka) in NODES.iter().zip(&formatted) {
+        // An import would make each node the only voter of its own cluster.
+        let rejected = import(&kafka.directory().join("data"), &[]).failed();
+        assert!(rejected.contains("needs no import"), "{rejected}");
         cluster.move_to(*id, kafka.directory());
     }
     cluster.start_all();

@@ -1,12 +1,20 @@
 //! QuorumHello: the handshake in which two nodes of the metadata quorum exchange their identities.
 
+use std::time::Duration;
+
 use broker_quorum::handshake;
 use broker_security::context::RequestContext;
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_hello::{Request, Response};
+use tokio::time::timeout;
 
 use crate::broker::Broker;
 
-/// Always responds with this node's identity, which the sender validates. A mismatch is only logged here.
+/// How long a handshake waits for a sole voter to load its metadata.
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Responds with this node's identity, which the sender validates. The response is `INCONSISTENT_CLUSTER_ID` if the
+/// request shows that this node has created a second cluster, and the node then shuts down.
 pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
@@ -14,9 +22,22 @@ pub(crate) async fn handle(
 ) -> Response {
     let identity = broker.identity();
     let checked = handshake::decode(&request.sender)
-        .and_then(|peer_hello| handshake::check_cluster(&peer_hello, identity));
+        .and_then(|peer| handshake::check_cluster(&peer, identity).map(|()| peer));
     match checked {
-        Ok(()) => handshake::learn_addresses(&request.sender, identity),
+        Ok(peer) => {
+            let (local, own) = (identity.local_voter(), identity.peer_info().membership);
+            // Only a sole voter becomes ready without this handshake.
+            if peer.has_predecessor_of(local)
+                && own.is_some_and(|cluster| cluster.voters == [local])
+                && let Ok(Ok(image)) = timeout(READY_TIMEOUT, broker.controller().ready()).await
+                && peer.reveals_second_cluster(local, &image)
+            {
+                identity.report_second_cluster(peer.from.node_id);
+                let error_code = ErrorCode::InconsistentClusterId.code();
+                return Response { error_code, ..Default::default() };
+            }
+            handshake::learn_addresses(&request.sender, identity);
+        }
         Err(error) => {
             let node_id = request.sender.node_id;
             // Omit the port, which differs for each connection, so that repeated log lines are deduplicated.

@@ -103,6 +103,7 @@ fn ignored_signals() -> u64 {
 pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartError> {
     let mut controller = node.broker.controller().state();
     let mut all_offline = node.all_offline.subscribe();
+    let mut second_cluster = node.broker.identity().watch_second_cluster();
     tokio::select! {
         () = signals.stop() => Ok(()),
         state = controller.wait_for(|state| matches!(state, ControllerState::Failed(_))) => {
@@ -111,6 +112,9 @@ pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartErro
                 Ok(_) | Err(_) => "its thread has exited".to_owned(),
             };
             Err(StartError::Failed(format!("the controller has failed: {reason}")))
+        }
+        Ok(Some(peer)) = async { second_cluster.wait_for(Option::is_some).await.map(|peer| *peer) } => {
+            Err(super::startup::second_cluster::mark(&node.broker.config(), peer))
         }
         Ok(_) = all_offline.wait_for(|offline| *offline) => {
             Err(StartError::Failed("all log directories are offline".to_owned()))

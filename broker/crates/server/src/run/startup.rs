@@ -4,19 +4,23 @@
 //! indefinitely.
 
 pub(super) mod background;
+mod discovery;
 mod initial_topics;
 mod joining;
 mod listeners;
 mod logs;
 mod quorum;
+pub(super) mod second_cluster;
 mod tier;
 mod unwritable;
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_client::PeerSecurity;
+use broker_common::address::Address;
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::internal_topics::replication_warnings;
 use broker_common::logging;
@@ -24,7 +28,9 @@ use broker_common::logging::LogLevels;
 use broker_common::principal::Principal;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
+use broker_import::format::{FormatError, FormatOptions};
 use broker_metrics::Metrics;
+use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_quorum::peers::QuorumPeers;
 use broker_quota::Quotas;
 use broker_security::advice;
@@ -41,6 +47,7 @@ use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use self::discovery::ClusterSearch;
 use self::joining::RegistrationDeadline;
 use self::listeners::StartupListeners;
 use self::quorum::StartupQuorum;
@@ -55,7 +62,7 @@ use crate::connection::acceptor::spawn_acceptors;
 use crate::connectivity::Connectivity;
 use crate::group_tasks;
 use crate::net::listener::BindError;
-use crate::quorum_bootstrap::{WAIT_LOG_INTERVAL, respond_during};
+use crate::quorum_bootstrap::respond_during;
 use crate::share::{self, ShareManager};
 use crate::{connectivity_monitor, isolation};
 
@@ -77,9 +84,37 @@ pub enum StartError {
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Formatted(broker_import::ImportError),
     #[error(transparent)]
+    FormatOptions(#[from] FormatError),
+    #[error(
+        "this node lost its directory and then created a second cluster with the ID of a running one. \
+         Move its directories aside, and start it with the other controllers in its quorum config. If \
+         it was the only controller, restore its metadata. To keep the new cluster instead, stop the \
+         nodes of the earlier one and delete {}",
+        .0.display()
+    )]
+    SecondCluster(PathBuf),
+    #[error(
+        "this node is formatted for a quorum with other controllers, but has no controller listener. \
+         Add one, and set controller.quorum.bootstrap.servers"
+    )]
+    NoControllerListener,
+    #[error(
+        "controller.quorum.voters lists this node as the only voter, but another node runs at its \
+         address {0}. Correct the address, or give this node its own node.id and process.roles=broker"
+    )]
+    OtherNodeIsVoter(Address),
+    #[error(
+        "controller.quorum.bootstrap.servers={0} resolves to several hosts, and each could create its \
+         own cluster. List each controller, or format one with --standalone and the others with \
+         --no-initial-controllers"
+    )]
+    AmbiguousBootstrapServer(Address),
+    #[error(transparent)]
     KafkaHasRun(#[from] broker_import::FingerprintError),
     #[error(transparent)]
     Format(controller::raft::store::StoreError),
+    #[error(transparent)]
+    Journal(#[from] storage::JournalError),
     #[error(transparent)]
     Logs(#[from] OpenError),
     #[error(transparent)]
@@ -132,7 +167,7 @@ pub(super) struct Node {
     pub(super) broker: Arc<Broker>,
     pub(super) logs: Arc<LogManager>,
     pub(super) epoch: BrokerEpoch,
-    /// `None` for a single-node cluster.
+    /// `None` for a single node without a controller listener.
     peers: Option<Arc<QuorumPeers>>,
     recovery: RecoveryReport,
     /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
@@ -166,11 +201,16 @@ pub(super) async fn start(
         logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
     let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
     let (responders, authorizer) = (sockets.startup_responders(), &guards.authorizer);
-    let discovered =
-        StartupQuorum::discover(&config, &locked, responders, &to_peers, authorizer, &*fs);
-    let discovered = RegistrationDeadline::start(&config).limit(discovered).await?;
-    let cluster_id = discovered.as_ref().and_then(|quorum| quorum.identity.cluster_id());
-    let data_dirs = logs::format_dirs(locked, cluster_id.map(|id| &**id), &*fs)?;
+    let format = FormatOptions::read(&*fs, &config)?;
+    let search = ClusterSearch {
+        config: &config,
+        format: &format,
+        listeners: responders,
+        to_peers: &to_peers,
+        authorizer,
+    };
+    let discovered = RegistrationDeadline::start(&config).limit(search.run(&locked, &*fs)).await?;
+    let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
     let quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
     let killed_epoch = running_marker::take(&settings::data_dirs(&config).log_dirs);
@@ -208,7 +248,7 @@ pub(super) async fn start(
         clock,
     };
     let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
-    let controller = quorum.start_controller(&metadata_dir, &config, follow)?;
+    let controller = quorum.start_controller(&metadata_dir, &config, format.features, follow)?;
     let broker = Arc::new(Broker::new(BrokerParts {
         node_id,
         epoch: epoch.clone(),

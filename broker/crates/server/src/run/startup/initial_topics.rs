@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_restore::RestorePending;
 use controller::ControllerError;
 use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
@@ -14,7 +15,6 @@ use tokio::time::{Instant, sleep};
 
 use super::StartError;
 use crate::broker::Broker;
-use crate::quorum_bootstrap::WAIT_LOG_INTERVAL;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 

@@ -11,13 +11,15 @@ use broker_import::ImportError;
 use controller::raft::sled_store::SledStore;
 use storage::files::running_marker;
 use storage::fs::Fs;
+use storage::journal::{JOURNAL_FILE, JournalError, listing};
 use storage::{
     DataDirs, DataDirsError, LockedDirs, LogManager, MetadataLocation, RecoveryReport,
     TopicPartition,
 };
 
 use super::super::settings;
-use super::StartError;
+use super::quorum::StartupQuorum;
+use super::{StartError, second_cluster};
 use crate::broker::Broker;
 
 /// The interval between progress messages during log recovery.
@@ -26,6 +28,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
     // Log recovery runs before the metadata is opened, and must not change the data of a newer release.
     SledStore::check_format(&config.controller.metadata_log_dir).map_err(StartError::Format)?;
+    check_journal_formats(config, fs)?;
+    second_cluster::check(config)?;
     let home = metadata_home(config, fs).map_err(StartError::Formatted)?;
     LockedDirs::lock(&settings::data_dirs(config), home, fs).map_err(|error| match &error {
         DataDirsError::Unusable { source, .. }
@@ -37,12 +41,27 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
     })
 }
 
+/// Fails if a newer release wrote all journals. Log recovery would fail too, but only after the search for the cluster
+/// has opened the metadata store, which changes its files.
+fn check_journal_formats(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), JournalError> {
+    let mut result = Ok(());
+    for dir in &config.storage.log_dirs {
+        // `Err(None)` ends the listing after the header.
+        match listing::list::<Option<JournalError>>(fs, &dir.join(JOURNAL_FILE), &mut |_| Err(None))
+        {
+            Err(Some(newer @ JournalError::UnsupportedVersion { .. })) => result = Err(newer),
+            Ok(_) | Err(_) => return Ok(()),
+        }
+    }
+    result
+}
+
 fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, ImportError> {
     let source = broker_import::ImportSource::from_config(config);
     if !config.roles.is_controller() {
         return Ok(MetadataLocation::Remote);
     }
-    if config.controller.quorum.is_empty() {
+    if config.listeners.controller.is_empty() {
         broker_import::import_formatted(fs, source)?;
         return Ok(MetadataLocation::Local);
     }
@@ -50,18 +69,30 @@ fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation,
     // separate cluster with the same ID.
     let is_new = broker_import::is_newly_formatted(fs, &source)?;
     // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
-    let needs_import =
-        !is_new && broker_import::is_pending(fs, &config.controller.metadata_log_dir);
-    Ok(if needs_import { MetadataLocation::Local } else { MetadataLocation::Remote })
+    let is_local = config.controller.quorum.is_empty()
+        || broker_import::is_pending(fs, &config.controller.metadata_log_dir);
+    Ok(if is_local && !is_new { MetadataLocation::Local } else { MetadataLocation::Remote })
 }
 
-/// Formats the new directories, with the cluster ID from the bootstrap if there was one.
+/// Formats the new directories, with the cluster ID from the bootstrap if there was one. A node that creates a cluster
+/// on its own first imports the metadata that Kafka's tool has written.
 pub(super) fn format_dirs(
-    locked: LockedDirs,
-    cluster_id: Option<&str>,
+    mut locked: LockedDirs,
+    config: &BrokerConfig,
+    quorum: Option<&StartupQuorum>,
     fs: &dyn Fs,
 ) -> Result<DataDirs, StartError> {
-    let data_dirs = locked.format(cluster_id.map(str::to_owned), fs)?;
+    let source = broker_import::ImportSource::from_config(config);
+    if quorum.is_some_and(StartupQuorum::creates_alone)
+        && broker_import::is_newly_formatted(fs, &source).map_err(StartError::Formatted)?
+    {
+        // The import takes the locks itself.
+        drop(locked);
+        broker_import::import_formatted(fs, source).map_err(StartError::Formatted)?;
+        locked = lock_dirs(config, fs)?;
+    }
+    let cluster_id = quorum.and_then(|quorum| quorum.identity.cluster_id());
+    let data_dirs = locked.format(cluster_id.map(ToString::to_string), fs)?;
     broker_import::kafka_has_not_run_since(fs, &data_dirs.metadata_dir)?;
     Ok(data_dirs)
 }

@@ -1,9 +1,8 @@
-//! Joins or bootstraps the metadata quorum at startup, and starts the controller.
+//! Starts the controller of a node that knows its cluster.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_client::PeerSecurity;
 use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::quorum::ConfiguredController;
 use broker_config::{BrokerConfig, LiveConfig};
@@ -13,7 +12,7 @@ use broker_quorum::handshake::UNKNOWN_NODE;
 use broker_quorum::peers::QuorumPeers;
 use broker_quorum::{QuorumIdentity, brokers};
 use broker_security::Authorizer;
-use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
+use controller::bootstrap::ClusterMembership;
 use controller::image::controllers::ControllerEndpoint;
 use controller::publisher::MetadataListener;
 use controller::raft::node::RaftNodeError;
@@ -21,102 +20,42 @@ use controller::raft::sled_store::SledStore;
 use controller::raft::store::{RaftStore as _, StoreError};
 use controller::{ControllerConfig, ControllerHandle, ControllerNode, NoPeers, Peers, Voter};
 use protocol_codec::BrokerId;
-use storage::fs::{Fs, RealFs};
-use storage::{DataDirs, LockedDirs};
+use storage::DataDirs;
+use storage::fs::RealFs;
 
 use super::StartError;
 use crate::broker::Broker;
 use crate::net::listener::Listener;
-use crate::quorum_bootstrap::{find_cluster, respond_during};
+use crate::quorum_bootstrap::respond_during;
 
 /// A node's knowledge of its quorum before its controller starts.
 #[derive(Debug)]
 pub(super) struct StartupQuorum {
     pub(super) identity: Arc<QuorumIdentity>,
-    role: QuorumRole,
-    /// `None` if this node is the only node of the quorum.
-    peers: Option<Arc<QuorumPeers>>,
+    pub(super) role: QuorumRole,
+    /// `None` if no other node can reach this one.
+    pub(super) peers: Option<Arc<QuorumPeers>>,
+    /// The node IDs of the voters according to the local metadata or to other nodes.
+    pub(super) known_voters: Vec<BrokerId>,
 }
 
 /// The role in which a node starts.
 #[derive(Debug)]
-enum QuorumRole {
+pub(super) enum QuorumRole {
     /// The node creates the cluster with these initial voters.
     Creator(Vec<Voter>),
     /// The node has metadata, or will replicate it from the leader.
     Member,
     /// It has the directory ID of a voter but no metadata, so it may have lost votes and entries.
     EmptyVoter,
-    /// The node is broker-only and fetches the metadata from these voters.
-    Observer { voters: Vec<Voter> },
+    /// The node is broker-only and fetches the metadata from the voters.
+    Observer,
 }
 
 impl StartupQuorum {
-    /// Waits until the node knows its cluster. Returns `None` on a standalone node.
-    pub(super) async fn discover(
-        config: &BrokerConfig,
-        locked: &LockedDirs,
-        listeners: &[Listener],
-        to_peers: &PeerSecurity,
-        authorizer: &Arc<dyn Authorizer>,
-        fs: &dyn Fs,
-    ) -> Result<Option<Self>, StartError> {
-        let listed = &config.controller.quorum;
-        if listed.is_empty() {
-            return Ok(None);
-        }
-        let directory_id = locked.metadata_directory_id(fs)?;
-        let local = Voter { node_id: config.node_id, directory_id };
-        let expected: Option<Arc<str>> = locked.cluster_id().map(Into::into);
-        let identity =
-            Arc::new(QuorumIdentity::new(local, expected.clone()).with_logs(locked.has_logs()));
-        let is_controller = config.roles.is_controller();
-        let known = if is_controller && locked.has_metadata() {
-            membership(&config.controller.metadata_log_dir, local)?
-        } else {
-            None
-        };
-        let is_new = known.is_none();
-        if let Some(known) = known {
-            identity.set_cluster_id(known.cluster_id.clone());
-            identity.set_membership(known);
-        }
-        // Connect only now, so that the first handshake already includes the cluster ID.
-        let peers = Arc::new(QuorumPeers::connect(
-            &identity,
-            listed,
-            &config.peers,
-            to_peers.controllers.clone(),
-        ));
-        let mut role = QuorumRole::Member;
-        if is_new {
-            let random = storage::random_id::random_uuid().map_err(StartError::Random)?;
-            let node = BootstrapNode {
-                local,
-                initial_voters: Vec::new(),
-                cluster_id: expected,
-                new_cluster_id: random.to_string().into(),
-                has_logs: locked.has_logs(),
-            };
-            match find_cluster(node, &identity, &peers, listeners, authorizer).await {
-                BootstrapAction::Create(ClusterMembership { cluster_id, voters }) => {
-                    tracing::info!(%cluster_id, "This node creates a new cluster");
-                    identity.set_cluster_id(cluster_id);
-                    role = QuorumRole::Creator(voters);
-                }
-                BootstrapAction::Join(ClusterMembership { cluster_id, voters }) => {
-                    tracing::info!(%cluster_id, "This node joins the cluster");
-                    identity.set_cluster_id(cluster_id);
-                    if !is_controller {
-                        role = QuorumRole::Observer { voters };
-                    } else if voters.contains(&local) && locked.is_metadata_dir_formatted() {
-                        role = QuorumRole::EmptyVoter;
-                    }
-                }
-                BootstrapAction::Wait { .. } | BootstrapAction::WaitForCreator { .. } => {}
-            }
-        }
-        Ok(Some(Self { identity, role, peers: Some(peers) }))
+    /// Returns whether this node creates a cluster in which it is the only voter.
+    pub(super) fn creates_alone(&self) -> bool {
+        matches!(&self.role, QuorumRole::Creator(voters) if voters.len() == 1)
     }
 
     /// Returns the quorum of a standalone node.
@@ -124,7 +63,12 @@ impl StartupQuorum {
         let local = Voter { node_id: dirs.node_id, directory_id: dirs.metadata_directory_id };
         let identity = Arc::new(QuorumIdentity::new(local, None));
         identity.set_cluster_id(dirs.cluster_id.as_str().into());
-        Self { identity, role: QuorumRole::Creator(vec![local]), peers: None }
+        Self {
+            identity,
+            role: QuorumRole::Creator(vec![local]),
+            peers: None,
+            known_voters: Vec::new(),
+        }
     }
 
     /// Runs blocking `work` while responding to handshakes and health checks.
@@ -143,6 +87,7 @@ impl StartupQuorum {
         &self,
         metadata_dir: &Path,
         config: &Arc<LiveConfig>,
+        initial_features: Vec<(Arc<str>, i16)>,
         listener: MetadataListener,
     ) -> Result<ControllerHandle, StartError> {
         let peers: Arc<dyn Peers> = match &self.peers {
@@ -151,7 +96,7 @@ impl StartupQuorum {
         };
         let initial_voters = match &self.role {
             QuorumRole::Creator(voters) => voters.clone(),
-            QuorumRole::Member | QuorumRole::EmptyVoter | QuorumRole::Observer { .. } => Vec::new(),
+            QuorumRole::Member | QuorumRole::EmptyVoter | QuorumRole::Observer => Vec::new(),
         };
         let settings = config.load();
         let given = settings.controller.metadata_log_max_record_bytes_between_snapshots;
@@ -165,6 +110,8 @@ impl StartupQuorum {
             local: self.identity.local_voter(),
             voters: initial_voters.clone(),
             configured_voters: self.configured_voters(),
+            is_dynamic: !settings.controller.quorum_kind.is_static(),
+            initial_features,
             endpoint: endpoint(&settings),
             cluster_id: self.identity.cluster_id().cloned(),
             bootstrap_credentials,
@@ -174,7 +121,7 @@ impl StartupQuorum {
             device: storage::fs::watch::BlockDevice::of(metadata_dir),
             snapshot_bytes: given.unwrap_or(ControllerConfig::SNAPSHOT_BYTES_DEFAULT),
         };
-        if let QuorumRole::Observer { .. } = self.role {
+        if let QuorumRole::Observer = self.role {
             return Ok(ControllerNode::observe(controller_config, listener, peers)?);
         }
         let mut store = open_store(metadata_dir)?;
@@ -192,22 +139,14 @@ impl StartupQuorum {
         Ok(controller)
     }
 
-    /// Returns the node IDs of the desired voters. If the configuration lists only addresses, the IDs of nodes that
-    /// have not responded yet come from the metadata.
+    /// Returns the node IDs of the configured controllers and of the known voters, which the configuration may lack.
     fn configured_voters(&self) -> Vec<BrokerId> {
         let mut listed =
             self.peers.as_ref().map(|peers| peers.configured_ids()).unwrap_or_default();
-        let known = match &self.role {
-            QuorumRole::Observer { voters } => voters.clone(),
-            QuorumRole::Creator(_) | QuorumRole::Member | QuorumRole::EmptyVoter => {
-                // A controller always counts itself as a desired voter. The leader has the final decision.
-                listed.push(self.identity.local_voter().node_id);
-                let membership = self.identity.peer_info().membership;
-                membership.map(|cluster| cluster.voters).unwrap_or_default()
-            }
-        };
-        if listed.contains(&UNKNOWN_NODE) {
-            listed.extend(known.into_iter().map(|voter| voter.node_id));
+        listed.extend(&self.known_voters);
+        if !matches!(self.role, QuorumRole::Observer) {
+            // A controller always counts itself as a desired voter. The leader has the final decision.
+            listed.push(self.identity.local_voter().node_id);
         }
         listed.retain(|id| *id != UNKNOWN_NODE);
         listed.sort_unstable();
@@ -218,7 +157,7 @@ impl StartupQuorum {
     /// Starts reporting lost connections to other controllers and to brokers to the local controller.
     pub(super) fn watch(&self, broker: &Broker) {
         let (controller, config) = (broker.controller(), broker.config());
-        if let QuorumRole::Observer { .. } = self.role {
+        if let QuorumRole::Observer = self.role {
             return;
         }
         if let Some(peers) = &self.peers {
@@ -242,7 +181,7 @@ impl StartupQuorum {
 }
 
 /// Returns this node's controller endpoint: its entry in the voter list, or else its advertised controller listener.
-fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
+pub(super) fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     let is_local = |node: &&ConfiguredController| node.node_id == Some(config.node_id);
     if let Some(node) = config.controller.quorum.iter().find(is_local) {
         return Some(ControllerEndpoint {
@@ -254,15 +193,10 @@ fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     Some(ControllerEndpoint { host: advertised.host.as_str().into(), port: advertised.port })
 }
 
-fn open_store(metadata_dir: &Path) -> Result<SledStore, StartError> {
+pub(super) fn open_store(metadata_dir: &Path) -> Result<SledStore, StartError> {
     SledStore::open(metadata_dir).map_err(store_error)
 }
 
 fn store_error(error: StoreError) -> StartError {
     controller::StartError::Node(RaftNodeError::from(error)).into()
-}
-
-fn membership(metadata_dir: &Path, local: Voter) -> Result<Option<ClusterMembership>, StartError> {
-    let known = bootstrap::membership(&open_store(metadata_dir)?, local);
-    Ok(known.map_err(controller::StartError::Node)?)
 }
