@@ -40,6 +40,7 @@ fn checks_permissions_and_validates_requests() {
         r#"{"verify":{"topic":"orders","partition":0,"offset":0}}"#,
         r#"{"restore":{"url":"file:///bucket","dry_run":true}}"#,
         r#"{"restore_offsets":[]}"#,
+        r#"{"is_schedule_restored":{"topic":"orders","partition":0}}"#,
     ] {
         assert_eq!(call(&mut alice, request).0, ErrorCode::ClusterAuthorizationFailed, "{request}");
         let (code, message) = call(&mut admin, request);

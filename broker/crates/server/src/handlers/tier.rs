@@ -48,6 +48,14 @@ async fn execute(
         | TierRequest::StoreBackup(_)
         | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
     })?;
+    execute_authorized(broker, context, request).await
+}
+
+async fn execute_authorized(
+    broker: &Broker,
+    context: &RequestContext,
+    request: TierRequest,
+) -> Result<Bytes, ApiError> {
     let tier = match broker.tier() {
         Some(tier) => tier,
         None if request == TierRequest::Status => return Ok(Bytes::from_static(b"null")),
