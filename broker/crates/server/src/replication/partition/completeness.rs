@@ -94,7 +94,7 @@ impl Partition {
     /// Returns whether a follower with earlier records may soon replace this leader. A consumer must then not be sent to
     /// the log start offset, because it would skip those records.
     pub(crate) fn awaits_takeover(&self, log: &Log) -> bool {
-        self.is_start_in_doubt(log) && self.low_watermark(log) < Some(log.log_start_offset())
+        self.may_be_incomplete(log) && self.low_watermark(log) < Some(log.log_start_offset())
     }
 
     /// Returns the offset below which a share group may skip all records. It is below the log start offset while
@@ -105,7 +105,7 @@ impl Partition {
     }
 
     /// Returns the result of [`Partition::awaits_takeover`] if an in-sync follower may start earlier. It takes no lock.
-    pub(super) fn is_start_in_doubt(&self, log: &Log) -> bool {
+    pub(super) fn may_be_incomplete(&self, log: &Log) -> bool {
         log.confirmed_start_offset() < log.log_start_offset()
             && self.shared.clock.monotonic_ms()
                 < self.completeness.takeover_until_ms.load(Ordering::SeqCst)

@@ -195,7 +195,7 @@ impl Partition {
         });
         // The fsync completes a reassignment, which must not remove a follower that is about to take over.
         if let Some(target) = state.flush_target(offsets(log), min_isr)
-            && !(self.is_start_in_doubt(log)
+            && !(self.may_be_incomplete(log)
                 && state.low_watermark() < Some(log.log_start_offset()))
         {
             let partition = Arc::downgrade(self);
