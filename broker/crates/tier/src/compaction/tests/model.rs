@@ -100,9 +100,11 @@ impl History {
     }
 
     fn lower_min_local_offset(&self) {
-        let min_local_offset = self.replicas.broker.pointer(0).first_dirty_offset;
+        let pointer = self.replicas.broker.pointer(0);
+        // The end of the range caps both the pointer's minimum local offset and the log's own removal offset.
+        let end_offset = pointer.first_dirty_offset.max(pointer.start_offset);
         for log in [self.replicas.log(0), self.replicas.log(1)] {
-            log.set_remote(log.remote().map(|range| RemoteRange { min_local_offset, ..range }));
+            log.set_remote(log.remote().map(|range| RemoteRange { end_offset, ..range }));
         }
     }
 
