@@ -123,8 +123,8 @@ enum Defect {
     DeliversWithoutProducerId,
     /// The log cleaner drops the keyless records of a schedule topic.
     CompactsLikeAnyTopic,
-    /// The log cleaner discards cancellations and delivered replacements as soon as all replicas are in sync.
-    HasNoDeleteHorizon,
+    /// A follower keeps its log although the leader has removed tombstones after its end.
+    IgnoresRemovalOffset,
 }
 
 fn is_tiered_only() -> bool {
@@ -311,7 +311,7 @@ fn finds_broken_delivery_rules() {
         Defect::DeliversBeforeCommit,
         Defect::DeliversWithoutProducerId,
         Defect::CompactsLikeAnyTopic,
-        Defect::HasNoDeleteHorizon,
+        Defect::IgnoresRemovalOffset,
     ];
     let seeds = FIRST_SCHEDULE_SEED..FIRST_SCHEDULE_SEED + SEEDS_PER_DEFECT_MAX;
     defects.into_iter().for_each(|defect| assert_found_among(defect, seeds.clone()));

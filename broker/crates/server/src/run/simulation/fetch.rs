@@ -100,6 +100,9 @@ impl World {
             let fetch = Fetch { partition, broker_id, broker_epoch, wanted: fetch_position };
             let response = self.call(route, move |world, leader| world.serve_fetch(leader, fetch));
             let followup = response.await.map(|mut data| {
+                if self.has(Defect::IgnoresRemovalOffset) {
+                    data.barnabas_removal_offset = -1;
+                }
                 if self.has(Defect::FollowerCommitsAlone) {
                     data.high_watermark = i64::MAX;
                 }

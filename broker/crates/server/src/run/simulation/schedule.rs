@@ -122,9 +122,8 @@ impl World {
 
     pub(super) fn schedule_log_config(&self, mut config: LogConfig) -> LogConfig {
         config.segment_bytes = self.schedule().segment_bytes;
-        if self.has(Defect::HasNoDeleteHorizon) {
-            config.delete_retention_ms = 0;
-        }
+        // Every backup is then older than `delete.retention.ms`.
+        config.delete_retention_ms = 0;
         config
     }
 
