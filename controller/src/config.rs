@@ -55,7 +55,7 @@ impl ControllerConfig {
     pub const ELECTION_TIMEOUT_MS_DEFAULT: i64 = 1000;
 
     /// The default of [`ControllerConfig::disk_hang_timeout_ms`].
-    pub const DISK_HANG_TIMEOUT_MS_DEFAULT: u64 = 6000;
+    pub const DISK_HANG_TIMEOUT_MS_DEFAULT: u64 = 5250;
 
     /// Returns the configuration of a single-node quorum.
     pub fn sole_voter(node_id: BrokerId, cluster_id: impl Into<Arc<str>>) -> Self {

@@ -38,9 +38,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
          leads. Records that do not fit are found later by reading the log again."),
     long("barnabas.deliver.max.records.per.second").default("500000").min(1).cluster_wide().implemented(
         "The maximum number of records per second that a broker delivers from schedule topics to their targets."),
-    long("barnabas.disk.hang.timeout.ms").default("6000").range(2000, 3_600_000).implemented(
+    long("barnabas.disk.hang.timeout.ms").default("5250").range(2000, 3_600_000).implemented(
         "A log directory or the metadata log counts as hung if its disk makes no progress for this long. \
-         Nodes with healthier disks then take over, which takes about 2 more seconds."),
+         Nodes with healthier disks then take over. The default tolerates an fsync of 5 s, and lets clients \
+         resume within 10 s of a hang."),
     string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).implemented(
         "The guarantee of an acks=all response. power-loss: with a single in-sync replica, the \
          records are fsynced first. kafka: the records are in the page cache, as in Kafka."),
