@@ -432,9 +432,9 @@ fn reserve_is_released_on_full_disk_and_recreated() {
     let reserve = metadata.join(RESERVE_NAME);
     let size = || fs::metadata(&reserve).map(|file| file.len()).ok();
     assert_eq!(size(), Some(4 * 1024 * 1024));
-    let _small = super::Loan::take(&metadata, 0);
+    let _small = Loan::take(&metadata, 0);
     assert_eq!(size(), Some(4 * 1024 * 1024), "there is enough free space");
-    let larger_than_the_disk = super::Loan::take(&metadata, 1 << 60);
+    let larger_than_the_disk = Loan::take(&metadata, 1 << 60);
     assert_eq!(size(), Some(0));
     drop(larger_than_the_disk);
     assert_eq!(size(), Some(4 * 1024 * 1024));
