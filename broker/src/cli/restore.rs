@@ -56,7 +56,7 @@ impl RestoreArgs {
     }
 
     async fn restore(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let (mode, prompt) = match (self.read_only, self.force) {
+        let (mut mode, prompt) = match (self.read_only, self.force) {
             (true, _) => (RestoreMode::ReadOnly, READ_ONLY_PROMPT),
             (false, true) => (RestoreMode::Force, PROMPT),
             (false, false) => (RestoreMode::TakeOver, PROMPT),
@@ -71,6 +71,11 @@ impl RestoreArgs {
         }
         if mode == RestoreMode::TakeOver {
             writeln!(io::stderr(), "{WAIT_NOTICE}")?;
+            // A broker completes a request whose client has gone. With two requests, Ctrl-C during the wait fences no cluster.
+            tier::restore(cluster, &self.url, true, RestoreMode::CheckOwner)
+                .await
+                .map_err(failure)?;
+            mode = RestoreMode::Force;
         }
         let report = tier::restore(cluster, &self.url, false, mode).await.map_err(failure)?;
         if preview.as_ref() != Some(&report) {

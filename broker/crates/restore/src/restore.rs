@@ -52,8 +52,13 @@ pub async fn restore(
     if before.tier.restoring.is_some() && was_read_only != (mode == RestoreMode::ReadOnly) {
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
+    let dry_run = dry_run || mode == RestoreMode::CheckOwner;
     let mut report = if dry_run {
-        preview(tier, &backup, operator).await?
+        let report = preview(tier, &backup, operator).await?;
+        if mode == RestoreMode::CheckOwner && before.tier.restoring.is_none() {
+            check_owner_stopped(tier, &backup).await?;
+        }
+        report
     } else {
         if mode == RestoreMode::TakeOver && before.tier.restoring.is_none() {
             // This rejects unusable manifests before the previous cluster is fenced.

@@ -39,6 +39,9 @@ fn checks_permissions_and_validates_requests() {
     for request in [
         r#"{"verify":{"topic":"orders","partition":0,"offset":0}}"#,
         r#"{"restore":{"url":"file:///bucket","dry_run":true}}"#,
+        r#"{"restore_read_only":{"url":"file:///bucket","dry_run":true}}"#,
+        r#"{"check_owner":{"url":"file:///bucket"}}"#,
+        r#"{"store_backup":{"key":"","contents":"","is_empty":true}}"#,
         r#"{"restore_offsets":[]}"#,
         r#"{"is_schedule_restored":{"topic":"orders","partition":0}}"#,
     ] {

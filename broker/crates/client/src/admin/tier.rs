@@ -39,6 +39,8 @@ pub enum TierRequest {
     /// Like `Restore`, with [`RestoreMode::ReadOnly`]. It is a request of its own, because an older broker would ignore
     /// a field and take over the bucket.
     RestoreReadOnly { url: String, dry_run: bool },
+    /// Like a dry run of `Restore`, with [`RestoreMode::CheckOwner`].
+    CheckOwner { url: String },
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
@@ -59,6 +61,8 @@ impl JsonRequest for TierRequest {
 pub enum RestoreMode {
     /// Takes over the bucket, unless its owner is running.
     TakeOver,
+    /// Fails if the owner is running, and is otherwise a dry run.
+    CheckOwner,
     /// Takes over the bucket at once, and fences a running owner.
     Force,
     /// The restored cluster never changes the bucket.
@@ -170,6 +174,7 @@ pub async fn restore(
     let url = url.to_owned();
     let request = match mode {
         RestoreMode::ReadOnly => TierRequest::RestoreReadOnly { url, dry_run },
+        RestoreMode::CheckOwner => TierRequest::CheckOwner { url },
         _ => TierRequest::Restore { url, dry_run, force: mode == RestoreMode::Force },
     };
     call(cluster, SendTo::Any, &request).await

@@ -43,6 +43,7 @@ async fn execute(
         TierRequest::Status | TierRequest::Probe => Operation::Describe,
         TierRequest::Restore { .. }
         | TierRequest::RestoreReadOnly { .. }
+        | TierRequest::CheckOwner { .. }
         | TierRequest::Verify { .. } => Operation::Alter,
         TierRequest::RestoreOffsets(_)
         | TierRequest::StoreBackup(_)
@@ -61,10 +62,11 @@ async fn execute_authorized(
         None if request == TierRequest::Status => return Ok(Bytes::from_static(b"null")),
         None => return Err(invalid(RestoreError::Disabled)),
     };
-    let mode = match request {
-        TierRequest::RestoreReadOnly { .. } => RestoreMode::ReadOnly,
-        TierRequest::Restore { force: true, .. } => RestoreMode::Force,
-        _ => RestoreMode::TakeOver,
+    let (mode, dry_run) = match request {
+        TierRequest::RestoreReadOnly { dry_run, .. } => (RestoreMode::ReadOnly, dry_run),
+        TierRequest::Restore { force: true, dry_run, .. } => (RestoreMode::Force, dry_run),
+        TierRequest::Restore { dry_run, .. } => (RestoreMode::TakeOver, dry_run),
+        _ => (RestoreMode::CheckOwner, true),
     };
     let node = Node {
         tier,
@@ -93,8 +95,9 @@ async fn execute_authorized(
         TierRequest::Verify { topic, partition, offset } => {
             encode_body(&status::verify(tier, &topic, partition, offset).await?)
         }
-        TierRequest::Restore { url, dry_run, .. }
-        | TierRequest::RestoreReadOnly { url, dry_run } => {
+        TierRequest::Restore { url, .. }
+        | TierRequest::RestoreReadOnly { url, .. }
+        | TierRequest::CheckOwner { url } => {
             let (principal, peer) = (context.connection.principal(), context.connection.peer);
             let operator = Requester { principal, address: peer.ip() };
             let report = broker_restore::restore(&node, &url, dry_run, mode, operator).await;

@@ -1,5 +1,8 @@
 //! "Rehearse a restore".
 
+use tests::environment::barnabas_binary;
+use tests::process::Process;
+
 use super::*;
 
 #[test]
@@ -57,4 +60,24 @@ fn a_read_only_cluster_serves_the_records_and_never_changes_the_bucket() {
     upload(&production, 40..50);
     wait_until_collected(&bucket);
     run_cli_until(&production.bootstrap(), "log verify --remote orders", "No corruption found.");
+}
+
+#[test]
+fn a_restore_that_is_interrupted_during_the_check_fences_no_cluster() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket).with("remote.log.manager.task.interval.ms", "3000");
+    let production = node.start();
+    wait_until("the bucket has a backup", || bucket.keys("metadata/").pop());
+    production.stop();
+    let (markers, other) = (bucket.keys("owner/"), tiered_node(&bucket));
+    let _rehearsal = other.start();
+    let mut command = Command::new(barnabas_binary());
+    command.args(["restore", bucket.url(), "--yes", "-b", &other.bootstrap()]);
+    let mut mistake = Process::start("restore", &mut command);
+    let is_checking = || bucket.keys("owner/").iter().any(|key| key.contains("challenge"));
+    wait_until("the check begins", || is_checking().then_some(()));
+    mistake.kill();
+    wait_until("the check ends", || (!is_checking()).then_some(()));
+    let _ = restore(&other.bootstrap(), &bucket, "--read-only --yes").ok();
+    assert_eq!(bucket.keys("owner/"), markers);
 }
