@@ -41,10 +41,13 @@ pub fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>) {
 
 async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>) {
     let mut copies: BTreeMap<PartitionKey, LogCopy> = BTreeMap::new();
+    let mut last_owner = None;
     loop {
         tokio::time::sleep(tier.tier_config().backup_interval).await;
-        if tier.image().tier.writing_owner().is_none() {
-            continue;
+        let Some(owner) = tier.image().tier.writing_owner() else { continue };
+        if last_owner.replace(owner) != Some(owner) {
+            // The cluster has claimed an empty bucket, which lacks the earlier parts.
+            copies.clear();
         }
         let (tier, scheduler, mut uploads) = (&*tier, &*scheduler, Vec::new());
         for led in led_partitions(tier, scheduler) {

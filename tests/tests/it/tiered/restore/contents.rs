@@ -299,3 +299,20 @@ fn pending_records_of_a_schedule_topic_survive_two_restores() {
     let _ = third.cli.run(&format!("topic delete {SCHEDULE} --yes")).ok();
     bucket.wait_until_empty("topics/");
 }
+
+#[test]
+fn an_emptied_bucket_receives_the_pending_records_again() {
+    let bucket = TestBucket::directory();
+    let mut site = Site::start(&bucket, &[]);
+    schedule::create_topics(&mut site.client, &[]);
+    let mut topics = Topics::new(&site.cli.bootstrap);
+    topics.schedule.write(&[Record::new("reminder").key("tomorrow").delay(86_400_000)]);
+    let is_backed_up = || has_object(&bucket, "topics/", "tomorrow").then_some(());
+    wait_until("the record is backed up", is_backed_up);
+    wait_for_backups(&mut site.client, &bucket);
+    for key in ["topics/", "metadata/", "owner/"].into_iter().flat_map(|it| bucket.keys(it)) {
+        // The broker may be deleting an old backup too.
+        let _ = fs::remove_file(bucket.path().join(key));
+    }
+    wait_until("the record is backed up again", is_backed_up);
+}
