@@ -36,6 +36,11 @@ pub enum RestoreError {
     )]
     OwnerUnknown,
     #[error(
+        "this cluster began to restore the backup {key}, which is no longer in the bucket. A running owner keeps only \
+         its newest backups. Start a cluster with empty disks, and run the command there"
+    )]
+    BackupDeleted { key: String },
+    #[error(
         "a restore of this cluster was started {0} --read-only, which cannot be changed. Repeat that command, or \
          start a cluster with empty disks"
     )]

@@ -47,14 +47,17 @@ pub(crate) async fn read_backup(
     started: Option<&str>,
 ) -> Result<Backup, RestoreError> {
     let url = || bucket.url().to_owned();
-    let newest = list_metadata(bucket).await?.pop();
-    let newest = newest.ok_or_else(|| RestoreError::NoBackup { url: url() })?;
+    let keys = list_metadata(bucket).await?;
+    let newest = *keys.last().ok_or_else(|| RestoreError::NoBackup { url: url() })?;
     let key = started.and_then(MetadataKey::parse).unwrap_or(newest);
     if newest.generation > key.generation {
         // That cluster's garbage collection does not preserve the objects of the older backup.
         return Err(RestoreError::TakenOver { url: url() });
     }
     let name = key.to_string();
+    if !keys.contains(&key) {
+        return Err(RestoreError::BackupDeleted { key: name });
+    }
     let (image, header) = format::decode_metadata(&name, &bucket.get(&name).await?)?;
     let mut backup = Backup {
         key,

@@ -172,6 +172,8 @@ async fn a_resumed_restore_keeps_its_backup_unless_another_cluster_took_over() {
 
     let started = Some("metadata/2-1-9-0");
     assert_eq!(read_backup(&bucket, started).await.unwrap().key.index, 9);
+    store.remove("metadata/2-1-9-0");
+    assert!(matches!(read_backup(&bucket, started).await, Err(RestoreError::BackupDeleted { .. })));
     store.insert("metadata/3-1-1-0", metadata);
     assert!(matches!(read_backup(&bucket, started).await, Err(RestoreError::TakenOver { .. })));
 }
