@@ -84,6 +84,10 @@ fn run_remedies(full: &[i32], cause: Cause) {
         Some(read_all(&bootstrap, "orders")).filter(|records| records.len() == 1)
     });
 
+    // A suspect clock suspends retention, so it can be the cause of the full disks.
+    small.take_released_space();
+    small.run("config set --all-brokers barnabas.clock.confirm.ms=1");
+
     let end = read_all(&bootstrap, "trimmed").len();
     for remedy in [
         &format!("topic trim trimmed --before {end} --yes"),
