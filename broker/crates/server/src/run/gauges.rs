@@ -71,13 +71,7 @@ impl Gauges for BrokerGauges {
         for topic in broker.replicas().topics().iter() {
             topic.counters.collect_topic(&topic.name, out);
         }
-        let dirs = || broker.log_manager().log_dirs();
-        totals.offline_log_directories = dirs().filter(|dir| dir.is_offline()).count();
-        totals.slow_log_directories = dirs().filter(|dir| dir.is_slow()).count();
-        totals.full_log_directories = dirs().filter(|dir| dir.is_full()).count();
-        totals.hung_log_directories = dirs().filter(|dir| dir.is_hung()).count();
-        totals.producer_ids = broker.log_manager().producer_count();
-        totals.corrupt_files = broker.log_manager().corrupt_files();
+        add_storage_totals(&broker, &mut totals);
         totals.collect(out);
         replica_activity(&broker, out);
         let isr = broker.replicas().isr_counters();
@@ -121,6 +115,16 @@ impl Gauges for BrokerGauges {
             ListenerGauges { listener: &listener, connections }.collect(out);
         }
     }
+}
+
+fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
+    let dirs = || broker.log_manager().log_dirs();
+    totals.offline_log_directories = dirs().filter(|dir| dir.is_offline()).count();
+    totals.slow_log_directories = dirs().filter(|dir| dir.is_slow()).count();
+    totals.full_log_directories = dirs().filter(|dir| dir.is_full()).count();
+    totals.hung_log_directories = dirs().filter(|dir| dir.is_hung()).count();
+    totals.producer_ids = broker.log_manager().producer_count();
+    totals.corrupt_files = broker.log_manager().corrupt_files();
 }
 
 /// Writes the metrics of reassignments, tiered storage, delayed delivery, moves between log directories and truncations.
