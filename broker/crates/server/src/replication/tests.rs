@@ -4,8 +4,8 @@ use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use controller::command::{
     AlterConfigs, AlterPartitionReassignments, BrokerIntent, Command, CommandOutcome, ConfigChange,
-    ConfigOperation, ConfigOperations, CreateTopics, LinkReport, NewTopic, PartitionRef,
-    Reassignment, RegisterBroker,
+    ConfigOperation, ConfigOperations, CreateTopics, InSyncReplica, IsrChange, LinkReport,
+    NewTopic, PartitionRef, Reassignment, RegisterBroker,
 };
 use controller::image::configs::ConfigResource;
 use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
@@ -178,6 +178,20 @@ async fn reassigned_replica_is_removed() {
     let partition = replicas.partition("t", 0).unwrap();
     fixture.reassign(vec![FOLLOWER]).await;
     assert_eq!(partition.leadership().leader, Some(FOLLOWER));
+    assert!(replicas.partition("t", 0).is_some(), "the new leader has not fsynced its log yet");
+    let image = fixture.node.broker().image();
+    let state = image.topics.by_name("t").unwrap().partition(0).unwrap();
+    let (broker_id, broker_epoch) = (FOLLOWER, fixture.follower_epoch);
+    let partitions = vec![IsrChange {
+        topic_id: fixture.topic_id,
+        partition_id: 0,
+        leader_epoch: state.leader_epoch,
+        partition_epoch: state.partition_epoch,
+        isr: vec![InSyncReplica { broker_id, broker_epoch }],
+        flushed: true,
+    }];
+    let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
+    fixture.node.broker().controller().submit(command).await.unwrap();
     assert!(replicas.partition("t", 0).is_none());
     assert!(replicas.logs().get(partition.topic_partition()).is_none());
     fixture.node.stop().await;
