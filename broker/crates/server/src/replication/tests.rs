@@ -189,6 +189,7 @@ async fn reassigned_replica_is_removed() {
         partition_epoch: state.partition_epoch,
         isr: vec![InSyncReplica { broker_id, broker_epoch }],
         flushed: true,
+        take_over: false,
     }];
     let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
     fixture.node.broker().controller().submit(command).await.unwrap();
