@@ -21,6 +21,7 @@
 //!
 //! `BARNABAS_SEED=<number>` replays one seed and prints its trace. `BARNABAS_LONG=1` runs 100,000 seeds, and
 //! `BARNABAS_TIERED=1` only the tiered ones. `BARNABAS_SCHEDULE=1` runs 20,000 seeds with a schedule topic.
+//! `BARNABAS_SKIP=<number>` skips that many seeds, so that a run covers new ones.
 
 mod clients;
 mod deliveries;
@@ -137,6 +138,9 @@ fn run(
     defect: Option<Defect>,
     failures_max: usize,
 ) -> (Vec<Summary>, Vec<String>) {
+    let skip = std::env::var("BARNABAS_SKIP").map_or(Ok(0), |text| text.parse::<u64>());
+    let skip = skip.expect("BARNABAS_SKIP must be a number");
+    let seeds = seeds.start + skip..seeds.end + skip;
     let next = AtomicU64::new(seeds.start);
     let results = Mutex::new((Vec::new(), Vec::new()));
     let work = || {
