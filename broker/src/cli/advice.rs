@@ -66,6 +66,12 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         {
             return None;
         }
+        // The cluster waits for a restore, and the message states the fix.
+        ClusterError::Refused { code: ErrorCode::PolicyViolation, message: Some(message) }
+            if message.contains("serves no applications") =>
+        {
+            return None;
+        }
         ClusterError::Refused { code, .. } => return advice_for_code(*code),
         _ => return None,
     })
@@ -107,7 +113,7 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
             "run barnabas cluster status to see which replicas are offline"
         }
-        // Barnabas returns this code only for requests that exceed a limit.
+        // Apart from a pending restore, Barnabas returns this code only for requests that exceed a limit.
         ErrorCode::PolicyViolation => {
             "request less at once; on Apache Kafka, an administrator's policy may also be the cause"
         }
