@@ -57,8 +57,9 @@ fn evaluate_disk(broker: i32, disk: &Disk) -> Option<Finding> {
     (usable < total / 100 * FREE_PERCENT_MIN).then(|| {
         let left = size(u64::try_from(usable).unwrap_or(0));
         let message = format!(
-            "only {left} is free on the disk of {path} on broker {broker}; add space, or lower \
-             retention.ms or retention.bytes of the largest topics"
+            "only {left} is free on the disk of {path} on broker {broker}, and a full disk rejects \
+             new records; add space, or lower retention.ms or retention.bytes of the largest topics, \
+             but do not delete log files by hand"
         );
         Finding::problem(Check::Disks, message)
     })
