@@ -30,8 +30,8 @@ pub enum RestorePending {
     )]
     Unchecked,
     #[error(
-        "this new cluster serves no applications, because its bucket has a backup: run barnabas restore, or set \
-         barnabas.tier.url to an empty bucket or prefix"
+        "this new cluster serves no applications, because its bucket has a backup: run barnabas restore (with \
+         --read-only for a rehearsal), or set barnabas.tier.url to an empty bucket or prefix"
     )]
     NotStarted,
     #[error(
