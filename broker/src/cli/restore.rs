@@ -128,7 +128,8 @@ impl Printable for RestoreReport {
         rows.extend(self.topics.iter().map(topic_row));
         table(&mut out, &rows);
         if !self.lost.is_empty() {
-            out += "\nThese offsets were not uploaded and are lost. Later ones may be lost too.\n";
+            out +=
+                "\nThese offsets are not in the bucket and are lost. Later ones may be lost too.\n";
             let mut rows = vec![heading(&["TOPIC", "PARTITION", "FIRST", "LAST"])];
             rows.extend(self.lost.iter().map(|lost| {
                 let numbers = [lost.partition.into(), lost.start_offset, lost.end_offset - 1];
