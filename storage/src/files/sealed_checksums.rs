@@ -19,7 +19,8 @@
 //! - Code that changes or replaces a sealed file first durably removes its entry ([`SealedFiles::invalidate`]),
 //!   and holds the guard until the log's segment list is updated.
 //! - An entry is added under the same lock, and only if the segment is still in the log and still sealed.
-//! - Deleting a segment needs no update, because entries without a file are ignored.
+//! - Retention removes the entries first too, because an entry between two segments reveals a lost file. On a full disk
+//!   it fsyncs each deletion instead. Entries before the first segment are ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -32,7 +33,7 @@ use protocol_codec::records::crc32c;
 use thiserror::Error;
 
 use crate::TopicPartition;
-use crate::files::names::{SEGMENT_SUFFIXES, base_offset, path};
+use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::WindowReader;
 use crate::fs::{Fs, read_file, replace_file};
 
@@ -56,6 +57,16 @@ pub struct FileChecksum {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SealedChecksums {
     files: BTreeMap<String, FileChecksum>,
+}
+
+/// A segment whose file is missing from the middle of a log.
+#[derive(Clone, Copy, Debug, Error)]
+#[error("the next segment, {base:020}.log, is missing")]
+pub(crate) struct LostSegment {
+    pub(crate) base: Offset,
+    /// The base offset of the previous segment, with which the intact part of the log ends.
+    pub(crate) previous: Offset,
+    pub(crate) previous_bytes: u64,
 }
 
 /// An error reading a `barnabas-sealed` file.
@@ -117,6 +128,31 @@ impl SealedChecksums {
         let before = self.files.len();
         self.files.retain(|name, _| segment_of(name).is_some_and(&keep));
         self.files.len() < before
+    }
+
+    /// Returns the first segment that is missing between two of the sorted `bases`. `size_of` returns the size of the
+    /// segment at an index, and is called only for one that precedes a missing segment.
+    ///
+    /// Kafka does not update the entries when it compacts or truncates. An entry therefore counts only from
+    /// `first_dirty_offset` on, and only if the previous segment still has its recorded size.
+    pub(crate) fn find_lost_segment(
+        &self,
+        bases: &[Offset],
+        log_start: Offset,
+        first_dirty_offset: Option<Offset>,
+        size_of: impl Fn(usize) -> Option<u64>,
+    ) -> Option<LostSegment> {
+        self.iter().find_map(|(name, checksum)| {
+            let base = base_offset(name, LOG_SUFFIX)?;
+            let index = bases.binary_search(&base).err()?.checked_sub(1)?;
+            let (previous, next) = (*bases.get(index)?, *bases.get(index + 1)?);
+            let previous_bytes = self.get(&format!("{previous:020}{LOG_SUFFIX}"))?.bytes;
+            let is_lost = checksum.bytes > 0
+                && next > log_start
+                && Some(base) >= first_dirty_offset
+                && size_of(index) == Some(previous_bytes);
+            is_lost.then_some(LostSegment { base, previous, previous_bytes })
+        })
     }
 
     /// Returns the contents of the file.
@@ -314,6 +350,27 @@ mod tests {
         checksums.set("00000000000000000000.index".to_owned(), FileChecksum { bytes: 0, crc: 0 });
         checksums.set("00000000000000000007.log".to_owned(), FileChecksum { bytes: 5, crc: 1 });
         checksums
+    }
+
+    #[test]
+    fn only_an_unexplained_gap_is_a_lost_segment() {
+        let mut checksums = SealedChecksums::default();
+        for base in [0, 10, 20] {
+            checksums.set(format!("{base:020}.log"), FileChecksum { bytes: 5, crc: 0 });
+        }
+        let lost = |bases: [i64; 2], start: i64, dirty: i64, size: u64| {
+            checksums
+                .find_lost_segment(&bases.map(Offset), Offset(start), Some(Offset(dirty)), |_| {
+                    Some(size)
+                })
+                .map(|lost| lost.base.0)
+        };
+        assert_eq!(lost([0, 20], 19, 10, 5), Some(10));
+        assert_eq!(lost([20, 30], 0, 0, 5), None, "deleted by retention");
+        assert_eq!(lost([0, 20], 20, 0, 5), None, "below the log start offset");
+        assert_eq!(lost([0, 20], 0, 20, 5), None, "compacted by Kafka");
+        assert_eq!(lost([0, 10], 0, 0, 5), None, "truncated by Kafka");
+        assert_eq!(lost([0, 20], 0, 0, 9), None, "rewritten by Kafka");
     }
 
     #[test]

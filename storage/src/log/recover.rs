@@ -35,8 +35,8 @@ use super::uploaded_transactions::{
     MIN_LOCAL_OFFSET_FILE, UNKNOWN_MIN_LOCAL_OFFSET, read_min_local_offset,
 };
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
-use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE};
+use crate::files::names::{self, LOG_SUFFIX, base_offset};
+use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
 use crate::log::config::LogConfig;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
@@ -158,6 +158,7 @@ impl Log {
         let names = leftovers::clean_up(&*fs, &path)?;
         loader.find_segments(&names)?;
         if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
+            loader.check_no_segment_is_lost()?;
             // The last segment becomes active, even if it was sealed.
             loader.invalidate_checksums_from(loader.segments.len().saturating_sub(1))?;
         }
@@ -271,6 +272,23 @@ impl LogLoader<'_> {
         }
         debug_assert!(self.segments.is_sorted_by_key(|segment| segment.base_offset()));
         Ok(())
+    }
+
+    /// Fails if a sealed segment is missing from the middle of the log.
+    fn check_no_segment_is_lost(&self) -> Result<(), OpenLogError> {
+        // The invalidation that follows reports an unreadable or invalid file.
+        let checksums = SealedChecksums::read(self.fs, &self.path).unwrap_or_default();
+        let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset()).collect();
+        let size_of = |index: usize| self.segments.get(index).map(|segment| segment.size());
+        let (start, first_dirty) = (self.open.log_start_offset, self.open.first_dirty_offset);
+        let Some(lost) = checksums.find_lost_segment(&bases, start, first_dirty, size_of) else {
+            return Ok(());
+        };
+        Err(self.durable_data_error(SegmentError::Corrupt {
+            path: names::path(&self.path, lost.previous, LOG_SUFFIX),
+            position: lost.previous_bytes,
+            reason: lost.to_string(),
+        }))
     }
 
     /// Reads the leader epochs. If the file is missing or corrupt, the scan rebuilds them from the batches.

@@ -231,10 +231,21 @@ impl Log {
         writer.rolled.remove(old);
         writer.names.mark_changed();
         drop(writer);
+        // A power failure may undo only some renames. The checksums would then report the others as lost segments.
+        let is_old = |base| base < first.base_offset();
+        let keeps_checksums =
+            match self.dir().sealed().invalidate(self.fs(), self.path(), is_old).map(drop) {
+                Ok(()) => false,
+                Err(error) if is_out_of_space(&error) => true,
+                Err(source) => return Err(self.retention_error(source)),
+            };
         for segment in old {
             tracing::info!(log = %self.topic_partition, %segment, "Deleting segment");
             let deleted = self.delete_later(segment, Delay::new(now_ms, delay_ms));
             deleted.map_err(|source| self.retention_error(source))?;
+            if keeps_checksums {
+                self.fs().sync_dir(self.path()).map_err(|source| self.retention_error(source))?;
+            }
         }
         Ok(old.len())
     }

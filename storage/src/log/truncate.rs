@@ -187,8 +187,12 @@ impl Log {
         drop(self.lock_to_follow(leader_epoch)?);
         self.check_space_to_truncate()?;
         self.lower_recovery_point(Offset::ZERO)?;
+        // The log may restart below segments that retention has deleted, so their entries must go too.
         let _checksums_guard = self
-            .invalidate_checksums_from(Offset::ZERO)
+            .context()
+            .dir
+            .sealed()
+            .invalidate(self.fs(), self.path(), |_| true)
             .map_err(|error| self.truncate_error(error))?;
         self.invalidate_journal()?;
         let _file_guard = self.file_lock.lock();

@@ -74,6 +74,14 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairErr
         if let Some(repair) =
             plan_partition(fs, partition, path, findings, &known, &mut plan.unrepaired)?
         {
+            if let Some(LogRepair::Truncate(truncation)) = &repair.log {
+                // The truncation also resolves the segments that are missing after it.
+                plan.unrepaired.retain(|Corruption { file, .. }| {
+                    file.parent() != truncation.segment.parent()
+                        || file.extension() != truncation.segment.extension()
+                        || *file <= truncation.segment
+                });
+            }
             plan.partitions.push(repair);
         }
     }

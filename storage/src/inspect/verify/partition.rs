@@ -98,7 +98,7 @@ fn verify_once(
     }
     let checksums = read_checksums(fs, dir, &mut report);
     let epochs = read_epochs(fs, dir, &mut report);
-    missing_logs(dir, &names, &bases, &checksums, &mut report);
+    missing_logs(fs, dir, &names, &bases, &checksums, checkpointed, &mut report);
 
     let first = bases.first().copied();
     let mut walk = LogVerifier {
@@ -174,10 +174,12 @@ fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> LeaderEpoc
 /// Reports segments that have indexes or checksums but no `.log` file. Those before the first segment are leftovers of
 /// a deletion.
 fn missing_logs(
+    fs: &dyn Fs,
     dir: &Path,
     names: &[&str],
     bases: &[Offset],
     checksums: &SealedChecksums,
+    checkpointed: PartitionCheckpoints,
     report: &mut VerifyReport,
 ) {
     let Some(first) = bases.first() else { return };
@@ -189,6 +191,19 @@ fn missing_logs(
     let checksummed = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
     let missing: BTreeSet<Offset> =
         indexed.chain(checksummed).filter(|base| base > first && !bases.contains(base)).collect();
+    let size_of =
+        |index: usize| Some(fs.metadata(&path(dir, *bases.get(index)?, LOG_SUFFIX)).ok()?.len);
+    let start = checkpointed.log_start.unwrap_or_default();
+    let lost = checksums.find_lost_segment(bases, start, checkpointed.compacted_up_to, size_of);
+    if let Some(lost) = lost {
+        let file = path(dir, lost.previous, LOG_SUFFIX);
+        report.add_corruption(
+            &file,
+            Some(lost.previous_bytes),
+            Remedy::RepairLog,
+            lost.to_string(),
+        );
+    }
     for base in missing {
         let file = path(dir, base, LOG_SUFFIX);
         report.add_corruption(&file, None, Remedy::RestoreFile, "it is missing");

@@ -14,6 +14,8 @@ use tests::schedule::{PartitionClient, Record};
 use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic_on;
 
+use super::runbooks::run_offline;
+
 /// Creates a topic with three records, each in its own segment.
 fn fill(cluster: &Cluster, topic: &str, replicas: &[i32]) {
     let mut client = Client::connect(&cluster.bootstrap_of(1));
@@ -151,4 +153,25 @@ fn a_share_group_skips_no_record_while_an_incomplete_replica_leads() {
     });
     let response = on_complete.get(Acknowledge::Accept);
     assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset, 0);
+}
+
+#[test]
+fn a_replica_without_a_middle_segment_fails_to_load_and_is_repaired() {
+    let mut cluster = Cluster::start(&[SMALL_SEGMENTS]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "gap", &NODES);
+    let expected = read_all(&cluster.bootstrap(), "gap");
+    let (dir, name) = (cluster.data_of(2).join("gap-0"), format!("{:020}.log", 1));
+    wait_until("the segment has a checksum", || {
+        fs::read_to_string(dir.join("barnabas-sealed")).ok().filter(|text| text.contains(&name))
+    });
+    cluster.stop(2);
+    fs::remove_file(dir.join(&name)).unwrap();
+    cluster.launch(2);
+    let _ = cluster.broker(2).process().wait_for_line(&format!("{name}, is missing"));
+    cluster.kill(2);
+    run_offline(["storage", "repair"], &cluster.data_of(2));
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    check_on_every_replica(&cluster.bootstrap(), "gap", &expected);
 }

@@ -79,7 +79,7 @@ impl Orders {
 }
 
 /// Runs a command that works on the files of a stopped node.
-fn run_offline(command: [&str; 2], directory: &Path) {
+pub(super) fn run_offline(command: [&str; 2], directory: &Path) {
     let _ = output_of(Command::new(barnabas_binary()).args(command).arg(directory), "").ok();
 }
 
