@@ -214,7 +214,15 @@ fn restore(store: &SlowS3, partitions: usize) {
     let new = node.start();
     let run = |option: &str| {
         let mut command = Command::new(barnabas_binary());
-        command.args(["restore", "s3://history", "--json", "--force", option, "-b", &new.bootstrap()]);
+        command.args([
+            "restore",
+            "s3://history",
+            "--json",
+            "--force",
+            option,
+            "-b",
+            &new.bootstrap(),
+        ]);
         output_of(&mut command, "")
     };
     wait_until("the backup is complete", || {
