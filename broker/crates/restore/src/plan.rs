@@ -7,6 +7,7 @@ use broker_client::admin::tier::{
 };
 use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use broker_coordinator::transaction::producer_ids::RESTORE_GAP;
+use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
@@ -18,9 +19,6 @@ use protocol_codec::{LeaderEpoch, ProducerId};
 use crate::error::RestoreError;
 use crate::format::TopicDefaults;
 use crate::source::{Backup, Manifests};
-
-/// The number of leader epochs that a restore skips, because the lost cluster may have used them after its last backup.
-const LEADER_EPOCH_GAP: i64 = 1_000_000;
 
 /// The topic configs that name brokers of the lost cluster.
 const BROKER_LIST_KEYS: [&str; 2] =

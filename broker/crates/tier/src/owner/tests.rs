@@ -171,6 +171,38 @@ async fn a_read_only_cluster_cannot_change_even_an_empty_bucket() {
     assert!(broker.tier.bucket().delete(&["key".to_owned()]).await.is_err());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
+    let broker = TestBroker::start(1, &[]).await;
+    for _ in 0..3 {
+        broker.append_segment(0, 3, b"value");
+        broker.wait_until_uploaded(0).await;
+    }
+    // A compaction has replaced the second segment, and its output is missing.
+    let (topic_id, mut manifest) = (broker.key(0).0, broker.manifest(0));
+    manifest.segments[1].id.version = manifest.segments[2].id.version + 1;
+    let key = broker.pointer(0).manifest.unwrap().manifest_key(topic_id, 0);
+    broker.store.remove(&key);
+    broker.store.insert(&key, manifest.encode());
+    let is_outdated_at_startup = async || {
+        *broker.tier.upload_check.lock().await = Default::default();
+        broker.tier.find_missing_upload().await.unwrap().is_some()
+    };
+    assert!(is_outdated_at_startup().await);
+
+    let image = broker.tier.image();
+    let mut registration = (**image.topics.by_id(&topic_id).unwrap().partition(0).unwrap()).clone();
+    registration.leader_epoch.0 += crate::backup::LEADER_EPOCH_GAP as i32;
+    broker.controller.append(&[MetadataRecord::Partition {
+        topic_id,
+        partition_id: 0,
+        registration,
+    }]);
+    assert!(!is_outdated_at_startup().await);
+    broker.store.remove(&manifest.segments[2].id.part_key(topic_id, 0, 0));
+    assert!(is_outdated_at_startup().await);
+}
+
 #[test]
 fn only_the_claimant_writes_the_marker_while_it_is_active() {
     let (owner, claimant) = (BucketOwner { generation: 1, id: Uuid::ONE }, BrokerId(1));

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use broker_bucket::{BucketError, ErrorKind};
 use controller::MetadataImage;
-use controller::image::tier::{BackupPosition, ManifestPointer};
+use controller::image::tier::BackupPosition;
 use futures_util::future::join_all;
 use storage::remote::{Manifest, part_ranges};
 
+use crate::backup::LEADER_EPOCH_GAP;
 use crate::error::TierError;
 use crate::{PartitionKey, Tier};
 
@@ -43,8 +44,7 @@ impl Tier {
         while !check.pending.is_empty() {
             let image = self.image();
             let keys = check.pending.iter().rev().take(CONCURRENT_PARTITIONS_MAX);
-            let lookups: Vec<_> =
-                keys.map(|key| self.missing_object(*key, image.tier.pointer(*key))).collect();
+            let lookups: Vec<_> = keys.map(|key| self.missing_object(*key, &image)).collect();
             for result in join_all(lookups).await {
                 let Some((key, object)) = result? else {
                     check.pending.pop();
@@ -93,8 +93,9 @@ impl Tier {
     async fn missing_object(
         &self,
         key: PartitionKey,
-        pointer: ManifestPointer,
+        image: &MetadataImage,
     ) -> Result<Option<(PartitionKey, String)>, BucketError> {
+        let pointer = image.tier.pointer(key);
         let Some(id) = pointer.manifest.filter(|_| pointer.has_records()) else { return Ok(None) };
         let object = id.manifest_key(key.0, key.1);
         let bytes = match self.bucket().get(&object).await {
@@ -104,9 +105,14 @@ impl Tier {
         // Corruption affects only this partition, whose uploads and reads report it.
         let Ok(mut manifest) = Manifest::decode(&bytes) else { return Ok(None) };
         manifest.truncate(pointer.end_offset);
-        // After a compaction, the newest segment is not the last one.
-        let segments = manifest.segments_from(pointer.start_offset).iter();
-        let Some(newest) = segments.max_by_key(|segment| segment.id.version) else {
+        // After a compaction, the newest segment is not the last one. Of the segments from before a restore, only the
+        // last one has to exist. The lost cluster may have used some epochs of the gap.
+        let partition = image.topics.by_id(&key.0).and_then(|topic| topic.partition(key.1));
+        let first_epoch =
+            partition.map_or(0, |it| i64::from(it.leader_epoch.0)) - LEADER_EPOCH_GAP / 2;
+        let segments = manifest.segments_from(pointer.start_offset);
+        let own = segments.iter().filter(|it| i64::from(it.id.leader_epoch.0) >= first_epoch);
+        let Some(newest) = own.max_by_key(|it| it.id.version).or(segments.last()) else {
             return Ok(None);
         };
         let size = newest.total_size();
