@@ -1,8 +1,8 @@
-//! Finds the newest state of a partition whose objects are all in the bucket.
+//! Finds the state of a partition that has the newest records in the bucket.
 //!
 //! A lagging copy can lack any object. Missing segments at either end of a manifest only narrow the pointer. A manifest
-//! that lacks a segment in between is used only if there is no better one. Its later segments then stay in the log,
-//! because garbage collection would otherwise delete any number of records after the loss of one object.
+//! that lacks a segment in between is used unless a complete one reaches the same offset. Its later segments stay in
+//! the log, because garbage collection would otherwise delete any number of records after the loss of one object.
 
 use std::cmp::Reverse;
 
@@ -23,6 +23,7 @@ struct Listing {
 }
 
 /// The usable part of one manifest.
+#[derive(Clone)]
 struct State {
     pointer: ManifestPointer,
     /// The first missing object within the range of `pointer`.
@@ -74,11 +75,11 @@ pub(super) async fn newest_state(
         }
     }
     // `min_by_key` returns the first, and therefore the newest, of equal states.
-    let best = states.into_iter().min_by_key(|State { pointer, hole }| {
-        (!pointer.has_records(), hole.is_some(), pointer.start_offset - pointer.end_offset)
+    let best = states.iter().min_by_key(|State { pointer, hole }| {
+        (!pointer.has_records(), Reverse(pointer.end_offset), hole.is_some(), pointer.start_offset)
     });
     let State { pointer, hole } = match best {
-        Some(state) => state,
+        Some(state) => state.clone(),
         None if old.has_records() && listing.has_segments(old.version) => {
             return Err(RestoreError::NoManifest { partition: name, prefix });
         }
@@ -86,9 +87,29 @@ pub(super) async fn newest_state(
             State { pointer: ManifestPointer::empty(old.version, old.start_offset), hole: None }
         }
     };
-    found.incomplete.extend(first_missing.map(|key| describe(&name, &key, &pointer, hole)));
+    let other =
+        describe_alternative(partition, &states, &pointer, hole.is_some()).unwrap_or_default();
+    found
+        .incomplete
+        .extend(first_missing.map(|key| describe(&name, &key, &pointer, hole) + &other));
     found.newer.extend((pointer != old).then_some((partition, pointer)));
     Ok(found)
+}
+
+/// Names a state that ends earlier than `chosen`, but has no hole or has older records, which the operator may prefer.
+fn describe_alternative(
+    partition: PartitionId,
+    states: &[State],
+    chosen: &ManifestPointer,
+    has_hole: bool,
+) -> Option<String> {
+    let State { pointer, .. } = states.iter().find(|State { pointer, hole }| {
+        pointer.has_records()
+            && (pointer.start_offset < chosen.start_offset || (has_hole && hole.is_none()))
+    })?;
+    let key = pointer.manifest?.manifest_key(partition.0, partition.1);
+    let (first, last) = (pointer.start_offset, pointer.end_offset - 1);
+    Some(format!(" instead of offsets {first} to {last} in {key}"))
 }
 
 fn describe(name: &str, missing: &str, pointer: &ManifestPointer, hole: Option<String>) -> String {

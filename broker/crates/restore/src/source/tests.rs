@@ -83,7 +83,7 @@ async fn missing_objects_select_the_newest_complete_state() {
         ("345", "1234", Some("offsets 10 to 199, without")),
         ("3", "12", Some("offsets 10 to 59, without")),
         ("12", "12", Some("offsets 10 to 59, without")),
-        ("345", "1235", Some("offsets 10 to 99, without")),
+        ("345", "1235", Some("offsets 10 to 299, but consumers stall")),
         ("345", "345", Some("offsets 60 to 299, without")),
         ("345", "1345", Some("offsets 10 to 299, but consumers stall")),
         ("3", "", Some("no records")),
@@ -107,6 +107,24 @@ async fn missing_objects_select_the_newest_complete_state() {
             (Err(RestoreError::NoManifest { .. }), None) => {}
             (other, _) => panic!("manifests {manifests}, segments {parts}: {other:?}"),
         }
+    }
+}
+
+#[tokio::test]
+async fn a_missing_compaction_output_never_discards_newer_records() {
+    for (end, expected) in [(110, (100, 110)), (100, (10, 100))] {
+        let (store, newest) = (FaultyBackend::new(), id(5, EPOCH));
+        put_manifest(&store, 0, id(VERSION, EPOCH), 100);
+        let segments = vec![segment(id(4, EPOCH), 0..end - 10), segment(newest, end - 10..end)];
+        let manifest = Manifest { segments, epochs: Vec::new() };
+        store.insert(&newest.manifest_key(TOPIC, 0), manifest.encode());
+        store.insert(&newest.part_key(TOPIC, 0, 0), vec![0; 1110].into());
+
+        let found = read_manifests(&store.bucket(), &image(1)).await.unwrap();
+        let old = image(1).tier.pointer((TOPIC, 0));
+        let pointer = found.newer.get(&(TOPIC, 0)).unwrap_or(&old);
+        assert_eq!((pointer.start_offset.0, pointer.end_offset.0), expected);
+        assert_eq!(found.incomplete[0].contains("instead of offsets 10 to 99"), end > 100);
     }
 }
 
