@@ -164,3 +164,23 @@ fn data_from_a_backward_jump_keeps_its_age() {
         (1, 1, true)
     );
 }
+
+/// The clock of a virtual machine jumps to the correct time after a pause.
+#[test]
+fn confirming_a_jump_does_not_shorten_a_delay() {
+    let clock = Clock::new();
+    let node = node_with(&clock);
+    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let client = &mut Client::connect(bootstrap);
+    create_topics(client, &[]);
+    let mut topics = Topics::new(bootstrap);
+    topics.schedule.write(&[Record::new("before").delay(2 * 86_400_000)]);
+    assert_eq!(topics.due_values().len(), 0);
+
+    clock.set(JUMP);
+    topics.schedule.write(&[Record::new("after").delay(86_400_000)]);
+    configs::set_for_all_brokers(client, "barnabas.clock.confirm.ms", "1");
+    let due =
+        wait_until("a record is due", || Some(topics.due_values()).filter(|it| !it.is_empty()));
+    assert_eq!(due, ["before"]);
+}

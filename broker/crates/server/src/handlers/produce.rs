@@ -189,7 +189,6 @@ impl<'a> ProduceContext<'a> {
             validator: BatchValidator {
                 version,
                 compressed,
-                clock: broker.clock(),
                 now_ms: broker.clock().wall_ms(),
                 decompressed: 0,
                 is_own_write: broker.is_own_request(context),

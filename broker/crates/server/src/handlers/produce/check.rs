@@ -1,7 +1,6 @@
 //! Validates the batches of a Produce request before they are appended.
 
 use broker_common::blocking;
-use broker_common::clock::Clock;
 use broker_schedule::{Target, check_batch};
 use bytes::Bytes;
 use protocol_codec::records::{
@@ -23,7 +22,6 @@ const EXPECTED_COMPRESSION_RATIO: usize = 4;
 pub(super) struct BatchValidator {
     pub(super) version: i16,
     pub(super) compressed: CompressedCheck,
-    pub(super) clock: Clock,
     pub(super) now_ms: i64,
     /// The total decompressed size of the batches so far.
     pub(super) decompressed: usize,
@@ -40,8 +38,8 @@ impl BatchValidator {
         records: &Bytes,
         config: &LogConfig,
     ) -> Result<ValidatedBatch, RecordError> {
-        // A delay starts at the append time, so that must come from the clock that ends the delay.
-        let now_ms = if config.schedule.is_some() { self.clock.estimate_ms() } else { self.now_ms };
+        // A delay starts at the append time, so only the upper bound of a suspect clock cannot shorten it.
+        let now_ms = self.now_ms;
         let mut rules = produce_rules(config, self.version, self.compressed);
         if self.is_own_write {
             rules.max_record_bytes = ProduceRules::default().max_record_bytes;
