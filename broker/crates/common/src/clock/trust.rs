@@ -152,9 +152,37 @@ impl Survey {
 pub struct Confirmation {
     /// The offset that is in its waiting period, and the boot time at which the period began.
     pending: Option<(i64, i64)>,
+    /// The same for a period that began before the restart. Its time excludes all downtime since then, so a clock that
+    /// has jumped in between gains nothing from the earlier wait.
+    resumed: Option<(i64, i64)>,
+}
+
+/// An unfinished waiting period, in a form that is valid after a restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Waiting {
+    /// The unconfirmed time, in milliseconds since the Unix epoch.
+    pub time_ms: i64,
+    /// The milliseconds of the period that have passed.
+    pub waited_ms: i64,
 }
 
 impl Confirmation {
+    /// Continues a waiting period, so that data also expires on a broker that never runs for a whole one.
+    pub fn resume(waiting: Option<Waiting>, boot_ms: i64) -> Self {
+        let resumed = waiting
+            .map(|it| (it.time_ms.saturating_sub(boot_ms), boot_ms.saturating_sub(it.waited_ms)));
+        Self { pending: None, resumed }
+    }
+
+    /// Returns the oldest unfinished waiting period, if there is one.
+    pub fn waiting(&self, boot_ms: i64) -> Option<Waiting> {
+        let (offset, since_ms) = self.resumed.or(self.pending)?;
+        Some(Waiting {
+            time_ms: offset.saturating_add(boot_ms),
+            waited_ms: boot_ms.saturating_sub(since_ms),
+        })
+    }
+
     /// Returns the state after `survey`. `confirm_ms` is `barnabas.clock.confirm.ms`.
     pub fn update(&mut self, before: Trust, survey: &Survey, confirm_ms: i64) -> Trust {
         let is_enabled = confirm_ms > 0;
@@ -162,7 +190,7 @@ impl Confirmation {
         let others = majority.or_else(|| survey.slowest_dissent());
         let overruled_by = others.filter(|offset| !agree(*offset, survey.system));
         let after = Trust { is_enabled, overruled_by, ..before };
-        let pending = self.pending.take();
+        let (pending, resumed) = (self.pending.take(), self.resumed.take());
         let Some(offset) = majority else { return after };
         let (first, since_ms) =
             pending.filter(|(first, _)| agree(*first, offset)).unwrap_or((offset, survey.boot_ms));
@@ -175,7 +203,12 @@ impl Confirmation {
             return Trust { trusted: Some(offset), is_confirmed: true, ..after };
         }
         self.pending = Some((first, since_ms));
-        after
+        self.resumed = resumed
+            .filter(|(it, _)| before.trusted < Some(*it) && (*it <= offset || agree(*it, offset)));
+        let finished = self
+            .resumed
+            .take_if(|(_, since_ms)| survey.boot_ms.saturating_sub(*since_ms) >= confirm_ms);
+        Trust { trusted: finished.map(|(it, _)| it).or(after.trusted), ..after }
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use broker_client::admin::doctor::clock_request;
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
-use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, agree};
+use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting, agree};
 use broker_common::clock::{Clock, boot_ms, system_ms};
 use broker_config::BrokerConfig;
 use protocol_codec::ApiKey;
@@ -36,6 +36,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval of surveys and saves while nothing changes. It must be well below the downtime that a restart accepts.
 const ROUTINE_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The interval of saves during a waiting period. A restart loses at most this much of the period.
+const WAITING_INTERVAL: Duration = Duration::from_secs(10);
+
 /// How long a starting broker waits for a majority of clocks before it delivers scheduled records by its own.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -45,25 +48,31 @@ pub(super) fn open(config: &BrokerConfig) -> Clock {
         return Clock::new();
     }
     let path = path(config);
-    let saved_ms = load(&path).inspect_err(|error| {
+    let saved = load(&path).inspect_err(|error| {
         if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
             tracing::warn!(path = %path.display(), %error, "Ignoring the saved time");
         }
     });
-    let trusted = saved_ms.ok().map(|ms| ms.saturating_sub(boot_ms()));
+    let trusted = saved.ok().map(|(ms, _)| ms.saturating_sub(boot_ms()));
     Clock::checked(Trust { is_enabled: config.clock_confirm_ms > 0, trusted, ..Trust::default() })
 }
 
 /// Starts the monitor. The returned channel closes once [`Clock::estimate_ms`] has been checked, or cannot be.
 pub(super) fn start(node: &Arc<NodeContext>) -> oneshot::Receiver<()> {
     let (starting, checked) = oneshot::channel();
-    tokio::spawn(run(node.clone(), Some(starting)));
+    // `open` has already reported an unreadable file.
+    let waiting = load(&path(&node.config())).ok().and_then(|(_, waiting)| waiting);
+    tokio::spawn(run(node.clone(), Confirmation::resume(waiting, boot_ms()), Some(starting)));
     checked
 }
 
-async fn run(node: Arc<NodeContext>, mut starting: Option<oneshot::Sender<()>>) {
+async fn run(
+    node: Arc<NodeContext>,
+    mut confirmation: Confirmation,
+    mut starting: Option<oneshot::Sender<()>>,
+) {
     let (clock, started) = (node.clock, Instant::now());
-    let (mut confirmation, mut saver) = (Confirmation::default(), Saver::default());
+    let mut saver = Saver::default();
     let (mut surveyed_at, mut last_inputs, mut was_suspect) = (started, None, false);
     while !node.net.is_draining() {
         let (before, confirm_ms) = (clock.trust(), node.config().clock_confirm_ms);
@@ -91,7 +100,7 @@ async fn run(node: Arc<NodeContext>, mut starting: Option<oneshot::Sender<()>>) 
                 log_change(problem);
             }
         }
-        saver.save_if_due(&node);
+        saver.save_if_due(&node, confirmation.waiting(boot_ms()));
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -154,20 +163,28 @@ async fn survey(node: &NodeContext, addresses: Vec<Option<Address>>) -> Survey {
 struct Saver {
     /// The offset and the start of the last write, and its thread.
     last: Option<(i64, Instant, JoinHandle<()>)>,
+    /// The last write included a waiting period.
+    was_waiting: bool,
 }
 
 impl Saver {
-    fn save_if_due(&mut self, node: &NodeContext) {
+    fn save_if_due(&mut self, node: &NodeContext, waiting: Option<Waiting>) {
         let Some(trusted) = node.clock.trust().trusted else { return };
+        let interval = match (self.was_waiting, waiting.is_some()) {
+            (false, false) => ROUTINE_INTERVAL,
+            (true, true) => WAITING_INTERVAL,
+            _ => Duration::ZERO,
+        };
         let is_due = self.last.as_ref().is_none_or(|(saved, at, thread)| {
-            thread.is_finished() && (!agree(*saved, trusted) || at.elapsed() >= ROUTINE_INTERVAL)
+            thread.is_finished() && (!agree(*saved, trusted) || at.elapsed() >= interval)
         });
         if !is_due {
             return;
         }
+        self.was_waiting = waiting.is_some();
         let path = path(&node.config());
         let write = move || {
-            if let Err(error) = save(&path, trusted.saturating_add(boot_ms())) {
+            if let Err(error) = save(&path, trusted.saturating_add(boot_ms()), waiting) {
                 tracing::warn!(path = %path.display(), %error, "Failed to save the time");
             }
         };
@@ -182,14 +199,23 @@ fn path(config: &BrokerConfig) -> PathBuf {
     config.controller.metadata_log_dir.join(FILE)
 }
 
-fn load(path: &Path) -> io::Result<i64> {
+fn load(path: &Path) -> io::Result<(i64, Option<Waiting>)> {
     let content = fs::read_to_string(path)?;
-    let time_ms = content.strip_prefix(FILE_HEADER).and_then(|rest| rest.get(..20)?.parse().ok());
-    time_ms.ok_or_else(|| io::Error::other("the file is incomplete or has an unknown version"))
+    let number = |line: usize| -> Option<i64> {
+        content.strip_prefix(FILE_HEADER)?.lines().nth(line)?.get(..20)?.parse().ok()
+    };
+    let waiting = number(1).filter(|ms| *ms > 0).zip(number(2));
+    let waiting = waiting.map(|(time_ms, waited_ms)| Waiting { time_ms, waited_ms });
+    number(0)
+        .map(|ms| (ms, waiting))
+        .ok_or_else(|| io::Error::other("the file is incomplete or has an unknown version"))
 }
 
 /// Overwrites one sector in place, which is atomic and needs no free space. An old value is safe, so it is not fsynced.
-fn save(path: &Path, time_ms: i64) -> io::Result<()> {
+fn save(path: &Path, trusted_ms: i64, waiting: Option<Waiting>) -> io::Result<()> {
+    let Waiting { time_ms, waited_ms } = waiting.unwrap_or_default();
     let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-    file.write_all(format!("{FILE_HEADER}{time_ms:020}\n").as_bytes())
+    file.write_all(
+        format!("{FILE_HEADER}{trusted_ms:020}\n{time_ms:020}\n{waited_ms:020}\n").as_bytes(),
+    )
 }

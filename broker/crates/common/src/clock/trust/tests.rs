@@ -80,3 +80,18 @@ fn long_downtime_waits_unless_other_brokers_kept_running() {
     assert_eq!(node.check(0, 0, &[]), [-WEEK, 0, 0]);
     assert_eq!(node.check(HOUR, 0, &[]), [0; 3]);
 }
+
+#[test]
+fn waiting_period_continues_after_a_restart_only_for_the_time_that_began_it() {
+    let half = HOUR / 2;
+    // The clock is unchanged, has moved further ahead, or has been set back.
+    for (error, earliest) in [(0, 0), (WEEK, 0), (-9 * HOUR, -WEEK)] {
+        let mut node = Node::start(Some(-WEEK));
+        node.check(0, 0, &[]);
+        node.1 = Confirmation::resume(node.1.waiting(half), half);
+        assert_eq!(node.check(half, error, &[])[0], -WEEK);
+        assert_eq!(node.check(HOUR - 1, error, &[])[0], -WEEK);
+        assert_eq!(node.check(HOUR, error, &[])[0], earliest);
+        assert_eq!(node.check(HOUR + 1, error, &[])[0], earliest);
+    }
+}
