@@ -161,9 +161,11 @@ pub enum Command {
     CreateDelegationToken(CreateDelegationToken),
     ChangeDelegationToken(ChangeDelegationToken),
     /// Removes the delegation tokens that have expired both at `now_ms` and by the controller's clock.
-    RemoveExpiredTokens {
+    RemoveTokensExpiredAt {
         now_ms: i64,
     },
+    /// Makes a controller of an older release remove expired tokens. It has no confirmed time, so this release ignores it.
+    RemoveExpiredTokens,
     /// Changes the voters of the metadata quorum.
     ChangeVoters(VoterChange),
     /// Removes the endpoint of a controller that is not a voter.

@@ -214,7 +214,8 @@ pub fn decide(
             Command::ChangeDelegationToken(ref request) => CommandOutcome::ChangeDelegationToken(
                 delegation_tokens::change(image, request, context, out),
             ),
-            Command::RemoveExpiredTokens { now_ms } => CommandOutcome::RemoveExpiredTokens(
+            Command::RemoveExpiredTokens => CommandOutcome::RemoveExpiredTokens(0),
+            Command::RemoveTokensExpiredAt { now_ms } => CommandOutcome::RemoveExpiredTokens(
                 delegation_tokens::remove_expired(image, now_ms.min(context.now_ms), out),
             ),
             Command::AlterUserScramCredentials(ref request) => {

@@ -73,8 +73,11 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         "token" => Command::CreateDelegationToken(token(&words)),
         "scram-token" => Command::CreateDelegationToken(scram_token(&words)),
         "change-token" => Command::ChangeDelegationToken(change_token(&words, image)),
-        "expire-tokens" => Command::RemoveExpiredTokens { now_ms: i64::MAX },
-        "expire-tokens-with-earlier-time" => Command::RemoveExpiredTokens { now_ms: i64::MIN },
+        "expire-tokens" => Command::RemoveTokensExpiredAt { now_ms: i64::MAX },
+        "expire-tokens-from-older-release" => {
+            serde_json::from_str("\"RemoveExpiredTokens\"").unwrap()
+        }
+        "expire-tokens-with-earlier-time" => Command::RemoveTokensExpiredAt { now_ms: i64::MIN },
         "scram" => Command::AlterUserScramCredentials(scram(&words)),
         "quotas" => Command::AlterClientQuotas(AlterClientQuotas {
             alterations: words.split(|word| *word == "|").map(quotas).collect(),
