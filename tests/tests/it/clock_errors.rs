@@ -113,8 +113,13 @@ fn nothing_expires_until_a_jump_is_confirmed() {
     let suspect = || value(&scrape(&http), "barnabas_clock_suspect");
 
     clock.set(JUMP);
+    topics.schedule.write(&[Record::new("wakes the delivery").delay(86_400_000)]);
     wait_for_retention(bootstrap, &node.data());
-    assert_eq!((exists(), topics.due_values().len(), suspect()), ([true; 4], 0, Some(1.0)));
+    assert_eq!((exists(), suspect()), ([true; 4], Some(1.0)));
+    // The marker of `due_values` would wait for the confirmation.
+    clock.set(0);
+    assert_eq!(topics.due_values().len(), 0);
+    clock.set(JUMP);
 
     broker.kill();
     let _broker = node.start();
