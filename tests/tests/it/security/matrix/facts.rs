@@ -69,7 +69,9 @@ fn fields(response: &str) -> Vec<(&str, &str)> {
         if value == "Some(" {
             value = lines.next().unwrap_or_default();
         }
-        if !value.ends_with(['{', '[', '(']) {
+        // One of our own tagged fields with its default value was not in the response.
+        let is_absent = name.starts_with("barnabas_") && matches!(value, "-1" | "false");
+        if !is_absent && !value.ends_with(['{', '[', '(']) {
             fields.push((name, value));
         }
     }
