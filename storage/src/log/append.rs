@@ -303,7 +303,11 @@ impl Log {
         has_only_markers: impl FnOnce() -> bool,
     ) -> Result<(), AppendError> {
         let Err(full) = self.check_space() else { return Ok(()) };
-        let priority = if self.topic_partition.topic.starts_with("__") || has_only_markers() {
+        let is_internal = matches!(
+            &*self.topic_partition.topic,
+            "__consumer_offsets" | "__transaction_state" | "__share_group_state"
+        );
+        let priority = if is_internal || has_only_markers() {
             AppendPriority::Coordination
         } else {
             AppendPriority::Ordinary
