@@ -184,7 +184,7 @@ impl Partition {
             replication: AtomicU64::new(replication.pack()),
             followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
-            is_initial_copy: AtomicBool::new(replication.is_adding && !replication.is_in_sync_here),
+            is_initial_copy: AtomicBool::new(!replication.is_in_sync_here),
             is_suspended: AtomicBool::new(false),
             awaits_reset: AtomicBool::new(false),
             is_isr_check_scheduled: AtomicBool::new(false),

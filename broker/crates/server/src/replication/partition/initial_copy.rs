@@ -4,6 +4,8 @@
 //! in its page cache, a series of reassignments or disk replacements could leave no fsynced copy at all. The follower
 //! therefore withholds the first fetch at the leader's high watermark until its log is durable. It does so only once,
 //! because a follower that waits for a slow disk before every fetch would never catch up with a busy leader.
+//!
+//! A restart may have interrupted the first copy, so every replica that starts outside the ISR counts as copying.
 
 use std::sync::atomic::Ordering;
 
@@ -22,7 +24,8 @@ impl Partition {
 
     /// Returns whether the next fetch must wait for the fsync that completes the first copy, and requests that fsync.
     pub(crate) fn awaits_initial_fsync(&self) -> bool {
-        let is_copying = self.is_initial_copy.load(Ordering::Relaxed);
+        let is_copying =
+            self.is_initial_copy.load(Ordering::Relaxed) && !self.replication().is_in_sync_here;
         let Some(log) = self.log().filter(|_| is_copying) else { return false };
         let committed = Offset(self.leader_high_watermark.load(Ordering::Relaxed));
         let end = log.log_end_offset();
