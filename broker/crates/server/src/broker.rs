@@ -479,5 +479,5 @@ pub fn endpoint(image: &MetadataImage, broker_id: BrokerId, listener: &str) -> O
 
 /// Returns whether the client ID is that of the CLI or the web console. Any client can claim such an ID.
 pub(crate) fn is_own_tool(context: &RequestContext) -> bool {
-    context.client_id.as_deref().is_some_and(|id| id.starts_with("barnabas"))
+    matches!(context.client_id.as_deref(), Some("barnabas" | "barnabas-cli" | CONSOLE_CLIENT_ID))
 }
