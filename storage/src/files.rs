@@ -3,9 +3,10 @@
 
 pub mod checkpoint;
 pub mod clean_shutdown;
-pub mod dir_lock;
 pub mod meta_properties;
 pub(crate) mod names;
 pub mod partition_metadata;
 pub mod running_marker;
 pub mod sealed_checksums;
+
+pub use storage_fs::dir_lock;

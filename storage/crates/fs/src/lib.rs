@@ -4,10 +4,12 @@
 //! |---|---|
 //! | [`fs`] | the file system abstraction: real, in-memory and fault-injecting |
 //! | [`platform`] | the system calls that differ between Linux and macOS |
+//! | [`dir_lock`] | the lock that gives one process a log directory |
 //! | [`isolate`] | catching a panic in one piece of work |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 #![deny(clippy::todo, clippy::unimplemented)]
 
+pub mod dir_lock;
 pub mod fs;
 pub mod isolate;
 pub mod platform;
