@@ -151,13 +151,13 @@ fn cluster_that_lists_only_its_first_node_grows_and_survives_its_loss() {
 
     // The other voters find each other without the only bootstrap server.
     running.into_iter().rev().for_each(Barnabas::kill);
-    let _others = start_together([&two, &three]);
+    let [second, third] = start_together([&two, &three]);
 
     // A container's start script formats an empty volume with the original options.
     one.wipe();
     one.format("--standalone");
     one.set(LISTEN_KEY, "60000");
-    let _first = one.node.start();
+    let first = one.node.start();
     assert_eq!(one.voters(), [1, 2, 3]);
     let meta = fs::read_to_string(one.node.data().join("meta.properties")).unwrap();
     wait_until("the new directory replaces the lost voter", || {
@@ -165,6 +165,33 @@ fn cluster_that_lists_only_its_first_node_grows_and_survives_its_loss() {
         voters.find(|voter| meta.contains(&voter.replica_directory_id.to_string()))
     });
     check_on_every_replica(&bootstrap, "orders", &records);
+
+    [first, second, third].into_iter().for_each(Barnabas::kill);
+    let _running = rejoin_after_a_second_cluster(&mut one, [&two, &three]);
+    check_on_every_replica(&bootstrap, "orders", &records);
+}
+
+/// Lets the first node create a second cluster while the others are stopped, and then applies the documented remedy.
+fn rejoin_after_a_second_cluster(one: &mut Server, others: [&Server; 2]) -> [Barnabas; 3] {
+    one.wipe();
+    one.format("--standalone");
+    one.set(LISTEN_KEY, "1000");
+    let mut first = one.node.start();
+    create_topic_on(&mut Client::connect(&one.node.bootstrap()), "orders", &[1]);
+    let _ = kcat(&one.node.bootstrap(), "-P -t orders", "misdirected\n");
+    let [second, third] = start_together(others);
+    assert!(!first.process().wait_for_end().success());
+    assert_does_not_serve(&mut one.node.launch(), "created a second cluster");
+
+    let segment = one.node.data().join(format!("orders-0/{:020}.log", 0));
+    let mut dump = Command::new(barnabas_binary());
+    let dump = output_of(dump.args(["log", "dump", "--records"]).arg(segment), "").ok();
+    assert!(dump.contains("misdirected"), "{dump}");
+    one.wipe();
+    one.set(LISTEN_KEY, "60000");
+    let first = one.node.start();
+    assert_eq!(one.voters(), [1, 2, 3]);
+    [first, second, third]
 }
 
 #[test]

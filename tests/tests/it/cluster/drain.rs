@@ -11,6 +11,8 @@ use tests::configs::{self, set_for_all_brokers};
 use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::reassignment::{BATCH_BYTES, RATE_KEY, broker_beside, produce_bytes, replica_size};
+use tests::runbook::{Record, check_on_every_replica};
+use tests::tool::kcat;
 use tests::topics::{create_topic, create_topic_on};
 
 use super::wait_for_brokers;
@@ -194,4 +196,28 @@ fn blocked_moves_state_their_cause_and_hold_up_no_others() {
     let cancelled = cli("reassign --cancel --yes");
     assert!(cancelled.stderr.contains("Cancelled 2 reassignments."), "{cancelled:?}");
     let _ = wait_for_status("Balancer: idle");
+    check_blocked_move_keeps_records(&mut cluster);
+}
+
+/// Blocks a move of a partition with records, first by a pause and then by an offline destination.
+fn check_blocked_move_keeps_records(cluster: &mut Cluster) {
+    let bootstrap = cluster.bootstrap_of(1);
+    let cli = |args: &str| run_cli(&bootstrap, &format!("cluster {args}")).ok();
+    let produce = |offset: i64, value: &str| {
+        let _ = kcat(&bootstrap, "-P -t orders -X enable.idempotence=true", &format!("{value}\n"));
+        Record { partition: 0, offset, key: None, value: Some(value.into()) }
+    };
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    let before = produce(0, "before");
+    cli("balance pause");
+    cli("reassign orders --replicas 3 --yes");
+    cluster.stop(3);
+    cli("balance resume");
+    let _ = run_cli_until(&bootstrap, "cluster balance", "blocked: broker 3 is offline");
+    let blocked = produce(1, "blocked");
+    cluster.start_all();
+    cli("reassign orders --wait");
+    wait_for_replicas(cluster, &NODES);
+    check_on_every_replica(&bootstrap, TOPIC, &[before, blocked]);
 }

@@ -50,7 +50,7 @@ fn another_program_fills_one_disk() {
 
 /// The remaining combinations do not fit into the time budget of the default run.
 mod ecosystem {
-    use super::{Cause, NODES, run_remedies};
+    use super::{Cause, NODES, run_enlargement, run_remedies};
 
     #[test]
     fn producers_fill_one_disk() {
@@ -61,6 +61,38 @@ mod ecosystem {
     fn another_program_fills_all_disks() {
         run_remedies(&NODES, Cause::AnotherProgram);
     }
+
+    #[test]
+    fn enlarging_full_volumes_keeps_all_records() {
+        run_enlargement();
+    }
+}
+
+/// Enlarges the volume at `$0`. It is unmounted first, because an online resize needs `CAP_SYS_RESOURCE`.
+const ENLARGE: &str = r#"set -e
+image=$(losetup --noheadings --output BACK-FILE "$(findmnt --noheadings --output SOURCE --mountpoint "$0")")
+umount "$0"
+truncate --size +128M "$image"
+resize2fs -f "$image"
+mount -o loop "$image" "$0""#;
+
+fn run_enlargement() {
+    let Some(mut small) = SmallCluster::start(&NODES, Cause::Producers, 128) else { return };
+    let bootstrap = small.cluster.bootstrap();
+    small.create("orders", 4);
+    let orders = read_all(&bootstrap, "orders");
+    small.fill();
+    let before = read_all(&bootstrap, "flood");
+    for (id, disk) in &small.disks {
+        small.cluster.stop(*id);
+        let _ = output_of(Command::new("sh").args(["-c", ENLARGE]).arg(disk.path()), "").ok();
+        small.cluster.start_all();
+    }
+    small.wait_until_recovered();
+    let flood = read_all(&bootstrap, "flood");
+    assert!(flood.len() > before.len() && flood.starts_with(&before));
+    check_on_every_replica(&bootstrap, "orders", &orders);
+    check_on_every_replica(&bootstrap, "flood", &flood);
 }
 
 fn run_remedies(full: &[i32], cause: Cause) {

@@ -17,7 +17,9 @@ use tests::cluster::{Cluster, NODES, wait_until};
 use tests::coordinator::{GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE, wait_for_coordinator};
 use tests::metrics;
 use tests::network::{Network, host};
+use tests::runbook::{check_on_every_replica, read_all};
 use tests::share_member::{Acknowledge, ShareMember, acquired};
+use tests::tool::kcat;
 use tests::topics::create_topic_on;
 use tests::transactions::{Producer, produce_request};
 
@@ -56,6 +58,20 @@ fn start_clients(cluster: &Cluster, leader: i32, coordinator: i32) -> DefaultCli
     cluster.wait_until_healthy();
     // With one bootstrap server, the clients start without a connection to any other broker.
     DefaultClients::start(&cluster.bootstrap_of(leader), TOPIC, &group, &transactional_id)
+}
+
+/// Stops the clients, ends all faults, and checks that every replica has the same records.
+fn finish(cluster: &Cluster, clients: DefaultClients, fault: &str) {
+    clients.finish(fault);
+    NODES.into_iter().for_each(|id| cluster.network().heal(id));
+    cluster.wait_until_healthy();
+    let bootstrap = cluster.bootstrap();
+    let _ = kcat(&bootstrap, &format!("-P -t {TOPIC} -X enable.idempotence=true"), "last\n");
+    let records = wait_until("all transactions have their markers", || {
+        let records = read_all(&bootstrap, TOPIC);
+        (records.last()?.value.as_deref()? == b"last").then_some(records)
+    });
+    check_on_every_replica(&bootstrap, TOPIC, &records);
 }
 
 fn key_coordinated_by(cluster: &Cluster, key_type: i8, node: i32) -> String {
@@ -148,7 +164,7 @@ fn an_isolated_active_controller_redirects_its_clients() {
     wait_for_metric(node, "barnabas_broker_isolated", 0.0);
     cluster.wait_until_healthy();
     clients.wait_for_progress();
-    clients.finish("isolated active controller");
+    finish(&cluster, clients, "isolated active controller");
 }
 
 /// A share consumer sends nothing else to a broker while its acknowledgement is pending there.
@@ -190,7 +206,7 @@ fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
         (code == ErrorCode::NotLeaderOrFollower).then_some(())
     });
     clients.wait_for_progress();
-    clients.finish("leader without the active controller");
+    finish(&cluster, clients, "leader without the active controller");
 }
 
 #[test]
@@ -217,7 +233,7 @@ fn unreachable_leader_steps_down_until_the_fault_ends() {
     followers.iter().for_each(|follower| cluster.network().heal(*follower));
     wait_for_leader(&cluster, leader, |now| now == leader);
     clients.wait_for_progress();
-    clients.finish("unreachable leader");
+    finish(&cluster, clients, "unreachable leader");
 }
 
 #[test]
@@ -236,7 +252,7 @@ fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
 
     cluster.network().heal(follower);
     cluster.wait_until_healthy();
-    clients.finish("follower that cannot fetch");
+    finish(&cluster, clients, "follower that cannot fetch");
 }
 
 /// The transaction coordinator on one end of the link has to write markers to the leader on the other end.
@@ -250,7 +266,7 @@ fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
     cluster.network().drop_packets(leader, coordinator);
     assert_ne!(produce_to(&cluster, leader, TOPIC), ErrorCode::RequestTimedOut);
     clients.wait_for_progress();
-    clients.finish("broken link between two nodes");
+    finish(&cluster, clients, "broken link between two nodes");
 }
 
 #[test]

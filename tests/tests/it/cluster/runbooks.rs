@@ -5,15 +5,18 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use protocol_codec::ErrorCode;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::coordinator::{TRANSACTION_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::environment::barnabas_binary;
+use tests::ports::free_port;
 use tests::reassignment::broker_beside;
 use tests::runbook::{Record, check_on_every_replica, partitions, read_all};
+use tests::secured::{AUTHORIZER, Secured, password};
 use tests::tool::{kcat, output_of};
-use tests::topics::{create_topic, create_topic_on};
+use tests::topics::{create_topic, create_topic_on, try_create_topic};
 use tests::transactions::Producer;
 
 use super::{others, wait_for_brokers};
@@ -76,6 +79,18 @@ impl Orders {
         self.produce();
         check_on_every_replica(&self.bootstrap, TOPIC, &self.records);
     }
+}
+
+/// Restarts one node at a time, and calls `change` while it is stopped.
+fn roll(cluster: &mut Cluster, change: impl Fn(&mut Cluster, i32)) {
+    for id in NODES {
+        let _ = cluster.status(&format!("--can-stop {id} --wait")).ok();
+        cluster.stop(id);
+        change(cluster, id);
+        cluster.start_all();
+        wait_until("the node is ready", || cluster.is_ready(id).then_some(()));
+    }
+    cluster.wait_until_healthy();
 }
 
 /// Runs a command that works on the files of a stopped node.
@@ -240,4 +255,81 @@ fn aborting_an_open_and_a_hanging_transaction() {
     let _ = run_cli(&bootstrap, &format!("txn abort --partition {TOPIC}:0 --yes")).ok();
     let expected = Record { partition: 0, offset: 2, key: None, value: Some("blocked".into()) };
     check_on_every_replica(&bootstrap, TOPIC, &[expected]);
+}
+
+/// All nodes move at once, so that replication cannot make up for a copy that is not used.
+#[test]
+fn copying_the_data_to_another_path() {
+    let (mut cluster, mut orders) = Orders::in_cluster(&[]);
+    cluster.stop_together(&NODES);
+    for id in NODES {
+        let (old, new) = (cluster.data_of(id).join("."), cluster.directory_of(id).join("disk1"));
+        fs::create_dir(&new).unwrap();
+        let _ = output_of(Command::new("cp").arg("-a").args([&old, &new]), "").ok();
+        cluster.wipe(id);
+        cluster.configure(id, "log.dirs", new.to_str().unwrap());
+    }
+    cluster.start_all();
+    orders.check();
+}
+
+#[test]
+fn raising_a_metadata_limit() {
+    const KEY: &str = "barnabas.metadata.max.partitions.per.broker";
+    let (mut cluster, mut orders) = Orders::in_cluster(&[(KEY, "5")]);
+    let address = cluster.bootstrap_of(1);
+    let create = || try_create_topic(&mut Client::connect(&address), "wide", 20, &[]).error_code;
+    assert_eq!(create(), ErrorCode::PolicyViolation.code());
+    roll(&mut cluster, |cluster, id| cluster.configure(id, KEY, "1000"));
+    assert_eq!(create(), 0);
+    orders.check();
+}
+
+/// The administrators use a SASL listener. The nodes and the checks are anonymous super users on the other listeners.
+#[test]
+fn recovering_administrator_access() {
+    let add_super_users = |cluster: &mut Cluster, id, names: &[&str]| {
+        let (mut scram, mut principals) = (Vec::new(), vec!["User:ANONYMOUS".to_owned()]);
+        for name in names {
+            scram.push(format!("SCRAM-SHA-512=[name={name},password={}]", password(name)));
+            principals.push(format!("User:{name}"));
+        }
+        cluster.configure(id, "barnabas.add.scram", &scram.join(","));
+        cluster.configure(id, "super.users", &principals.join(";"));
+    };
+    let mut cluster = Cluster::new(&[
+        ("authorizer.class.name", AUTHORIZER),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        ("inter.broker.listener.name", "PLAINTEXT"),
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,ADMIN:SASL_PLAINTEXT",
+        ),
+    ]);
+    let addresses = NODES.map(|id| {
+        let address = format!("127.0.0.1:{}", free_port());
+        let (plain, controller) = (cluster.bootstrap_of(id), cluster.controller_of(id));
+        let listeners = format!("PLAINTEXT://{plain},CONTROLLER://{controller},ADMIN://{address}");
+        cluster.configure(id, "listeners", &listeners);
+        add_super_users(&mut cluster, id, &["admin"]);
+        address
+    });
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    let mut orders = Orders::create(cluster.bootstrap());
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let run_as = |user: &str, args: &str, input: &str| {
+        let file = secured.access(user).with_mechanism("SCRAM-SHA-512").file();
+        let mut command = Command::new(barnabas_binary());
+        command.args(args.split_whitespace()).args(["-b", &addresses[0], "-F"]).arg(file);
+        output_of(&mut command, input)
+    };
+    let _ = run_as("admin", "user list", "").ok();
+    orders.run("user remove admin --yes");
+
+    roll(&mut cluster, |cluster, id| add_super_users(cluster, id, &["admin", "rescue"]));
+    let _ = run_as("admin", "user list", "").failed();
+    let _ = run_as("rescue", "user add admin", &password("admin")).ok();
+    assert!(run_as("admin", "user list", "").ok().contains("rescue"));
+    orders.check();
 }

@@ -13,6 +13,7 @@ use tests::cluster::{Cluster, NODES, wait_until};
 use tests::environment::{barnabas_binary, workspace};
 use tests::history::clients::Clients;
 use tests::numbered::NumberedProducer;
+use tests::runbook::{check_on_every_replica, on_every_replica, read_all};
 use tests::tool::output_of;
 use tests::topics::create_topic;
 
@@ -87,6 +88,10 @@ fn rolling_upgrade_and_rollback_fail_no_write() {
     numbered.check(&bootstrap);
     let (records, anomalies) = clients.finish();
     assert!(anomalies.is_empty(), "{anomalies:?}");
+    on_every_replica(&bootstrap, "numbered", |_| numbered.check(&bootstrap));
+    for topic in ["source", "copy"] {
+        check_on_every_replica(&bootstrap, topic, &read_all(&bootstrap, topic));
+    }
     for id in NODES {
         let topics = cluster.metadata(id, None).unwrap().topics;
         let names = topics.iter().filter_map(|topic| topic.name.as_deref());

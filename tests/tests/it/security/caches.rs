@@ -128,7 +128,7 @@ fn denied_and_unknown_partitions_get_no_fetch_session() {
 
 #[test]
 fn fetch_sessions_are_bounded_in_bytes_and_shared_fairly() {
-    let setup = Setup::new(&[("barnabas.session.cache.max.bytes", "40000")]);
+    let mut setup = Setup::new(&[("barnabas.session.cache.max.bytes", "40000")]);
     let broker = setup.node.start();
     let topics = [("topic", 10)];
     let _ = setup.create_topic("topic", 10);
@@ -146,6 +146,11 @@ fn fetch_sessions_are_bounded_in_bytes_and_shared_fairly() {
     assert!(bob_sessions.iter().all(|id| resume(&mut bob, *id, 1) == 0));
     assert!(setup.metric("bytes", "fetch_sessions") <= 40_000.0);
     assert_eq!(setup.metric("evictions_total", "fetch_sessions"), bob_sessions.len() as f64);
+    broker.stop();
+
+    setup.node.set("barnabas.session.cache.max.bytes", "80000");
+    let broker = setup.node.start();
+    assert!(fill(&mut setup.connect("alice")).len() >= 2 * capacity);
     broker.stop();
 }
 

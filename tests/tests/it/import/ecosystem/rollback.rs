@@ -9,7 +9,7 @@ use tests::moving::moving;
 use tests::tool::{kcat, output_of, run, run_with_input};
 
 use crate::files::{last_journal_write, truncate};
-use crate::import::{import, log_dirs, node_on, populated, server_properties};
+use crate::import::{assert_same_lines, import, log_dirs, node_on, populated, server_properties};
 
 /// The group has committed with a leader epoch that Kafka has not reached, so the Java client would wait for it.
 /// Resetting the offsets removes the epoch.
@@ -79,6 +79,7 @@ fn kafka_keeps_records_but_loses_metadata_changes() {
         "{snapshot}"
     );
     resume_after_epoch_reset(&started.bootstrap(), &group(&after));
+    let snapshot = moving("tell", &started.bootstrap());
     // Barnabas refuses to start from its now stale metadata.
     let kafka = started.stop();
     let mut refused = node.launch();
@@ -89,6 +90,21 @@ fn kafka_keeps_records_but_loses_metadata_changes() {
     let [metadata_dir, _] = log_dirs(kafka.directory());
     let output = output_of(repair.args(["storage", "repair"]).arg(metadata_dir), "").failed();
     assert!(output.contains("Kafka has run on"), "{output}");
+    migrate_again(&kafka, &snapshot);
+}
+
+/// Follows "Migrating again". `snapshot` is the state that Kafka's clients saw last.
+fn migrate_again(kafka: &StoppedKafka, snapshot: &str) {
+    std::fs::remove_dir_all(kafka.directory().join("data/__cluster_metadata-1")).unwrap();
+    let _ = import(&server_properties(kafka.directory()), &[]).ok();
+    let node = node_on(kafka);
+    let broker = node.start();
+    assert_same_lines(&moving("tell", &broker.bootstrap()), snapshot);
+    let _ = kcat(&broker.bootstrap(), "-P -t plain -p 0", "migrated again\n");
+    broker.stop();
+    let broker = node.start();
+    let read = moving("go-on", &broker.bootstrap());
+    assert!(read.contains("migrated again"), "{read}");
 }
 
 /// Starts Kafka and returns which of the values acknowledged by Barnabas it has in `plain-0`.
