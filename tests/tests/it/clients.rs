@@ -21,6 +21,7 @@ pub(crate) fn run_client_scenario(client: &str) {
 macro_rules! clients {
     ($($test:ident: $client:literal;)*) => {$(
         #[test]
+        #[ignore = "needs Python; run ./test full"]
         fn $test() {
             run_client_scenario($client);
         }
@@ -31,12 +32,17 @@ clients! {
     aiokafka: "aiokafka";
     confluent_kafka: "confluent-kafka";
     franz_go: "franz-go";
-    java: "java";
     kafka_go: "kafka-go";
     kafka_python: "kafka-python";
     kafkajs: "kafkajs";
     platformatic_kafka: "platformatic-kafka";
     sarama: "sarama";
+}
+
+#[test]
+#[ignore = "needs Java and Python; run ./test full"]
+fn java() {
+    run_client_scenario("java");
 }
 
 #[test]

@@ -48,6 +48,7 @@ fn wait_for_retention(bootstrap: &str, data: &Path) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn wrong_clocks_in_a_cluster_delete_nothing() {
     let mut cluster = Cluster::start(&CONFIGS);
     let (bootstrap, first) = (&cluster.bootstrap(), &cluster.bootstrap_of(1));
@@ -81,6 +82,7 @@ fn wrong_clocks_in_a_cluster_delete_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn nothing_expires_until_a_jump_is_confirmed() {
     let (clock, bucket) = (Clock::new(), tempfile::tempdir().unwrap());
     let http = format!("127.0.0.1:{}", free_port());
@@ -134,6 +136,7 @@ fn nothing_expires_until_a_jump_is_confirmed() {
 
 /// A time that is stored while the clock is behind must not make the data look old afterwards.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn data_from_a_backward_jump_keeps_its_age() {
     let clock = Clock::new();
     let node = node_with(&clock).with("log.message.timestamp.type", "LogAppendTime");
@@ -172,6 +175,7 @@ fn data_from_a_backward_jump_keeps_its_age() {
 
 /// The clock of a virtual machine jumps to the correct time after a pause.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn confirming_a_jump_does_not_shorten_a_delay() {
     let clock = Clock::new();
     let node = node_with(&clock);

@@ -224,6 +224,7 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn output_matches_kafkas_cleaner() {
     for seed in 1..=rounds(1, 10) {
         compare(seed as u64, 0, &[Compression::None]);
@@ -235,6 +236,7 @@ mod ecosystem {
 
     /// Keys in the clean part are only looked up, while keys in the dirty part populate the offset map.
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn output_matches_kafka_for_a_partly_clean_log() {
         for seed in 1..=rounds(1, 10) {
             compare(100 + seed as u64, 1000, &[Compression::None]);
@@ -242,6 +244,7 @@ mod ecosystem {
     }
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn records_match_kafka_for_compressed_batches() {
         compare(3, 0, &Compression::ALL);
     }

@@ -169,6 +169,7 @@ fn decoding_error(address: &str, offset: i64) -> String {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn the_console_truncates_millions_of_headers() {
     let mut console = Console::start();
     console.produce(
@@ -186,6 +187,7 @@ fn the_console_truncates_millions_of_headers() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn the_console_skips_the_rest_of_a_huge_batch() {
     let mut console = Console::start();
     console.produce(Compression::Zstd, &[b"first", &vec![b'x'; 65 << 20], b"hidden"], &[]);
@@ -200,6 +202,7 @@ fn the_console_skips_the_rest_of_a_huge_batch() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn concurrent_console_requests_share_a_memory_limit() {
     let mut console = Console::start();
     // The console keeps a value that starts with a zero byte whole, because it may have a schema.
@@ -241,6 +244,7 @@ fn unread_console_responses_are_limited() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn a_small_avro_value_does_not_expand() {
     let mut console = Console::start();
     // An array of 4 million records that take no bytes.
@@ -264,6 +268,7 @@ fn reference_chains_and_huge_schemas_are_errors() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn conflicts_in_a_protobuf_schema_do_not_multiply() {
     let mut console = Console::start();
     let values = [4, 5, 6].map(|id| [0, 0, 0, 0, id, 0]);
@@ -276,6 +281,7 @@ fn conflicts_in_a_protobuf_schema_do_not_multiply() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn consume_streams_a_large_batch() {
     let mut console = Console::start();
     console.produce(Compression::Zstd, &[&vec![b'x'; 1 << 20][..]; 200], &[]);

@@ -99,6 +99,7 @@ fn end_offsets(client: &mut Client) -> Vec<(i16, i64)> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn serves_more_partitions_than_file_descriptors() {
     let limit = format!("--nofile={LIMIT}:{LIMIT}");
     let node = Node::new().run_by(&["prlimit", &limit]);

@@ -60,6 +60,7 @@ fn start_parent(tmp: &TempDir, count: usize) -> (Process, Vec<Value>) {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn prints_one_json_line_and_serves_a_group() {
     let tmp = tempdir().unwrap();
     let mut command = dev(&tmp, "--topic orders:3 --topic payments --override num.partitions=2");
@@ -94,6 +95,7 @@ fn prints_one_json_line_and_serves_a_group() {
 }
 
 #[test]
+#[ignore = "needs kcat and strace; run ./test full"]
 fn never_fsyncs() {
     let tmp = tempdir().unwrap();
     let mut strace = Command::new("strace");
@@ -140,6 +142,7 @@ fn cleans_up_when_the_process_group_is_killed() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn outlives_the_thread_that_started_it() {
     let tmp = tempdir().unwrap();
     let mut command = dev(&tmp, "--topic t");
@@ -154,6 +157,7 @@ fn outlives_the_thread_that_started_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn removes_only_abandoned_directories_at_startup() {
     let tmp = tempdir().unwrap();
     let start = || Process::start("dev", &mut dev(&tmp, ""));

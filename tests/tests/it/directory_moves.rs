@@ -256,6 +256,7 @@ mod ecosystem {
     use super::*;
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn kafka_reassign_partitions_executes_verifies_and_cancels_moves() {
         let mut cluster = Cluster::new(&[]);
         let root = tempfile::tempdir().unwrap();

@@ -1,6 +1,6 @@
 //! Slow tests against third-party software.
 //!
-//! `./test` skips every test with `ecosystem::` in its path, and `./test ecosystem` runs them. A slow test that shares
+//! Every test with `ecosystem::` in its path is ignored, and `./test ecosystem` runs them. A slow test that shares
 //! helpers with fast ones stays in their file, inside a nested `mod ecosystem`.
 
 mod connect;

@@ -46,6 +46,7 @@ fn assert_copied_once(bootstrap: &str, count: usize) {
 
 /// The group also migrates from the classic protocol to the consumer protocol and back.
 #[test]
+#[ignore = "needs Java and kcat; run ./test full"]
 fn copies_exactly_once_despite_kills_and_protocol_changes() {
     let node = Node::new()
         .with(ABORT_GRACE_KEY, "100")

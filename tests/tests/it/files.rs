@@ -161,6 +161,7 @@ fn node() -> Node {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn dumps_verifies_and_describes_our_files() {
     let node = node();
     let broker = node.start();
@@ -301,6 +302,7 @@ fn storage_info_shows_features_without_modifying_files() {
 
 /// After `kill -9` the journal holds valid data, so every inspection command must take it into account.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn inspection_includes_the_journal_after_a_kill() {
     // The cleaner is disabled because the records are compared one by one.
     let node = node().with("log.cleaner.enable", "false");
@@ -385,6 +387,7 @@ fn assert_dump_uses_journal(segment: &Path, whole: &str, position: u64) {
 
 /// `log verify` names the file with the flipped bit, and `log dump` reports the corrupt batch.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn a_flipped_bit_in_each_kind_of_file_is_found() {
     let node = node();
     let broker = node.start();
@@ -431,6 +434,7 @@ mod ecosystem {
     use super::*;
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn dumps_and_verifies_kafkas_files() {
         let kafka = Kafka::start(&[
             ("log.index.interval.bytes", "100"),

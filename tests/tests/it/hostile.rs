@@ -81,6 +81,7 @@ fn assert_closes_on(broker: &Barnabas, bytes: &[u8]) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn broken_frames_close_the_connection() {
     let node = Node::new();
     let mut broker = node.start();
@@ -123,6 +124,7 @@ fn unknown_apis_and_versions_close_the_connection() {
 
 /// Sends every API an empty body, a body of one bits, and arrays that declare 2^31-1 elements.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn survives_garbage_bodies_for_every_api() {
     let node = Node::new();
     let mut broker = node.start();
@@ -163,6 +165,7 @@ fn foreign_protocols_are_named_in_the_log() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn serves_clients_despite_ten_thousand_idle_connections() {
     let node = Node::new();
     let mut broker = node.start();
@@ -190,6 +193,7 @@ fn serves_clients_despite_ten_thousand_idle_connections() {
 
 /// The broker must stop reading from a client that never reads its responses, instead of buffering them.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn a_client_that_never_reads_costs_bounded_memory() {
     let node = Node::new();
     let mut broker = node.start();
@@ -214,6 +218,7 @@ fn a_client_that_never_reads_costs_bounded_memory() {
 
 /// A few hundred KB that decompress to 160 MiB are validated without holding the result in memory.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn decompression_bombs_are_checked_in_bounded_memory() {
     let node = Node::new();
     let mut broker = node.start();

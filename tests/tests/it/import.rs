@@ -97,6 +97,7 @@ fn assert_same_lines(ours: &str, kafkas: &str) {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn imports_and_serves_everything() {
     let populated = populated();
     let kafka = populated.kafka.copy();
@@ -173,6 +174,7 @@ fn assert_topic_and_group_work(bootstrap: &str) {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn import_fails_while_kafka_is_running() {
     let output = &populated().while_running;
     assert!(

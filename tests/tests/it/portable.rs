@@ -13,6 +13,7 @@ use tests::topics::create_topic;
 const PORTABLE: &str = "TEST_BARNABAS_PORTABLE=1";
 
 #[test]
+#[ignore = "needs kcat and strace; run ./test full"]
 fn serves_and_recovers_without_linux_system_calls() {
     let http = format!("127.0.0.1:{}", free_port());
     let node = Node::new().with("barnabas.http.listeners", &format!("http://{http}"));
@@ -55,6 +56,7 @@ fn serves_and_recovers_without_linux_system_calls() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn topics_that_differ_only_in_case_never_share_a_directory() {
     let mut broker = Node::new().run_by(&["env", PORTABLE]).start();
     let _ = kcat(&broker.bootstrap(), "-P -t orders", "kept\n");
@@ -64,6 +66,7 @@ fn topics_that_differ_only_in_case_never_share_a_directory() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn consume_exits_when_its_reader_closes_the_pipe() {
     let broker = Node::new().start();
     let _ = kcat(&broker.bootstrap(), "-P -t lines", "first\n");

@@ -50,6 +50,7 @@ fn rich(builder: BatchBuilder) -> Bytes {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn kafka_reads_what_the_builder_writes() {
     let mut batches = Vec::new();
     for kind in Compression::ALL {
@@ -74,6 +75,7 @@ mod ecosystem {
     use super::*;
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn golden_batches_match_kafka() {
         let golden = read(&workspace().join("protocol-codec/tests/golden/records.txt"));
         let generated = java("golden", None);

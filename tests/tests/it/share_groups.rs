@@ -19,6 +19,7 @@ use tests::topics::{create_topic, create_topic_on};
 /// Kills each node in turn, which takes down a partition leader and a share coordinator, usually of different
 /// partitions. Meanwhile, some members hang or disconnect while they hold records.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn every_record_is_accepted_once_or_sent_to_the_dlq() {
     let mut cluster = Cluster::start(&[("group.share.min.record.lock.duration.ms", "1000")]);
     let mut queue = java(&kafka_tools(), "Queue.java");
@@ -43,6 +44,7 @@ fn every_record_is_accepted_once_or_sent_to_the_dlq() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn dlq_write_waits_for_an_offline_topic() {
     let mut cluster = Cluster::start(&[]);
     let first = cluster.bootstrap_of(1);
@@ -128,6 +130,7 @@ mod ecosystem {
     use super::*;
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn delivery_and_admin_tools_match_kafka() {
         compare_with_kafka(|bootstrap| {
             let mut queue = java(&kafka_tools(), "Queue.java");

@@ -53,6 +53,7 @@ fn logs_the_lines_that_scripts_wait_for() {
 
 /// Checks the order too, because each file and its name must be durable before the next step depends on them.
 #[test]
+#[ignore = "needs strace; run ./test full"]
 fn first_startup_needs_eight_fsyncs() {
     let node = Node::new();
     let trace = node.scratch().join("trace").display().to_string();
@@ -198,6 +199,7 @@ fn clean_shutdown_writes_the_marker_and_frees_the_port() {
 
 /// Signals have the same effect as on Kafka 4.4. A signal that was ignored at startup, as with `nohup`, stays ignored.
 #[test]
+#[ignore = "needs GNU env; run ./test full"]
 fn handles_signals_like_kafka() {
     for signal in [Signal::INT, Signal::HUP] {
         // A test that runs in the background may have inherited ignored signals.

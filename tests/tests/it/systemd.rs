@@ -37,6 +37,7 @@ fn receive_until(socket: &UnixDatagram, text: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn reports_readiness_shutdown_and_recovery() {
     let (node, socket) = supervised(Node::new());
     let broker = node.launch();

@@ -1,6 +1,7 @@
 //! Checks the repository conventions from CONTRIBUTING.md that can be automated.
 
 mod dependencies;
+mod ignored;
 mod lexer;
 mod modules;
 mod names;
@@ -64,12 +65,11 @@ const IMPURE_WORDS: [&str; 6] =
     ["std::fs", "std::net", "Instant::now", "SystemTime::now", "tokio::time", "rand::"];
 
 /// Markers of unfinished work, split so that this file does not match them.
-const UNFINISHED: [&str; 5] = [
+const UNFINISHED: [&str; 4] = [
     concat!("to", "do!("),
     concat!("unimpl", "emented!("),
     concat!("FIX", "ME"),
     concat!("TO", "DO"),
-    concat!("#[ig", "nore"),
 ];
 
 fn rust_files(below: &Path, found: &mut Vec<PathBuf>) {

@@ -194,6 +194,7 @@ fn lines_that_differ(ours: &str, theirs: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn serves_a_log_written_by_kafka_identically() {
     // Small segments make the transactions span several of them.
     let kafka = Kafka::start(&[

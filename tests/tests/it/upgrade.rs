@@ -102,6 +102,7 @@ fn current_fixture() -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn data_of_every_release_is_served() {
     assert!(
         current_fixture().is_file(),
@@ -116,6 +117,7 @@ fn data_of_every_release_is_served() {
 
 /// With `BARNABAS_WRITE_FIXTURE=1`, this test also stores the directory as the fixture of the current version.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn data_of_this_build_is_served() {
     let mut written = FixtureNode::new(WRITTEN_AT);
     let archive = write::write(&mut written);

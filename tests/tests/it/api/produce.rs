@@ -231,6 +231,7 @@ fn wrong_offset_deltas_and_trailing_bytes_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn consumers_read_every_record_of_repaired_batches() {
     let node = Node::new();
     let broker = node.start();

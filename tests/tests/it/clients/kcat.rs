@@ -4,6 +4,7 @@ use crate::against::compare_with_kafka;
 use tests::tool::kcat;
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn metadata_names_the_broker_and_the_topic() {
     compare_with_kafka(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-metadata", "one\n");
@@ -15,6 +16,7 @@ fn metadata_names_the_broker_and_the_topic() {
 
 /// Debian's kcat is built without zstd, so the console tool tests cover that codec.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn produce_and_consume_compressed() {
     compare_with_kafka(|bootstrap| {
         ["none", "gzip", "snappy", "lz4"]
@@ -29,6 +31,7 @@ fn produce_and_consume_compressed() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn offsets_are_found_by_position_and_time() {
     compare_with_kafka(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-offsets", "a\nb\nc\nd\n");
@@ -41,6 +44,7 @@ fn offsets_are_found_by_position_and_time() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn a_group_reads_each_record_once() {
     compare_with_kafka(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-group", "a\nb\nc\n");

@@ -52,6 +52,7 @@ const FAST_TIMEOUTS: &[(&str, &str)] = &[
 type Round = Vec<(Fault, i32)>;
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn client_histories_are_consistent_under_random_faults() {
     let chosen = std::env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = chosen.unwrap_or_else(|| RandomState::new().build_hasher().finish() >> 32);

@@ -25,6 +25,7 @@ fn create_and_fill(bootstrap: &str, topic: &str, options: &str) {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn topics_deleted_while_a_node_was_down_are_removed_from_its_disk() {
     let mut cluster = Cluster::start(&[("log.segment.delete.delay.ms", "0")]);
     let bootstrap = cluster.bootstrap_of(1);
@@ -47,6 +48,7 @@ fn topics_deleted_while_a_node_was_down_are_removed_from_its_disk() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn stale_metadata_deletes_no_log() {
     let node = Node::new().with("log.segment.delete.delay.ms", "0");
     let (metadata, backup) = (node.data().join("__cluster_metadata-1"), node.scratch().join("old"));

@@ -153,6 +153,7 @@ fn check_cordoning_by_path(cluster: &Cluster) {
 
 /// The other tests of this file cover too few brokers and too few racks.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn blocked_moves_state_their_cause_and_hold_up_no_others() {
     let mut cluster = Cluster::start(&[FAST_HEARTBEATS]);
     let bootstrap = cluster.bootstrap_of(1);

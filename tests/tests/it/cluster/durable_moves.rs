@@ -45,11 +45,13 @@ fn move_to_one_broker(replicas: &[i32]) {
 }
 
 #[test]
+#[ignore = "needs root and strace; run ./test full"]
 fn moved_sole_replica_survives_a_power_failure() {
     move_to_one_broker(&[1]);
 }
 
 #[test]
+#[ignore = "needs root and strace; run ./test full"]
 fn last_remaining_replica_survives_a_power_failure() {
     move_to_one_broker(&[1, 4]);
 }
@@ -73,11 +75,13 @@ fn copy_and_cut_power(replicas: &[i32], copy: impl FnOnce(&mut Cluster)) {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn moved_records_survive_a_power_failure_of_all_new_replicas() {
     copy_and_cut_power(&[1], |cluster| assign(&cluster.bootstrap(), TOPIC, &[vec![2, 3]]));
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn records_survive_a_power_failure_after_all_their_disks_were_replaced() {
     copy_and_cut_power(&NODES, |cluster| {
         for id in NODES {

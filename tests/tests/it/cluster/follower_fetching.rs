@@ -48,6 +48,7 @@ fn only_partition(mut response: fetch::Response) -> fetch::PartitionData {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn consumers_read_from_the_replica_in_their_own_rack() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let cluster = Cluster::start(&[("replica.selector.class", selector)]);

@@ -11,6 +11,7 @@ const PARTITIONS: i32 = 3;
 const MORE: usize = 3_000;
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn writes_continue_while_one_disk_is_full() {
     let Some(disk) = LoopDisk::new(512) else { return };
     let mut cluster = Cluster::new(&[]);

@@ -39,11 +39,13 @@ struct SmallCluster {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn producers_fill_all_disks() {
     run_remedies(&NODES, Cause::Producers);
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn another_program_fills_one_disk() {
     run_remedies(&[1], Cause::AnotherProgram);
 }
@@ -53,16 +55,19 @@ mod ecosystem {
     use super::{Cause, NODES, run_enlargement, run_remedies};
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn producers_fill_one_disk() {
         run_remedies(&[1], Cause::Producers);
     }
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn another_program_fills_all_disks() {
         run_remedies(&NODES, Cause::AnotherProgram);
     }
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn enlarging_full_volumes_keeps_all_records() {
         run_enlargement();
     }
@@ -147,6 +152,7 @@ fn run_remedies(full: &[i32], cause: Cause) {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn healing_moves_replicas_from_full_disks_to_a_new_broker() {
     let Some(mut small) = SmallCluster::start(&NODES, Cause::Producers, 128) else { return };
     let Some(new_disk) = LoopDisk::new(512) else { return };

@@ -76,6 +76,7 @@ impl Session {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn idle_partitions_are_not_read_but_stay_in_sync() {
     let mut cluster = Cluster::new(&[("replica.lag.time.max.ms", &LAG_TIME_MAX_MS.to_string())]);
     let http = format!("127.0.0.1:{}", free_port());

@@ -125,6 +125,7 @@ fn wait_for_metric(node: i32, name: &str, expected: f64) {
 }
 
 #[test]
+#[ignore = "needs root and kcat; run ./test full"]
 fn an_isolated_active_controller_redirects_its_clients() {
     let Some(cluster) = start(&[]) else { return };
     let node = cluster.active_controller(-1);
@@ -169,6 +170,7 @@ fn an_isolated_active_controller_redirects_its_clients() {
 
 /// A share consumer sends nothing else to a broker while its acknowledgement is pending there.
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn an_isolated_leader_fails_a_pending_share_acknowledgement() {
     let Some(cluster) = start(&[("share.coordinator.state.topic.num.partitions", "1")]) else {
         return;
@@ -191,6 +193,7 @@ fn an_isolated_leader_fails_a_pending_share_acknowledgement() {
 }
 
 #[test]
+#[ignore = "needs root and kcat; run ./test full"]
 fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
     let Some(cluster) = start(&[]) else { return };
     let controller = cluster.active_controller(-1);
@@ -210,6 +213,7 @@ fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
 }
 
 #[test]
+#[ignore = "needs root and kcat; run ./test full"]
 fn unreachable_leader_steps_down_until_the_fault_ends() {
     let Some(cluster) = start(&[("leader.imbalance.check.interval.seconds", "1")]) else { return };
     let (leader, followers) = (1, others(1));
@@ -237,6 +241,7 @@ fn unreachable_leader_steps_down_until_the_fault_ends() {
 }
 
 #[test]
+#[ignore = "needs root and kcat; run ./test full"]
 fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
     let Some(cluster) = start(&[]) else { return };
     let (leader, follower) = (1, 2);
@@ -257,6 +262,7 @@ fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
 
 /// The transaction coordinator on one end of the link has to write markers to the leader on the other end.
 #[test]
+#[ignore = "needs root and kcat; run ./test full"]
 fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
     let Some(cluster) = start(&[]) else { return };
     let ends = others(cluster.active_controller(-1));
@@ -270,6 +276,7 @@ fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn a_new_client_leaves_an_isolated_bootstrap_broker() {
     use rdkafka::producer::{BaseProducer, Producer as _};
 

@@ -14,6 +14,7 @@ use tests::topics::create_topic;
 const TOPIC: &str = "moved";
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn restarted_broker_deletes_reassigned_replica() {
     let mut cluster = Cluster::start(&[]);
     let mut client = Client::connect(&cluster.bootstrap_of(1));

@@ -48,6 +48,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn replacing_the_first_log_dir_keeps_other_replicas() {
     let mut cluster = filled(&[("log.dirs", "a,b")]);
     cluster.stop(3);
@@ -64,6 +65,7 @@ fn replacing_the_first_log_dir_keeps_other_replicas() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn replacing_the_only_log_dir_keeps_separate_metadata() {
     let mut cluster = filled(&[("metadata.log.dir", "metadata")]);
     cluster.stop(3);
@@ -73,6 +75,7 @@ fn replacing_the_only_log_dir_keeps_separate_metadata() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn node_rejoins_after_its_metadata_is_removed() {
     let mut cluster = filled(&[]);
     cluster.stop(3);
@@ -82,6 +85,7 @@ fn node_rejoins_after_its_metadata_is_removed() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn nodes_that_all_lost_their_metadata_do_not_create_a_new_cluster() {
     let mut cluster = filled(&[("log.dirs", "a,b")]);
     cluster.stop_together(&NODES);
@@ -125,6 +129,7 @@ fn rejoins_after_restore(back_up: impl Fn(&mut Cluster, i32, &dyn Fn())) {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn a_node_rejoins_from_a_backup_taken_after_clean_shutdown() {
     rejoins_after_restore(|cluster, id, copy| {
         cluster.stop(id);
@@ -134,6 +139,7 @@ fn a_node_rejoins_from_a_backup_taken_after_clean_shutdown() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn a_node_rejoins_from_a_backup_taken_while_it_ran() {
     rejoins_after_restore(|cluster, id, copy| {
         cluster.freeze(id);

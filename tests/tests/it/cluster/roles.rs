@@ -91,6 +91,7 @@ fn node(id: usize, role: &str, voters: &str) -> Node {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn one_controller_and_one_broker_form_a_cluster() {
     let cluster = SplitCluster::start(1, 1);
     let _ = kcat(&cluster.bootstrap(), "-P -t letters", "Dear Mr. Land Surveyor\n");
@@ -200,6 +201,7 @@ fn observers(bootstrap: &str) -> Option<Vec<i32>> {
 
 /// Each node is formatted with the same cluster ID, as Kafka's instructions describe. None may bootstrap alone.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn separately_formatted_nodes_form_one_cluster() {
     let ports = [free_port(), free_port()];
     let voters = format!("1@127.0.0.1:{},2@127.0.0.1:{}", ports[0], ports[1]);

@@ -99,6 +99,7 @@ pub(super) fn run_offline(command: [&str; 2], directory: &Path) {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn adding_and_removing_a_node() {
     let (mut cluster, mut orders) = Orders::in_cluster(&[FAST_HEARTBEATS]);
     let node = broker_beside(&cluster, 4, 3).with(FAST_HEARTBEATS.0, FAST_HEARTBEATS.1);
@@ -120,6 +121,7 @@ fn adding_and_removing_a_node() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn rolling_restart_and_replacement_of_a_lost_node() {
     let (mut cluster, mut orders) = Orders::in_cluster(&[]);
     for id in NODES {
@@ -137,6 +139,7 @@ fn rolling_restart_and_replacement_of_a_lost_node() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn replacing_one_disk_of_a_broker() {
     let properties = [("log.dirs", "a,b"), ("log.segment.delete.delay.ms", "0")];
     let (mut cluster, mut orders) = Orders::in_cluster(&properties);
@@ -158,6 +161,7 @@ fn replacing_one_disk_of_a_broker() {
 
 /// Node 3 loses the end of one log and all segments of the other.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn repairing_a_corrupt_replica() {
     let (mut cluster, mut orders) = Orders::in_cluster(&[]);
     cluster.stop_together(&NODES);
@@ -170,6 +174,7 @@ fn repairing_a_corrupt_replica() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn backups_of_a_single_node_and_of_a_topic() {
     let node = Node::new();
     let broker = node.start();
@@ -196,6 +201,7 @@ fn backups_of_a_single_node_and_of_a_topic() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn mounting_a_missing_disk_restores_records_and_committed_offsets() {
     let node = Node::new()
         .with("log.dirs", "first,data")
@@ -227,6 +233,7 @@ fn mounting_a_missing_disk_restores_records_and_committed_offsets() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn aborting_an_open_and_a_hanging_transaction() {
     let cluster = Cluster::start(&[
         ("log.retention.ms", "-1"),
@@ -259,6 +266,7 @@ fn aborting_an_open_and_a_hanging_transaction() {
 
 /// All nodes move at once, so that replication cannot make up for a copy that is not used.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn copying_the_data_to_another_path() {
     let (mut cluster, mut orders) = Orders::in_cluster(&[]);
     cluster.stop_together(&NODES);
@@ -274,6 +282,7 @@ fn copying_the_data_to_another_path() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn raising_a_metadata_limit() {
     const KEY: &str = "barnabas.metadata.max.partitions.per.broker";
     let (mut cluster, mut orders) = Orders::in_cluster(&[(KEY, "5")]);
@@ -287,6 +296,7 @@ fn raising_a_metadata_limit() {
 
 /// The administrators use a SASL listener. The nodes and the checks are anonymous super users on the other listeners.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn recovering_administrator_access() {
     let add_super_users = |cluster: &mut Cluster, id, names: &[&str]| {
         let (mut scram, mut principals) = (Vec::new(), vec!["User:ANONYMOUS".to_owned()]);

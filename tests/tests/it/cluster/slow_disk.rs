@@ -73,6 +73,7 @@ impl SlowCluster {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn a_large_flush_on_all_nodes_causes_no_election() {
     let Some(slow) = SlowCluster::start() else { return };
     slow.assert_stable(|slow| {
@@ -84,6 +85,7 @@ fn a_large_flush_on_all_nodes_causes_no_election() {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn other_fsyncs_overtake_a_large_flush() {
     let mut burst = Burst::get();
     burst.limits.bytes_per_second = rounds(8_000_000, 20_000_000) as u64;
@@ -121,6 +123,7 @@ fn longest_queue(burst: &Burst) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn slow_fsyncs_on_all_nodes_cause_no_election() {
     let Some(slow) = SlowCluster::start() else { return };
     slow.assert_stable(|slow| {
@@ -144,6 +147,7 @@ fn slow_fsyncs_on_all_nodes_cause_no_election() {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn a_controller_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
     let Some(mut slow) = SlowCluster::start() else { return };
     let old = slow.cluster.active_controller(-1);
@@ -156,6 +160,7 @@ fn a_controller_is_elected_although_a_vote_takes_longer_than_the_election_timeou
 
 /// This executes "A disk hangs" in docs/OPERATIONS.md.
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn leadership_leaves_a_hung_disk_only_for_a_healthier_one() {
     let mut cluster = Cluster::new(&[("min.insync.replicas", "1"), ("log.flush.interval.ms", "1")]);
     let [Some(first), Some(second)] = [256; 2].map(SlowDisk::new) else { return };

@@ -72,11 +72,13 @@ fn power_failure_while_a_node_is_down(min_insync_replicas: &str) {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn a_replica_that_lost_power_does_not_replace_an_intact_one() {
     power_failure_while_a_node_is_down("2");
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn durability_does_not_depend_on_min_insync_replicas() {
     power_failure_while_a_node_is_down("1");
 }
@@ -101,6 +103,7 @@ fn partitions_recover_after_all_nodes_are_killed_and_one_loses_its_disk() {
 }
 
 #[test]
+#[ignore = "needs Linux 6.8; run ./test full"]
 fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
     let probe = tempfile::tempdir().expect("a temporary directory");
     if running_marker::write(probe.path(), 0)

@@ -84,6 +84,7 @@ fn a_controller_with_auto_join_becomes_a_voter() {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn kafka_tool_adds_and_removes_voters() {
     let mut cluster = Cluster::start(&[]);
     assert_no_client_apis(cluster.controller_of(1));
@@ -146,6 +147,7 @@ fn only_voter(cluster: &Cluster, options: &[&str]) -> ToolOutput {
 
 /// Follows "The controller quorum is lost" in docs/OPERATIONS.md.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn sole_survivor_recovers_the_quorum() {
     let (mut cluster, records) = cluster_with_records();
     [2, 1].into_iter().for_each(|id| cluster.kill(id));
@@ -166,6 +168,7 @@ fn sole_survivor_recovers_the_quorum() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn former_voters_do_not_continue_as_a_second_cluster() {
     let (mut cluster, records) = cluster_with_records();
     NODES.into_iter().for_each(|id| cluster.kill(id));

@@ -61,6 +61,7 @@ fn enter_password(args: &str, password: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs script; run ./test full"]
 fn authenticates_over_tls_with_options_files_and_profiles() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let node = secured.node();

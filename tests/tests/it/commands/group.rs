@@ -11,6 +11,7 @@ use super::{record_cli, run_cli, run_cli_until};
 use crate::against::compare_with_kafka;
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn resets_offsets_of_an_inactive_group() {
     compare_with_kafka(|bootstrap| {
         let mut transcript = String::new();
@@ -44,6 +45,7 @@ fn resets_offsets_of_an_inactive_group() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn active_group_cannot_be_reset_or_deleted() {
     compare_with_kafka(|bootstrap| {
         let _ = run_cli(bootstrap, "topic create commands-busy -p 1 -r 1").ok();
@@ -68,6 +70,7 @@ fn active_group_cannot_be_reset_or_deleted() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn lag_lists_the_most_lagging_group_first() {
     let node = Node::new();
     let broker = node.start();
@@ -85,6 +88,7 @@ fn lag_lists_the_most_lagging_group_first() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn lag_watch_survives_a_broker_restart() {
     let node = Node::new();
     let broker = node.start();

@@ -128,6 +128,7 @@ fn acks_zero_reports_a_lost_connection() {
 
 /// `consume | head` exits even if no further record arrives to hit the closed pipe.
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn closed_pipe_exits_successfully() {
     let node = Node::new();
     let broker = node.start();
@@ -190,6 +191,7 @@ fn uses_a_group_only_on_request() {
 
 /// Uses Kafka's `client.properties` format and a user with read access to only one topic.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn consume_needs_only_topic_read_permission() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let broker = secured.node().start();

@@ -40,6 +40,7 @@ fn creates_alters_and_deletes_topics() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn records_are_found_by_time_and_trimmed() {
     compare_with_kafka(|bootstrap| {
         let mut transcript = String::new();

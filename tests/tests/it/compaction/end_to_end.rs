@@ -141,6 +141,7 @@ fn set(bootstrap: &str, config: &str) {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn keeps_latest_values_and_expires_tombstones() {
     let node = node().with("log.cleaner.threads", "2");
     let mut broker = node.start();
@@ -167,6 +168,7 @@ fn keeps_latest_values_and_expires_tombstones() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn kill_during_cleaning_loses_nothing() {
     // At this rate, reading about 300 KB twice takes several seconds.
     let node = node().with("log.cleaner.io.max.bytes.per.second", "150000");
@@ -200,6 +202,7 @@ fn cleaned_up_to(node: &Node, partition: &str) -> Option<i64> {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn committed_offsets_survive_compaction() {
     let node = node()
         .with("offsets.topic.num.partitions", "1")
@@ -250,6 +253,7 @@ fn described(bootstrap: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Java and kcat; run ./test full"]
 fn cleaner_configs_apply_dynamically() {
     let node = node().with("log.cleaner.io.max.bytes.per.second", "1");
     let mut broker = node.start();
@@ -272,6 +276,7 @@ fn cleaner_configs_apply_dynamically() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn disabled_cleaner_compacts_nothing() {
     let mut broker = node().with("log.cleaner.enable", "false").start();
     let bootstrap = broker.bootstrap();
@@ -293,6 +298,7 @@ fn buffer_utilizations(broker: &mut Barnabas) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn dedupe_buffer_size_applies_dynamically() {
     const SIZE: &str = "log.cleaner.dedupe.buffer.size";
     let mut broker = node().start();

@@ -26,6 +26,7 @@ use tests::runbook::{check_on_every_replica, read_all};
 use tests::topics::{create_topic, try_create_topic};
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn recovers_from_a_full_disk_without_a_restart() {
     let Some(disk) = LoopDisk::new(256) else { return };
     let node = Node::new().on(&disk.path()).with("num.partitions", "3");
@@ -81,6 +82,7 @@ const FORTY_MEGABYTES: Load = Load {
 /// Space is freed only through the Kafka API. The ballast also uses the 5 % that ext4 reserves for root, which must be
 /// freed first.
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn deleting_data_recovers_a_full_disk() {
     let Some(disk) = LoopDisk::new(256) else { return };
     let node = Node::new().on(&disk.path());
@@ -121,6 +123,7 @@ fn deleting_data_recovers_a_full_disk() {
 
 /// Another program takes all free space before each startup, including any that the node has released.
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn starts_on_a_full_disk_after_repeated_power_failures() {
     let Some(disk) = LoopDisk::new(128) else { return };
     let node = Node::new().on(&disk.path());

@@ -17,6 +17,7 @@ const PASSED: usize = 2_000;
 
 /// The broker either continues or exits with an explanation, and loses no acknowledged record.
 #[test]
+#[ignore = "needs strace; run ./test full"]
 fn failed_system_call_loses_nothing() {
     let mut exits = 0;
     for round in 0..rounds(FAULTS.len(), 200) {

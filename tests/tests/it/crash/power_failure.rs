@@ -72,6 +72,7 @@ fn busy(node: Node) -> Node {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn acknowledged_records_survive_power_failures() {
     run_power_failures(
         busy,
@@ -140,6 +141,7 @@ impl Topics {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn acknowledged_metadata_survives_power_failures() {
     run_power_failures(
         |node| node.with("metadata.log.max.record.bytes.between.snapshots", "2000"),
@@ -160,6 +162,7 @@ fn acknowledged_metadata_survives_power_failures() {
 
 /// The cleaner runs constantly, so that power failures interrupt segment replacement.
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn latest_value_of_each_key_survives_power_failures() {
     run_power_failures(
         |node| {

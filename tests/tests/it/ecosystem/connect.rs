@@ -22,6 +22,7 @@ fn wait_until_copied(bootstrap: &str, count: usize) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn a_source_connector_is_killed_and_copies_each_line_once() {
     let node = Node::new();
     let broker = node.start();

@@ -24,51 +24,61 @@ pub(super) fn run_with_engine(script: &str, arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn compose_cluster_serves_clients_and_survives_node_loss() {
     run_with_engine("tests/container/scenario", &[]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn compose_cluster_uploads_a_topic_that_a_new_node_restores() {
     run_with_engine("tests/container/tiered", &[]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn image_builds_from_source() {
     run_with_engine("tests/container/from-source", &[]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn image_runs_commands_and_restricted_users() {
     run_with_engine("tests/container/image", &[]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn compose_files_for_kafka_images_work() {
     run_with_engine("tests/container/compose", &[]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn testcontainers_for_java_starts_the_image() {
     run_with_engine("tests/container/testcontainers/run", &["java"]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn testcontainers_for_python_starts_the_image() {
     run_with_engine("tests/container/testcontainers/run", &["python"]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn testcontainers_for_node_starts_the_image() {
     run_with_engine("tests/container/testcontainers/run", &["node"]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn start_scripts_of_testcontainers_for_go_rust_and_dotnet_work() {
     run_with_engine("tests/container/testcontainers/replay", &[]);
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn documented_github_workflow_passes_actionlint() {
     let output = Command::new(workspace().join("tests/container/workflow")).output();
     let output = output.expect("bash is installed");

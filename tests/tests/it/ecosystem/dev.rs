@@ -13,11 +13,13 @@ fn build_install_and_test(language: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn python_wheel() {
     build_install_and_test("python");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn npm_package() {
     build_install_and_test("npm");
 }

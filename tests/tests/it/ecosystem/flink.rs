@@ -12,6 +12,7 @@ use tests::topics::create_topic;
 const COUNT: usize = 1_500;
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn job_and_broker_failures_preserve_exactly_once() {
     let node = Node::new();
     let broker = node.start();

@@ -5,11 +5,13 @@ use std::process::Command;
 use tests::environment::{kafka_libs, workspace};
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn golden_messages_match_kafka() {
     assert_generated_by("Golden.java", "protocol-codec/tests/golden/messages.txt");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn golden_principals_match_kafka() {
     assert_generated_by("Principals.java", "broker/crates/security/src/tls/principals.txt");
 }
@@ -34,6 +36,7 @@ fn assert_generated_by(program: &str, golden: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn jaas_parsing_matches_kafka() {
     let directory = tempfile::tempdir().unwrap();
     let generated = directory.path().join("cases.txt");

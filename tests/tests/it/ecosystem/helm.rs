@@ -21,31 +21,37 @@ fn run(scenario: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn invalid_values_are_rejected() {
     run("invalid_values");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn rolling_update_loses_no_write() {
     run("rolling_update");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn scales_from_three_to_five_to_three() {
     run("scaling");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn clients_connect_through_each_external_address() {
     run("external_access");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn tls_and_sasl_survive_upgrades() {
     run("security");
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn single_node_uses_an_existing_secret() {
     run("single_node");
 }

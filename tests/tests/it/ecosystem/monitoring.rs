@@ -17,12 +17,14 @@ fn assert_succeeds(command: &mut Command) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn alert_rules_pass_their_unit_tests() {
     let tests = "tests/monitoring/alerts.test.yml";
     assert_succeeds(Command::new("promtool").args(["test", "rules", tests]));
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn dashboard_and_alerts_work_on_a_loaded_cluster() {
     let mut script = Command::new("python3");
     script.arg("tests/monitoring/check.py").arg(barnabas_binary());

@@ -13,6 +13,7 @@ fn run(command: &mut Command) {
 
 /// The glibc version depends on how the binary is linked, so this test cannot reuse the binary of the other tests.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn archives_run_on_both_architectures_and_match_their_checksums_and_sboms() {
     run(Command::new("rustup").args([
         "target",
@@ -29,6 +30,7 @@ fn archives_run_on_both_architectures_and_match_their_checksums_and_sboms() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn script_rejects_invalid_arguments() {
     for (arguments, message) in [
         (
@@ -46,6 +48,7 @@ fn script_rejects_invalid_arguments() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn workflows_and_release_scripts_pass_their_linters() {
     let script = "set -e; PATH=$(packaging/tool actionlint):$PATH; actionlint .github/workflows/*.yml; \
                   shellcheck packaging/release packaging/tool tests/release/check";

@@ -19,6 +19,7 @@ fn check_access(secured: &Secured, kafka: &Kafka) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn kafka_with_certificates() {
     for store_type in ["JKS", "PKCS12"] {
         let secured = Secured::new("SSL").with_authorizer().with_stores(store_type);
@@ -27,6 +28,7 @@ fn kafka_with_certificates() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn kafka_with_passwords() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let kafka = secured.kafka();

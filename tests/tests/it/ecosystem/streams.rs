@@ -26,6 +26,7 @@ fn freeze_until_aborted(bootstrap: &str, application: &Process, count: &mut Word
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn word_count_is_exact_despite_kills_and_pauses() {
     let node = Node::new().with(ABORT_GRACE_KEY, "100");
     let bootstrap = node.bootstrap();
@@ -51,6 +52,7 @@ fn word_count_is_exact_despite_kills_and_pauses() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn word_count_survives_each_node_failure() {
     let mut cluster = Cluster::start(&[("transaction.state.log.replication.factor", "3")]);
     let directory = tempfile::tempdir().unwrap();

@@ -7,6 +7,7 @@ use tests::environment::{barnabas_binary, workspace};
 const NO_CONTAINER: i32 = 77;
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn packages_run_under_systemd_and_keep_data_and_config() {
     let mut command = Command::new(workspace().join("tests/packages/scenario"));
     let output = command.arg(barnabas_binary()).output().expect("bash is installed");

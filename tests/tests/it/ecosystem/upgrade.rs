@@ -50,6 +50,7 @@ fn roll(cluster: &mut Cluster, clients: &Clients, binary: &Path, label: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn rolling_upgrade_and_rollback_fail_no_write() {
     let (old, new) = (previous_release(), barnabas_binary());
     assert!(

@@ -205,6 +205,7 @@ fn attack_api(
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn every_api_stays_within_the_budget() {
     let mut target = Target::start();
     let elements = rounds(SHORT_FORM_ELEMENTS, 60_000);
@@ -227,6 +228,7 @@ fn every_api_stays_within_the_budget() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn regular_expressions_are_limited_before_they_are_expanded() {
     let mut target = Target::start();
     for (piece, times) in [(r"\pL", 10_000), (r"\pL", 250), (r"\W", 16_000)] {
@@ -255,6 +257,7 @@ fn regular_expressions_are_limited_before_they_are_expanded() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn unread_responses_stay_within_the_budget() {
     let mut target = Target::start();
     let group = |number: usize| DescribeConfigsResource {
@@ -314,6 +317,7 @@ fn waiting_consumer(target: &Target, entries: u32) -> Client {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn small_metadata_and_offset_fetch_requests_do_not_wait_for_the_budget() {
     let target = Target::start();
     let mut client = target.connect(ATTACKER);
@@ -342,6 +346,7 @@ fn small_metadata_and_offset_fetch_requests_do_not_wait_for_the_budget() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn delayed_fetch_yields_memory_and_produce_order_is_kept() {
     let target = Target::start();
     let mut consumer = waiting_consumer(&target, 3000);
@@ -361,6 +366,7 @@ fn delayed_fetch_yields_memory_and_produce_order_is_kept() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn only_nodes_may_exceed_the_limit_for_one_request() {
     let mut target = Target::start();
     let partitions = vec![0; 300_000];
@@ -381,6 +387,7 @@ fn only_nodes_may_exceed_the_limit_for_one_request() {
 
 /// `kafka-reassign-partitions.sh --throttle` sends such a request.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn one_long_config_value_does_not_make_a_request_for_many_topics_too_expensive() {
     let target = Target::start();
     let throttle = |topic: &str, replicas: &str| AlterConfigsResource {

@@ -30,6 +30,7 @@ fn small_node() -> Node {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn duplicate_entries_get_one_response_entry() {
     let node = Node::new();
     let mut broker = node.start();
@@ -70,6 +71,7 @@ fn duplicate_entries_get_one_response_entry() {
 
 /// Every group name has configs, even if the group does not exist.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn oversized_response_is_cut_short() {
     let node = small_node();
     let mut broker = node.start();

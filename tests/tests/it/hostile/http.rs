@@ -134,6 +134,7 @@ fn long_names_on_the_kafka_port_write_short_log_lines() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn large_bodies_need_permission_and_take_bounded_memory() {
     let mut console = Console::start("text");
     let [admin, node, alice] = ["admin", "node", "alice"].map(|user| console.log_in(user));

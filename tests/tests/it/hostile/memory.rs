@@ -49,6 +49,7 @@ fn assert_serves_during(broker: &Barnabas, attack: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn partial_frames_do_not_block_other_clients() {
     let node = Node::new().with("queued.max.request.bytes", "134217728");
     let mut broker = node.start();
@@ -88,6 +89,7 @@ fn stalled_frames_are_evicted_for_active_ones() {
 
 /// Anonymous clients have one share per IP address, so the second client stands for another principal.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for 127.0.0.0/8")]
 fn slow_uploads_do_not_block_large_requests_from_another_principal() {
     let node = Node::new().with("queued.max.request.bytes", "104857600");
     let mut broker = node.start();

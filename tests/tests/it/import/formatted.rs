@@ -42,6 +42,7 @@ fn assert_serves(kafka: &StoppedKafka, node: &Node) -> String {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn formatted_node_is_imported_at_first_startup() {
     let args = ["--feature", "group.version=0", "--add-scram"];
     let scram = "SCRAM-SHA-256=[name=alice,password=secret]";
@@ -60,6 +61,7 @@ fn formatted_node_is_imported_at_first_startup() {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn imports_a_standalone_controller() {
     let kafka = StoppedKafka::formatted(&["--standalone"], &DYNAMIC_QUORUM);
     let [first, _] = log_dirs(kafka.directory());
@@ -82,6 +84,7 @@ fn imports_a_standalone_controller() {
 
 /// Without these users, no administrator could authenticate to create others.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn formatted_cluster_keeps_its_scram_users() {
     let scram = "SCRAM-SHA-256=[name=alice,password=secret]";
     let formatted = NODES.map(|id| {
@@ -102,6 +105,7 @@ fn formatted_cluster_keeps_its_scram_users() {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn rejects_one_of_several_dynamic_controllers() {
     let others = "1@127.0.0.1:9:eGooObXnTI6ljtykzAGztw,2@127.0.0.1:10:wCJL1SCyqp2VZRevwpPmEg";
     for args in [&["--initial-controllers", others][..], &["--no-initial-controllers"]] {

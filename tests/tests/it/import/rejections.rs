@@ -36,6 +36,7 @@ fn replace(file: &Path, from: &str, to: &str) {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn rejects_an_unclean_shutdown() {
     assert_rejected_after(
         |kafka| {
@@ -46,6 +47,7 @@ fn rejects_an_unclean_shutdown() {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn rejects_foreign_and_zookeeper_directories() {
     assert_rejected_after(
         |kafka| replace(&kafka.join("data/meta.properties"), "version=1", "version=0"),
@@ -73,6 +75,7 @@ fn rejects_foreign_and_zookeeper_directories() {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn rejects_missing_data() {
     assert_rejected_after(
         |kafka| {
@@ -112,6 +115,7 @@ fn folder(kafka: &Path, name: &str) -> std::path::PathBuf {
 
 /// All problems in the metadata are reported together.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn lists_all_unsupported_metadata() {
     let records = [
         (
@@ -174,6 +178,7 @@ fn append(kafka: &Path, records: &[(MetadataRecord, i16)]) {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn rejects_a_second_import() {
     let kafka = populated().kafka.copy();
     let properties = server_properties(kafka.directory());
@@ -186,6 +191,7 @@ mod ecosystem {
 
     /// Starts Kafka again to leave a transaction open.
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn rejects_open_transactions() {
         let kafka = populated().kafka.copy().start();
         let _ = moving("open", &kafka.bootstrap());

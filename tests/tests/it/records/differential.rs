@@ -337,6 +337,7 @@ fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn validation_matches_kafka() {
     let mut cases = Vec::new();
     header_cases(&mut cases);

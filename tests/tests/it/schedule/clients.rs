@@ -74,6 +74,7 @@ fn start_cluster() -> Cluster {
 }
 
 #[test]
+#[ignore = "needs Java, kcat and Python; run ./test full"]
 fn kcat_and_the_python_example_work_on_one_node() {
     let node = Node::new();
     let broker = node.start();
@@ -82,6 +83,7 @@ fn kcat_and_the_python_example_work_on_one_node() {
 }
 
 #[test]
+#[ignore = "needs Java, kcat and Python; run ./test full"]
 fn java_example_works_on_three_nodes() {
     let cluster = start_cluster();
     check_retry_example(&cluster.bootstrap(), "java");
@@ -91,6 +93,7 @@ mod ecosystem {
     use super::{Node, check_kcat, check_retry_example, start_cluster};
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn kcat_and_the_python_example_work_on_three_nodes() {
         let cluster = start_cluster();
         check_kcat(&cluster.bootstrap());
@@ -98,6 +101,7 @@ mod ecosystem {
     }
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn java_example_works_on_one_node() {
         let node = Node::new();
         let broker = node.start();

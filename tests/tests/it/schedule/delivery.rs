@@ -22,6 +22,7 @@ use crate::commands::run_cli_until;
 const NONE: [&str; 0] = [];
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn delivered_record_keeps_its_data_and_names_its_origin() {
     let (fixture, mut topics) = Fixture::start(&[], &[]);
     let due_ms = now_ms() + HOUR_MS;
@@ -51,6 +52,7 @@ fn delivered_record_keeps_its_data_and_names_its_origin() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn headers_override_the_fixed_delay() {
     let (fixture, mut topics) = Fixture::start(&[], &[("barnabas.deliver.delay.ms", "3600000")]);
     topics.schedule.write(&[
@@ -80,6 +82,7 @@ fn misspelled_header_does_not_fall_back_to_the_fixed_delay() {
 
 /// 60 days do not fit in 32 bits of milliseconds.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn restarts_and_clock_changes_deliver_nothing_early_or_twice() {
     let (mut fixture, mut topics) = Fixture::start(&[("log.retention.ms", "-1")], &[]);
     topics.schedule.write(&[
@@ -111,6 +114,7 @@ fn restarts_and_clock_changes_deliver_nothing_early_or_twice() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn latest_record_of_a_key_wins_and_a_tombstone_cancels() {
     let (mut fixture, mut topics) = Fixture::start(&[], &[]);
     let keyless = topics.schedule.write(&[
@@ -150,6 +154,7 @@ fn write_in_transaction(producer: &mut Producer, client: &mut Client, records: &
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn transactions_take_effect_at_commit() {
     let (mut fixture, mut topics) = Fixture::start(&[], &[]);
     let client = &mut fixture.client();
@@ -180,6 +185,7 @@ fn transactions_take_effect_at_commit() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn large_backlog_after_an_open_transaction_does_not_hold_earlier_records() {
     let (fixture, mut topics) = Fixture::start(&[], &[]);
     let client = &mut fixture.client();
@@ -197,6 +203,7 @@ fn large_backlog_after_an_open_transaction_does_not_hold_earlier_records() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn backlog_larger_than_the_index_is_delivered_by_time_and_offset() {
     const RECORDS: usize = 3_000;
     let (mut fixture, mut topics) =
@@ -228,6 +235,7 @@ fn backlog_larger_than_the_index_is_delivered_by_time_and_offset() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn compaction_reclaims_delivered_records_and_keeps_pending_ones() {
     const RECORDS: usize = 4_000;
     const VALUE_BYTES: usize = 500;
@@ -263,6 +271,7 @@ fn compaction_reclaims_delivered_records_and_keeps_pending_ones() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn records_wait_for_a_deleted_target() {
     let (mut fixture, mut topics) = Fixture::start(&[], &[]);
     topics.schedule.write(&[Record::new("old").delay(0), Record::new("pending").delay(HOUR_MS)]);
@@ -324,6 +333,7 @@ fn rate_limit_spreads_records_that_are_due_at_once() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn share_group_receives_delivered_records() {
     let (fixture, mut topics) = Fixture::start(&[], &[]);
     let client = &mut fixture.client();

@@ -41,6 +41,7 @@ fn impersonate(cluster: &Cluster) -> (i16, i32) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn client_quotas_do_not_throttle_deliveries() {
     let cluster = schedule(&[Record::new("x".repeat(600_000)), Record::new("last")]);
     // Brokers and clients are the same user here. The quota allows one write of `impersonate`, but not the delivery.
@@ -51,6 +52,7 @@ fn client_quotas_do_not_throttle_deliveries() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn stricter_target_configs_neither_block_nor_drop_pending_records() {
     let large = "x".repeat(1_500_000);
     let cluster = schedule(&[

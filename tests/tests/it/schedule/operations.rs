@@ -38,6 +38,7 @@ fn pending_keys(bootstrap: &str, args: &str) -> Value {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn commands_schedule_list_and_cancel_records() {
     let (fixture, mut topics) = Fixture::start(&[], &[]);
     let bootstrap = &fixture.node.bootstrap();
@@ -123,6 +124,7 @@ fn commands_cover_the_partitions_of_all_brokers() {
 }
 
 #[test]
+#[ignore = "needs Chromium; run ./test full"]
 fn tools_report_blocked_delivery() {
     let http = format!("127.0.0.1:{}", free_port());
     let listeners = format!("http://{http}");

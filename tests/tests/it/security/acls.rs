@@ -23,6 +23,7 @@ fn sorted(text: &str) -> String {
 
 /// Adding or removing a deny ACL affects the next request.
 #[test]
+#[ignore = "needs Java and kcat; run ./test full"]
 fn deny_acl_applies_until_it_is_removed() {
     compare_with_acls(|bootstrap| {
         let topic = "acls-denied";
@@ -106,6 +107,7 @@ mod ecosystem {
 
     /// Compares the output of `kafka-acls.sh` for typical operator commands.
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn kafkas_tool_adds_lists_and_removes() {
         compare_with_acls(|bootstrap| {
             let acls = |arguments: &str| {

@@ -91,6 +91,7 @@ fn node(directory: &Path) -> (Node, Vec<String>) {
 }
 
 #[test]
+#[ignore = "needs kcat and OpenSSL; run ./test full"]
 fn serves_with_every_keystore_format() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
@@ -148,6 +149,7 @@ impl Drop for SetOnDrop<'_> {
 }
 
 #[test]
+#[ignore = "needs Java and OpenSSL; run ./test full"]
 fn certificates_are_renewed_under_load_without_a_failed_request() {
     let directory = tempfile::tempdir().unwrap();
     let volume = SecretVolume(directory.path());
@@ -203,6 +205,7 @@ fn certificates_are_renewed_under_load_without_a_failed_request() {
 /// The rotation has three steps: trust both CAs, replace all certificates, and remove the old CA. Nodes use their
 /// current files for connections to each other.
 #[test]
+#[ignore = "needs kcat and OpenSSL; run ./test full"]
 fn cluster_rotates_its_ca_while_running() {
     let (secured, elsewhere) = (Secured::new("SSL"), tempfile::tempdir().unwrap());
     let new = TestCa::new(elsewhere.path());

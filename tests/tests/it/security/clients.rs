@@ -56,6 +56,7 @@ fn signature(pem: &str) -> &str {
 }
 
 #[test]
+#[ignore = "needs kcat and OpenSSL; run ./test full"]
 fn certificate_rotation_does_not_affect_a_producer() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let broker = secured.node().start();
@@ -85,6 +86,7 @@ fn certificate_rotation_does_not_affect_a_producer() {
 }
 
 #[test]
+#[ignore = "needs Java and kcat; run ./test full"]
 fn deleted_user_is_disconnected_immediately() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let mut cluster = secured.cluster();
@@ -107,6 +109,7 @@ mod ecosystem {
     use super::*;
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn third_party_clients_authenticate() {
         let secured = Secured::new("SASL_SSL").with_authorizer();
         let broker = secured.node().start();

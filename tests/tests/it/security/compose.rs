@@ -64,6 +64,7 @@ fn barnabas(directory: &Path, args: &str) -> ToolOutput {
 }
 
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn secure_compose_cluster_requires_the_admin_password() {
     let Some(network) = Network::enter(3) else { return };
     let file = fs::read_to_string(workspace().join("docker-compose.secure.yml")).unwrap();

@@ -75,6 +75,7 @@ fn read_dead_letters(client: &mut Client, topic: &str, count: usize) -> Vec<(i64
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn rejected_compression_bombs_take_bounded_memory_and_every_record_is_reported() {
     let http = format!("127.0.0.1:{}", free_port());
     let node = SMALL_INTERNAL_TOPICS.iter().fold(Node::new(), |node, (key, n)| node.with(key, n));

@@ -80,6 +80,7 @@ pub(super) fn append(client: &mut Client, topic: &str, batch: Bytes) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn concurrent_timestamp_searches_share_the_memory_for_large_zstd_windows() {
     let node = Node::new();
     let mut broker = node.start();

@@ -27,6 +27,7 @@ fn install_programs(directory: &Path) {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn documented_commands_work() {
     let doc = fs::read_to_string(workspace().join("docs/SECURITY.md")).unwrap();
     let directory = tempfile::tempdir().unwrap();

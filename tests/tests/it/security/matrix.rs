@@ -36,6 +36,7 @@ struct ApiResults {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for 127.0.0.0/8")]
 fn authorization_matches_kafka_for_every_api() {
     let rows = rows::read();
     let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
@@ -62,6 +63,7 @@ fn authorization_matches_kafka_for_every_api() {
 
 /// A client that reaches the controller listener could otherwise change all metadata.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for 127.0.0.0/8")]
 fn quorum_apis_require_cluster_action() {
     let controller = format!("127.0.0.1:{}", free_port());
     let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));

@@ -220,6 +220,7 @@ fn a_subject_with_extra_white_space_is_not_the_super_user() {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn clients_and_console_authenticate_with_tokens() {
     let secured = Secured::new("SASL_PLAINTEXT");
     let provider = Provider::start(&secured);

@@ -245,6 +245,7 @@ mod ecosystem {
     use super::*;
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn kafka_configs_sets_shows_and_removes_quotas() {
         compare_with_kafka(|bootstrap| {
             let configs = |arguments: &str| {
@@ -280,6 +281,7 @@ mod ecosystem {
     }
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn golden_throttle_times_match_kafka() {
         let directory = tempfile::tempdir().unwrap();
         let generated = directory.path().join("kafka.txt");

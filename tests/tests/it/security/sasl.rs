@@ -237,6 +237,7 @@ fn secured_by(mechanism: &str) -> Secured {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn nodes_authenticate_to_each_other() {
     for secured in [Secured::new("SASL_SSL"), secured_by("SCRAM-SHA-512")] {
         // A short lifetime forces frequent re-authentication.
@@ -259,6 +260,7 @@ fn nodes_authenticate_to_each_other() {
 
 /// Deleting it would break all inter-node connections, and the deletion could not be undone.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn inter_broker_user_cannot_be_deleted() {
     const MECHANISM: &str = "SCRAM-SHA-512";
     let secured = secured_by(MECHANISM);
@@ -277,6 +279,7 @@ fn inter_broker_user_cannot_be_deleted() {
 
 /// librdkafka and Java authenticate with the nodes' own credentials.
 #[test]
+#[ignore = "needs Java and kcat; run ./test full"]
 fn clients_authenticate_with_scram() {
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         let secured = secured_by(mechanism);

@@ -13,6 +13,7 @@ use tests::secured::{STORE_PASSWORD, Secured, password};
 use tests::tool::{kcat, output_of, run_kcat};
 
 #[test]
+#[ignore = "needs Java, kcat and OpenSSL; run ./test full"]
 fn passwords_appear_in_no_log_or_response() {
     let secured =
         Secured::new("SASL_SSL").with_stores("PKCS12").with("barnabas.log.level", "trace");
@@ -123,6 +124,7 @@ fn an_unresolved_reference_in_a_static_password_prevents_startup() {
 
 /// The server's configuration names a file as its password. The command can authenticate only by sending that file.
 #[test]
+#[ignore = "needs root; run ./test full"]
 fn a_command_sends_no_file_to_a_server_in_another_mount_namespace() {
     if !output_of(Command::new("unshare").args(["--mount", "true"]), "").success {
         println!("SKIPPED: creating a mount namespace requires root");

@@ -18,6 +18,7 @@ fn records() -> String {
 }
 
 #[test]
+#[ignore = "needs Java and kcat; run ./test full"]
 fn java_and_librdkafka_read_what_the_other_has_written() {
     let secured = Secured::new("SSL");
     let broker = secured.node().start();
@@ -52,6 +53,7 @@ print("the same")
 "#;
 
 #[test]
+#[ignore = "needs Python; run ./test full"]
 fn kafka_python_reads_what_it_has_written() {
     let secured = Secured::new("SSL");
     let broker = secured.node().start();
@@ -81,6 +83,7 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn stalled_and_plaintext_clients_do_not_block_others() {
     let secured = Secured::new("SSL");
     let mut broker = secured.node().start();
@@ -111,6 +114,7 @@ fn stalled_and_plaintext_clients_do_not_block_others() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn tls_cluster_survives_a_node_failure() {
     let secured = Secured::new("SSL");
     let mut cluster = secured.cluster();

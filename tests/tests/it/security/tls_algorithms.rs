@@ -143,6 +143,7 @@ impl Listener<'_> {
 }
 
 #[test]
+#[ignore = "needs OpenSSL and Python; run ./test full"]
 fn secure_clients_and_broker_keys_are_accepted() {
     let setup = Setup::new();
     let failures = setup.start("rsa", "required").failures(&[
@@ -174,6 +175,7 @@ fn secure_clients_and_broker_keys_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL and Python; run ./test full"]
 fn the_log_names_the_reason_for_rejecting_a_client() {
     let setup = Setup::new();
     let mut listener = setup.start("rsa", "required");

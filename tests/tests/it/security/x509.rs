@@ -125,6 +125,7 @@ fn accepts_server(node: &ClientTls, chain: &Chain) -> bool {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn no_chain_is_accepted_that_java_rejects() {
     let directory = tempfile::tempdir().unwrap();
     // The quick compiler that `tests::java` selects is too slow for RSA.

@@ -77,6 +77,7 @@ fn a_directory_stores_the_history_of_topics() {
 }
 
 #[test]
+#[ignore = "needs strace; run ./test full"]
 fn a_directory_fsyncs_each_object_and_its_directories() {
     let bucket = TestBucket::directory();
     let traces = tempfile::tempdir().unwrap();
@@ -113,12 +114,14 @@ fn a_directory_fsyncs_each_object_and_its_directories() {
 }
 
 #[test]
+#[ignore = "needs Python; run ./test full"]
 fn s3_stores_the_history_of_topics() {
     run_scenario(&TestBucket::moto());
 }
 
 /// With a timeout of an hour, any step that waits for the frozen store fails the test.
 #[test]
+#[ignore = "needs Python; run ./test full"]
 fn an_outage_delays_only_uploads_and_remote_reads() {
     let bucket = TestBucket::moto();
     let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.timeout.ms", "3600000")]);

@@ -88,6 +88,7 @@ fn stored_bytes(bucket: &TestBucket) -> usize {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn the_bucket_shrinks_and_deleted_keys_stay_deleted_across_leader_changes() {
     let bucket = TestBucket::directory();
     let intervals = [("log.cleaner.backoff.ms", "50"), ("barnabas.tier.max.lag.ms", "100")];

@@ -193,6 +193,7 @@ mod ecosystem {
     ];
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn responses_match_kafkas_tiered_storage() {
         let bucket = TestBucket::directory();
         let broker = tiered_node(&bucket).start();

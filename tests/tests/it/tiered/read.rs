@@ -111,6 +111,7 @@ fn transact(
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn a_tiered_topic_responds_like_an_untiered_one() {
     let bucket = TestBucket::directory();
     let node = tiered_node(&bucket).with("transaction.state.log.num.partitions", "1");
@@ -294,6 +295,7 @@ fn a_corrupt_or_missing_object_fails_only_its_own_range() {
 }
 
 #[test]
+#[ignore = "needs kcat; run ./test full"]
 fn share_groups_and_followers_read_remote_records() {
     let bucket = TestBucket::directory();
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";

@@ -137,6 +137,7 @@ fn epoch_bump_can_be_retried_until_fenced() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn an_idle_transactional_id_expires() {
     let clock = Clock::new();
     let runner = clock.runner();

@@ -112,6 +112,7 @@ fn assert_blocked_readers_reported(
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn hanging_and_blocking_transactions_are_reported_and_aborted() {
     let address = format!("127.0.0.1:{}", free_port());
     // With verification enabled, a client could not create a hanging transaction.

@@ -43,6 +43,7 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn newer_metadata_folder_is_rejected_before_any_file_changes() {
     let fixture = FixtureNode::unpack(&current_fixture());
     edit(&fixture.node.data().join(METADATA_DIR).join("origin"), |bytes| bytes[0] = 2);
@@ -50,6 +51,7 @@ fn newer_metadata_folder_is_rejected_before_any_file_changes() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn newer_journal_is_rejected_before_any_file_changes() {
     let fixture = FixtureNode::unpack(&current_fixture());
     edit(&fixture.node.data().join("barnabas-journal"), |bytes| {
@@ -79,6 +81,7 @@ fn record(header: [u8; 3], body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn newer_snapshots_records_and_feature_levels_are_rejected() {
     let feature = [&14_u32.to_le_bytes()[..], b"future.version", &1_i16.to_le_bytes()].concat();
     let cases = [

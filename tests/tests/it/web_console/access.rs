@@ -40,6 +40,7 @@ fn rejects_foreign_hosts_cross_site_requests_and_writes() {
 
 /// The console requires the same credentials as the Kafka API.
 #[test]
+#[ignore = "needs Chromium; run ./test full"]
 fn secured_node_requires_authentication() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let [address, encrypted] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));

@@ -161,6 +161,7 @@ fn check_displayed_commands(browser: &mut Browser) {
 }
 
 #[test]
+#[ignore = "needs Chromium; run ./test full"]
 fn manages_groups_security_and_the_cluster() {
     let mut fixture = Fixture::start();
     cluster::check_nodes(&mut fixture);

@@ -140,6 +140,7 @@ mod ecosystem {
     }
 
     #[test]
+    #[ignore = "run ./test ecosystem"]
     fn overview_ranks_topics_and_groups() {
         let (cluster, address) = start_with_consoles(&[]);
         let mut client = Client::connect(&cluster.bootstrap_of(1));

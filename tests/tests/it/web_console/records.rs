@@ -102,6 +102,7 @@ fn live_search_finds_every_match_or_reports_skipped_records() {
 }
 
 #[test]
+#[ignore = "needs Chromium; run ./test full"]
 fn browses_records_groups_and_errors() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new()

@@ -185,6 +185,7 @@ impl Console {
 }
 
 #[test]
+#[ignore = "needs Chromium; run ./test full"]
 fn manages_topics_and_shows_their_health() {
     let (mut cluster, address) = start_with_consoles(&[("offsets.topic.num.partitions", "1")]);
     let bootstrap = cluster.bootstrap_of(1);

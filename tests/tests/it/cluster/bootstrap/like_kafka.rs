@@ -154,6 +154,7 @@ fn form_clusters(start: Start) -> String {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn format_options_form_the_same_clusters() {
     let ours = form_clusters(|server, options| {
         server.format(options);

@@ -90,6 +90,7 @@ impl Operator {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn kafka_tools_operate_a_cluster() {
     let cluster = Cluster::start(&[]);
     let files = tempfile::tempdir().expect("the temporary directory is writable");

@@ -21,6 +21,7 @@ fn create(bootstrap: &str, topic: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn a_topics_configs_are_set_shown_and_deleted() {
     compare_with_kafka(|bootstrap| {
         create(bootstrap, "configs-topic");
@@ -42,6 +43,7 @@ fn a_topics_configs_are_set_shown_and_deleted() {
 
 /// Every topic config with its value, source and synonyms.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn all_topic_configs_are_described() {
     compare_with_kafka(|bootstrap| {
         create(bootstrap, "configs-all");
@@ -54,6 +56,7 @@ fn all_topic_configs_are_described() {
 
 /// The names of all broker configs that Kafka shows.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn all_broker_configs_are_described() {
     compare_with_kafka(|bootstrap| {
         let text =
@@ -68,6 +71,7 @@ fn all_broker_configs_are_described() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn sets_and_deletes_a_dynamic_broker_config() {
     compare_with_kafka(|bootstrap| {
         let mut output = String::new();
@@ -91,6 +95,7 @@ fn sets_and_deletes_a_dynamic_broker_config() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn invalid_configs_get_kafkas_messages() {
     compare_with_kafka(|bootstrap| {
         create(bootstrap, "configs-bad");
@@ -116,6 +121,7 @@ fn invalid_configs_get_kafkas_messages() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn adds_changes_and_deletes_scram_credentials() {
     compare_with_kafka(|bootstrap| {
         let user = "--entity-type users --entity-name configs-user";

@@ -29,6 +29,7 @@ fn round_trip(
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn lines_come_back_in_order() {
     compare_with_kafka(|bootstrap| {
         round_trip(bootstrap, "console-plain", "", "one\ntwo\nthree\n", 3)
@@ -36,6 +37,7 @@ fn lines_come_back_in_order() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn keys_and_headers_survive() {
     compare_with_kafka(|bootstrap| {
         let arguments = "--property parse.key=true --property parse.headers=true";
@@ -44,6 +46,7 @@ fn keys_and_headers_survive() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn every_compression_is_readable() {
     compare_with_kafka(|bootstrap| {
         ["gzip", "snappy", "lz4", "zstd"]

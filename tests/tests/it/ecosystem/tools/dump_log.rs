@@ -38,6 +38,7 @@ fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn kafka_reads_our_files() {
     let node = Node::new().with("log.index.interval.bytes", "100");
     let broker = node.start();
@@ -95,6 +96,7 @@ const OUR_TAG: [u8; 5] = [0x90, 0x4e, 2, 0, 0];
 
 /// Barnabas stores a producer's previous epoch in its own tagged field in `__transaction_state`.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn kafka_reads_our_transaction_state() {
     let node = Node::new();
     let broker = node.start();
@@ -160,6 +162,7 @@ fn assert_dump_is_clean(folder: &Path, is_compacted: bool) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn dumps_compressed_compacted_and_aborted_records() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path();

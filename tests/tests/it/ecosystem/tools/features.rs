@@ -4,6 +4,7 @@ use crate::against::compare_with_kafka;
 use tests::tool::run;
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn describes_and_updates_feature_levels() {
     compare_with_kafka(|bootstrap| {
         let commands = [

@@ -32,6 +32,7 @@ fn normalize(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn offsets_are_committed_described_and_reset() {
     compare_with_kafka(|bootstrap| {
         consumed_topic(bootstrap, "groups-reset", "groups-g1");
@@ -61,6 +62,7 @@ fn offsets_are_committed_described_and_reset() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn groups_are_listed_and_deleted() {
     compare_with_kafka(|bootstrap| {
         consumed_topic(bootstrap, "groups-delete", "groups-g2");

@@ -10,6 +10,7 @@ fn produced_topic(bootstrap: &str, topic: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn resolves_every_special_offset() {
     compare_with_kafka(|bootstrap| {
         produced_topic(bootstrap, "offsets-special");
@@ -25,6 +26,7 @@ fn resolves_every_special_offset() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn deleted_records_are_gone() {
     compare_with_kafka(|bootstrap| {
         produced_topic(bootstrap, "offsets-delete");
@@ -50,6 +52,7 @@ fn deleted_records_are_gone() {
 
 /// The output is one JSON document. The directory path differs, but the partitions must match.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn log_directories_list_their_partitions() {
     compare_with_kafka(|bootstrap| {
         produced_topic(bootstrap, "offsets-dirs");

@@ -4,6 +4,7 @@ use crate::against::compare_with_kafka;
 use tests::tool::run;
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn reassignments_on_one_node() {
     compare_with_kafka(|bootstrap| {
         let create = "--create --topic replicas-move --partitions 2";
@@ -40,6 +41,7 @@ fn reassignments_on_one_node() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn elections_on_one_node() {
     compare_with_kafka(|bootstrap| {
         let create = "--create --topic replicas-elect --partitions 2";

@@ -15,6 +15,7 @@ fn describe(bootstrap: &str, topic: &str) -> String {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn create_describe_grow_delete() {
     compare_with_kafka(|bootstrap| {
         let mut transcript = topics(
@@ -34,6 +35,7 @@ fn create_describe_grow_delete() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn errors_match_kafkas_messages() {
     compare_with_kafka(|bootstrap| {
         let _ = topics(bootstrap, "--create --topic topics.errors --partitions 2").ok();

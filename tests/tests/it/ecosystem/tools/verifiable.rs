@@ -4,6 +4,7 @@ use crate::against::compare_with_kafka;
 use tests::tool::run;
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn every_verifiable_record_is_acked_and_consumed() {
     compare_with_kafka(|bootstrap| {
         let arguments = format!(
@@ -28,6 +29,7 @@ fn every_verifiable_record_is_acked_and_consumed() {
 
 /// Rates differ; the counts must not.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn performance_tools_move_every_record() {
     compare_with_kafka(|bootstrap| {
         let arguments = format!(

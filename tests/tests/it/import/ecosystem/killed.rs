@@ -68,6 +68,7 @@ fn remove(folder: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
     let populated = populated();
     let kafka = populated.kafka.copy();

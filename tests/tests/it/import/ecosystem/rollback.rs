@@ -23,6 +23,7 @@ fn resume_after_epoch_reset(kafka: &str, group: &str) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn kafka_keeps_records_but_loses_metadata_changes() {
     let kafka = populated().kafka.copy();
     let _ = import(&server_properties(kafka.directory()), &[]).ok();
@@ -120,6 +121,7 @@ fn durable_values(kafka: StoppedKafka) -> Vec<String> {
 /// Kafka reads only the partition files. They are complete after `kill -9`, but after a power failure the journal may
 /// hold the only copy of some records, so Barnabas must start and stop once more.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn rollback_after_power_failure_needs_a_journal_replay() {
     let kafka = populated().kafka.copy();
     let _ = import(&server_properties(kafka.directory()), &[]).ok();

@@ -41,6 +41,7 @@ struct Script {
 }
 
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn random_acls_match_kafkas_authorizer() {
     let mut numbers = SeededRng::new(7);
     let mut script = Script::default();

@@ -55,6 +55,7 @@ fn assert_edge_cases(bucket: &TestBucket) {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn minio_stores_the_history_of_topics() {
     let bucket = TestBucket::minio();
     assert_edge_cases(&bucket);
@@ -62,6 +63,7 @@ fn minio_stores_the_history_of_topics() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn azurite_stores_the_history_of_topics() {
     let bucket = TestBucket::azurite();
     assert_edge_cases(&bucket);
@@ -77,6 +79,7 @@ fn azurite_stores_the_history_of_topics() {
 }
 
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn the_probe_explains_each_mistake() {
     let bucket = TestBucket::minio();
     let endpoint = bucket.property("barnabas.tier.endpoint");
@@ -120,6 +123,7 @@ fn the_probe_explains_each_mistake() {
 
 /// The first credentials cannot write, so the upload succeeds only with those of the rotated web identity token.
 #[test]
+#[ignore = "run ./test ecosystem"]
 fn a_broker_refreshes_the_credentials_of_its_web_identity() {
     let bucket = TestBucket::minio();
     let port = free_port().to_string();
