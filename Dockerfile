@@ -1,5 +1,5 @@
 # Builds Barnabas into a small Debian image that can replace the Apache, Confluent and Bitnami Kafka images.
-# See docs/CONTAINERS.md. packaging/container/build builds the same image from an existing binary.
+# See docs/operate/containers.md. packaging/container/build builds the same image from an existing binary.
 ARG BASE=debian:12.13-slim
 
 FROM rust:1.95.0-bookworm AS build

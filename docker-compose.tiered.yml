@@ -3,7 +3,7 @@
 #     docker compose -f docker-compose.yml -f docker-compose.tiered.yml up
 #
 # By default, the bucket is a directory on a volume that all three nodes share. To use an S3 bucket instead, set
-# TIER_URL=s3://BUCKET/PREFIX and the AWS_* variables below in your shell. See docs/TIERED-STORAGE.md.
+# TIER_URL=s3://BUCKET/PREFIX and the AWS_* variables below in your shell. See docs/operate/tiered-storage.md.
 x-tiered: &tiered
   environment:
     BARNABAS_TIER_URL: ${TIER_URL:-file:///var/lib/barnabas-bucket}

@@ -1,4 +1,4 @@
-//! Generates `docs/COMPATIBILITY.md` from the API and error tables, and tests that the committed documents are up to
+//! Generates `docs/reference/compatibility.md` from the API and error tables, and tests that the committed documents are up to
 //! date.
 
 mod configuration;
@@ -28,7 +28,7 @@ fn document() -> String {
     differences(&mut page);
     page.push_str(
         "## Configuration\n\nBarnabas recognizes every Kafka config key. \
-         [CONFIGURATION.md](CONFIGURATION.md) describes each key, including those that have no \
+         [Configuration](configuration.md) describes each key, including those that have no \
          effect and those that prevent startup.\n\n",
     );
     errors(&mut page);
@@ -63,7 +63,7 @@ fn apis(page: &mut String) {
 
 /// Copies the section on deliberate differences from the existing page, where it is edited by hand.
 fn differences(document: &mut String) {
-    let existing = std::fs::read_to_string(page("COMPATIBILITY.md")).unwrap();
+    let existing = std::fs::read_to_string(page("compatibility.md")).unwrap();
     let is_section = |section: &&str| section.starts_with("Deliberate differences\n");
     let section = existing.split("\n## ").find(is_section).expect("the page has this section");
     let _ = writeln!(document, "## {section}");
@@ -72,7 +72,7 @@ fn differences(document: &mut String) {
 fn errors(page: &mut String) {
     page.push_str(
         "## Error codes\n\nAll error codes have the same meaning as in Kafka. \
-         [ERRORS.md](ERRORS.md) explains how to resolve the common ones.\n\n| code | name | \
+         [Errors](errors.md) explains how to resolve the common ones.\n\n| code | name | \
          retriable |\n|---:|---|---|\n",
     );
     for error in (-1..=i16::MAX).filter_map(ErrorCode::from_code) {
@@ -82,7 +82,7 @@ fn errors(page: &mut String) {
 }
 
 fn page(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name)
 }
 
 /// Asserts that the committed document equals the generated one. With `UPDATE_DOCS`, overwrites it first.
@@ -99,19 +99,19 @@ fn compare(name: &str, generated: &str) {
     let line = differs.unwrap_or(committed.lines().count()) + 1;
     assert!(
         generated == committed,
-        "docs/{name} is out of date (line {line}); regenerate it with: {COMMAND}"
+        "docs/reference/{name} is out of date (line {line}); regenerate it with: {COMMAND}"
     );
 }
 
 #[test]
 fn compatibility_doc_is_up_to_date() {
-    compare("COMPATIBILITY.md", &document());
+    compare("compatibility.md", &document());
 }
 
-/// `docs/ERRORS.md` is handwritten. Its error names, codes and retriable marks must match the error table.
+/// `docs/reference/errors.md` is handwritten. Its error names, codes and retriable marks must match the error table.
 #[test]
 fn errors_doc_matches_the_error_table() {
-    let page = std::fs::read_to_string(page("ERRORS.md")).unwrap();
+    let page = std::fs::read_to_string(page("errors.md")).unwrap();
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     let cells: Vec<&str> = rows.filter_map(|row| row.split(" | ").next()).collect();
     assert!(cells.len() > 30, "only {} were found", cells.len());

@@ -1,4 +1,4 @@
-# Prometheus alert rules for Barnabas. See docs/MONITORING.md.
+# Prometheus alert rules for Barnabas. See docs/operate/monitoring.md.
 #
 # The labels `namespace` (optional) and `job` identify a cluster. The annotation `runbook` is a path in the repository.
 #
@@ -13,7 +13,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus cannot scrape the node.
-          runbook: docs/OPERATIONS.md#a-node-is-down
+          runbook: docs/operate/recovery.md#a-node-is-down
 
       - alert: BarnabasBrokerOffline
         expr: kafka_controller_kafkacontroller_fencedbrokercount > 0
@@ -21,7 +21,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The controller has fenced a broker. Run barnabas cluster status.
-          runbook: docs/OPERATIONS.md#a-node-is-down
+          runbook: docs/operate/recovery.md#a-node-is-down
 
       - alert: BarnabasNoActiveController
         expr: sum by (namespace, job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
@@ -29,7 +29,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The cluster does not have exactly one active controller.
-          runbook: docs/OPERATIONS.md#the-controller-quorum-is-lost
+          runbook: docs/operate/recovery.md#the-controller-quorum-is-lost
 
       - alert: BarnabasOfflinePartitions
         expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0
@@ -37,7 +37,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Partitions have no leader and cannot be read or written.
-          runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+          runbook: docs/operate/recovery.md#a-partition-has-no-leader
 
       - alert: BarnabasUnderMinIsr
         expr: kafka_server_replicamanager_underminisrpartitioncount > 0
@@ -45,7 +45,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Partitions are below min.insync.replicas and reject acks=all writes.
-          runbook: docs/OPERATIONS.md#a-node-is-down
+          runbook: docs/operate/recovery.md#a-node-is-down
 
       - alert: BarnabasUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
@@ -53,14 +53,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Partitions are under-replicated because a broker is offline or too slow.
-          runbook: docs/OPERATIONS.md#a-node-is-down
+          runbook: docs/operate/recovery.md#a-node-is-down
 
       - alert: BarnabasHealingSuspended
         expr: barnabas_balancer_alert{code="outage"} > 0
         labels: {severity: warning}
         annotations:
           summary: A whole rack or a third of the brokers is offline, so the balancer does not replace their replicas.
-          runbook: docs/BALANCING.md#automatic-healing
+          runbook: docs/operate/balancing.md#automatic-healing
 
       - alert: BarnabasBackupOverdue
         expr: barnabas_tier_backup_age_seconds > 600
@@ -68,7 +68,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The broker has not confirmed a current backup for 10 minutes, so a restore may lack recent changes. Run barnabas doctor.
-          runbook: docs/TIERED-STORAGE.md#troubleshooting
+          runbook: docs/operate/tiered-storage.md#troubleshooting
 
       - alert: BarnabasUploadsFailing
         expr: barnabas_tier_failing_partitions + barnabas_tier_suspended > 0
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The broker cannot upload to the object store, so its disk keeps growing. Run barnabas doctor.
-          runbook: docs/TIERED-STORAGE.md#troubleshooting
+          runbook: docs/operate/tiered-storage.md#troubleshooting
 
       - alert: BarnabasDeliveryLate
         expr: max without (instance, pod, partition) (barnabas_schedule_overdue_seconds > 60 or barnabas_schedule_blocked == 1)
@@ -84,7 +84,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
-          runbook: docs/DELAYED-DELIVERY.md#troubleshooting
+          runbook: docs/develop/delayed-delivery.md#troubleshooting
 
       - alert: BarnabasClockSuspect
         expr: barnabas_clock_suspect == 1
@@ -92,7 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The broker does not trust its system clock. Check the clock before the new time is accepted.
-          runbook: docs/OPERATIONS.md#a-clock-is-wrong
+          runbook: docs/operate/recovery.md#a-clock-is-wrong
 
       - alert: BarnabasMovesBlocked
         expr: barnabas_balancer_moves{state="blocked"} > 0
@@ -100,7 +100,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Reassignments cannot proceed. Run barnabas cluster balance to see the causes.
-          runbook: docs/BALANCING.md#blocked-moves
+          runbook: docs/operate/balancing.md#blocked-moves
 
       - alert: BarnabasBrokerIsolated
         expr: barnabas_broker_isolated == 1
@@ -108,7 +108,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The broker has lost contact with the controller and other brokers.
-          runbook: docs/OPERATIONS.md#network-partitions
+          runbook: docs/operate/recovery.md#network-partitions
 
       - alert: BarnabasBrokerUnreachable
         expr: barnabas_unreachable_brokers > 0
@@ -116,7 +116,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The broker cannot reach the inter-broker listener of another active broker.
-          runbook: docs/OPERATIONS.md#network-partitions
+          runbook: docs/operate/recovery.md#network-partitions
 
   - name: barnabas-storage
     rules:
@@ -128,7 +128,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: An unclean leader election may have lost acknowledged records.
-          runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+          runbook: docs/operate/recovery.md#a-partition-has-no-leader
 
       - alert: BarnabasReplicaIncomplete
         expr: barnabas_partitions_with_incomplete_replicas > 0
@@ -136,7 +136,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A replica lacks old records that another replica retains.
-          runbook: docs/OPERATIONS.md#a-replica-lacks-old-records
+          runbook: docs/operate/recovery.md#a-replica-lacks-old-records
 
       - alert: BarnabasCommittedRecordsTruncated
         expr: |-
@@ -146,7 +146,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A replica has truncated committed records and kept a copy.
-          runbook: docs/OPERATIONS.md#a-replica-truncated-committed-records
+          runbook: docs/operate/recovery.md#a-replica-truncated-committed-records
 
       - alert: BarnabasDiskSpaceLow
         expr: barnabas_log_directory_free_bytes / barnabas_log_directory_total_bytes < 0.15
@@ -154,7 +154,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A log directory has less than 15% free space.
-          runbook: docs/OPERATIONS.md#the-disk-is-full
+          runbook: docs/operate/recovery.md#the-disk-is-full
 
       - alert: BarnabasDiskFillingUp
         expr: |-
@@ -164,7 +164,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A log directory will be full within four hours at the current rate.
-          runbook: docs/OPERATIONS.md#the-disk-is-full
+          runbook: docs/operate/recovery.md#the-disk-is-full
 
       - alert: BarnabasDiskFull
         expr: barnabas_log_full_directories > 0
@@ -172,14 +172,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A log directory is full and rejects producers.
-          runbook: docs/OPERATIONS.md#the-disk-is-full
+          runbook: docs/operate/recovery.md#the-disk-is-full
 
       - alert: BarnabasLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
         annotations:
           summary: A log directory has failed.
-          runbook: docs/OPERATIONS.md#a-log-directory-fails
+          runbook: docs/operate/recovery.md#a-log-directory-fails
 
       - alert: BarnabasDiskHung
         expr: barnabas_log_hung_directories > 0
@@ -187,7 +187,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of a log directory does not respond.
-          runbook: docs/OPERATIONS.md#a-disk-hangs
+          runbook: docs/operate/recovery.md#a-disk-hangs
 
       - alert: BarnabasDiskSlow
         expr: avg_over_time(barnabas_log_slow_directories[10m]) > 0.25
@@ -195,14 +195,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The disk of a log directory often stalls for a second or more.
-          runbook: docs/OPERATIONS.md#a-disk-is-slow
+          runbook: docs/operate/recovery.md#a-disk-is-slow
 
       - alert: BarnabasCorruptFiles
         expr: barnabas_log_corrupt_files > 0
         labels: {severity: critical}
         annotations:
           summary: A sealed segment is corrupt. Run barnabas log verify to identify it.
-          runbook: docs/OPERATIONS.md#scrubbing
+          runbook: docs/operate/recovery.md#scrubbing
 
       - alert: BarnabasCompactionFailing
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
@@ -210,7 +210,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Compaction fails for a partition, so it keeps growing. The broker's log has the reason.
-          runbook: docs/OPERATIONS.md#inspecting-log-files
+          runbook: docs/operate/recovery.md#inspecting-log-files
 
   - name: barnabas-limits
     rules:
@@ -220,7 +220,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Coordinator or producer state is close to its limit.
-          runbook: docs/OPERATIONS.md#coordinator-state-reaches-its-limit
+          runbook: docs/operate/recovery.md#coordinator-state-reaches-its-limit
 
       - alert: BarnabasCacheFull
         expr: rate(barnabas_cache_rejections_total[5m]) + rate(barnabas_cache_evictions_total[5m]) > 0
@@ -228,14 +228,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A session cache or the telemetry cache is full.
-          runbook: docs/OPERATIONS.md#a-session-cache-is-full
+          runbook: docs/operate/recovery.md#a-session-cache-is-full
 
       - alert: BarnabasSharePartitionsRejected
         expr: increase(barnabas_share_partitions_rejections_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: The broker has no capacity to load share partitions.
-          runbook: docs/OPERATIONS.md#a-session-cache-is-full
+          runbook: docs/operate/recovery.md#a-session-cache-is-full
 
       - alert: BarnabasConsoleRequestsRejected
         expr: increase(barnabas_http_requests_rejected_total[15m]) > 0
@@ -250,14 +250,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The node uses more than 90% of its file descriptors.
-          runbook: docs/OPERATIONS.md#resource-limits
+          runbook: docs/operate/recovery.md#resource-limits
 
       - alert: BarnabasCertificateExpiring
         expr: barnabas_certificate_days_left < 14
         labels: {severity: warning}
         annotations:
           summary: The TLS certificate of a listener expires in less than 14 days.
-          runbook: docs/SECURITY.md#renewing-certificates
+          runbook: docs/operate/security.md#renewing-certificates
 
   - name: barnabas-clients
     rules:
@@ -282,7 +282,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A group consumes more slowly than producers write.
-          runbook: docs/MONITORING.md#consumer-lag
+          runbook: docs/operate/monitoring.md#consumer-lag
 
       - alert: BarnabasConstantRebalances
         expr: |-
@@ -292,14 +292,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Group members keep joining and leaving, which causes constant rebalances.
-          runbook: docs/CONSUMER-GROUPS.md
+          runbook: docs/develop/consumer-groups.md
 
       - alert: BarnabasConsumersBlocked
         expr: barnabas_blocked_readers_seconds > 60
         labels: {severity: warning}
         annotations:
           summary: An open transaction has blocked read_committed consumers for more than a minute.
-          runbook: docs/TRANSACTIONS.md#blocked-consumers
+          runbook: docs/develop/transactions.md#blocked-consumers
 
       - alert: BarnabasShareRecordsArchived
         expr: |-
@@ -309,7 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A share group archives records that its members fail to process.
-          runbook: docs/SHARE-GROUPS.md
+          runbook: docs/develop/share-groups.md
 
       - alert: BarnabasDlqCopiesOmitted
         expr: |-
@@ -319,4 +319,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
-          runbook: docs/SHARE-GROUPS.md#dead-letter-queues
+          runbook: docs/develop/share-groups.md#dead-letter-queues

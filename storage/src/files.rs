@@ -1,4 +1,4 @@
-//! Names, formats and defensive parsers of the small files in log and partition directories. See `docs/FILE-FORMATS.md`
+//! Names, formats and defensive parsers of the small files in log and partition directories. See `docs/reference/file-formats.md`
 //! for an overview.
 
 pub mod checkpoint;

@@ -1,4 +1,4 @@
-//! Property tests of the storage guarantees on the in-memory file system. `docs/PROOFS.md` maps each guarantee to its
+//! Property tests of the storage guarantees on the in-memory file system. `docs/internals/testing.md` maps each guarantee to its
 //! test.
 //!
 //! The tests run histories: random steps on several partitions in one log directory. A [`world::World`] applies each

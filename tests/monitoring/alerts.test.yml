@@ -19,7 +19,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: Prometheus cannot scrape the node.
-              runbook: docs/OPERATIONS.md#a-node-is-down
+              runbook: docs/operate/recovery.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -32,7 +32,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The controller has fenced a broker. Run barnabas cluster status.
-              runbook: docs/OPERATIONS.md#a-node-is-down
+              runbook: docs/operate/recovery.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -45,7 +45,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: The cluster does not have exactly one active controller.
-              runbook: docs/OPERATIONS.md#the-controller-quorum-is-lost
+              runbook: docs/operate/recovery.md#the-controller-quorum-is-lost
 
   - interval: 1m
     input_series:
@@ -58,7 +58,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: Partitions have no leader and cannot be read or written.
-              runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+              runbook: docs/operate/recovery.md#a-partition-has-no-leader
 
   - interval: 1m
     input_series:
@@ -71,7 +71,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: Partitions are below min.insync.replicas and reject acks=all writes.
-              runbook: docs/OPERATIONS.md#a-node-is-down
+              runbook: docs/operate/recovery.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -84,7 +84,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: Partitions are under-replicated because a broker is offline or too slow.
-              runbook: docs/OPERATIONS.md#a-node-is-down
+              runbook: docs/operate/recovery.md#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -97,7 +97,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: The broker has lost contact with the controller and other brokers.
-              runbook: docs/OPERATIONS.md#network-partitions
+              runbook: docs/operate/recovery.md#network-partitions
 
   - interval: 1m
     input_series:
@@ -110,7 +110,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The broker cannot reach the inter-broker listener of another active broker.
-              runbook: docs/OPERATIONS.md#network-partitions
+              runbook: docs/operate/recovery.md#network-partitions
 
   - interval: 1m
     input_series:
@@ -123,7 +123,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: An unclean leader election may have lost acknowledged records.
-              runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+              runbook: docs/operate/recovery.md#a-partition-has-no-leader
 
   - interval: 1m
     input_series:
@@ -136,7 +136,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A replica lacks old records that another replica retains.
-              runbook: docs/OPERATIONS.md#a-replica-lacks-old-records
+              runbook: docs/operate/recovery.md#a-replica-lacks-old-records
 
   - interval: 1m
     input_series:
@@ -149,7 +149,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: A replica has truncated committed records and kept a copy.
-              runbook: docs/OPERATIONS.md#a-replica-truncated-committed-records
+              runbook: docs/operate/recovery.md#a-replica-truncated-committed-records
 
   - interval: 1m
     input_series:
@@ -164,7 +164,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A log directory has less than 15% free space.
-              runbook: docs/OPERATIONS.md#the-disk-is-full
+              runbook: docs/operate/recovery.md#the-disk-is-full
 
   - interval: 1m
     input_series:
@@ -179,7 +179,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: A log directory will be full within four hours at the current rate.
-              runbook: docs/OPERATIONS.md#the-disk-is-full
+              runbook: docs/operate/recovery.md#the-disk-is-full
 
   - interval: 1m
     input_series:
@@ -192,7 +192,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: A log directory has failed.
-              runbook: docs/OPERATIONS.md#a-log-directory-fails
+              runbook: docs/operate/recovery.md#a-log-directory-fails
 
   - interval: 1m
     input_series:
@@ -205,7 +205,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: A log directory is full and rejects producers.
-              runbook: docs/OPERATIONS.md#the-disk-is-full
+              runbook: docs/operate/recovery.md#the-disk-is-full
 
   - interval: 1m
     input_series:
@@ -218,7 +218,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: The disk of a log directory does not respond.
-              runbook: docs/OPERATIONS.md#a-disk-hangs
+              runbook: docs/operate/recovery.md#a-disk-hangs
 
   - interval: 1m
     input_series:
@@ -231,7 +231,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The disk of a log directory often stalls for a second or more.
-              runbook: docs/OPERATIONS.md#a-disk-is-slow
+              runbook: docs/operate/recovery.md#a-disk-is-slow
 
   - interval: 1m
     input_series:
@@ -244,7 +244,7 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: A sealed segment is corrupt. Run barnabas log verify to identify it.
-              runbook: docs/OPERATIONS.md#scrubbing
+              runbook: docs/operate/recovery.md#scrubbing
 
   - interval: 1m
     input_series:
@@ -257,7 +257,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: Compaction fails for a partition, so it keeps growing. The broker's log has the reason.
-              runbook: docs/OPERATIONS.md#inspecting-log-files
+              runbook: docs/operate/recovery.md#inspecting-log-files
 
   - interval: 1m
     input_series:
@@ -272,7 +272,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: Coordinator or producer state is close to its limit.
-              runbook: docs/OPERATIONS.md#coordinator-state-reaches-its-limit
+              runbook: docs/operate/recovery.md#coordinator-state-reaches-its-limit
 
   - interval: 1m
     input_series:
@@ -287,7 +287,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A session cache or the telemetry cache is full.
-              runbook: docs/OPERATIONS.md#a-session-cache-is-full
+              runbook: docs/operate/recovery.md#a-session-cache-is-full
 
   - interval: 1m
     input_series:
@@ -300,7 +300,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The broker has no capacity to load share partitions.
-              runbook: docs/OPERATIONS.md#a-session-cache-is-full
+              runbook: docs/operate/recovery.md#a-session-cache-is-full
 
   - interval: 1m
     input_series:
@@ -330,7 +330,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The node uses more than 90% of its file descriptors.
-              runbook: docs/OPERATIONS.md#resource-limits
+              runbook: docs/operate/recovery.md#resource-limits
 
   - interval: 1m
     input_series:
@@ -343,7 +343,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The TLS certificate of a listener expires in less than 14 days.
-              runbook: docs/SECURITY.md#renewing-certificates
+              runbook: docs/operate/security.md#renewing-certificates
 
   - interval: 1m
     input_series:
@@ -356,7 +356,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A group consumes more slowly than producers write.
-              runbook: docs/MONITORING.md#consumer-lag
+              runbook: docs/operate/monitoring.md#consumer-lag
 
   - interval: 1m
     input_series:
@@ -371,7 +371,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: Group members keep joining and leaving, which causes constant rebalances.
-              runbook: docs/CONSUMER-GROUPS.md
+              runbook: docs/develop/consumer-groups.md
 
   - interval: 1m
     input_series:
@@ -384,7 +384,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: An open transaction has blocked read_committed consumers for more than a minute.
-              runbook: docs/TRANSACTIONS.md#blocked-consumers
+              runbook: docs/develop/transactions.md#blocked-consumers
 
   - interval: 1m
     input_series:
@@ -397,7 +397,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A share group archives records that its members fail to process.
-              runbook: docs/SHARE-GROUPS.md
+              runbook: docs/develop/share-groups.md
 
   - interval: 1m
     input_series:
@@ -410,7 +410,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
-              runbook: docs/SHARE-GROUPS.md#dead-letter-queues
+              runbook: docs/develop/share-groups.md#dead-letter-queues
 
   - interval: 1m
     input_series:
@@ -423,7 +423,7 @@ tests:
           - exp_labels: {job: bad, code: outage, severity: warning}
             exp_annotations:
               summary: A whole rack or a third of the brokers is offline, so the balancer does not replace their replicas.
-              runbook: docs/BALANCING.md#automatic-healing
+              runbook: docs/operate/balancing.md#automatic-healing
 
   - interval: 1m
     input_series:
@@ -436,7 +436,7 @@ tests:
           - exp_labels: {job: bad, state: blocked, severity: warning}
             exp_annotations:
               summary: Reassignments cannot proceed. Run barnabas cluster balance to see the causes.
-              runbook: docs/BALANCING.md#blocked-moves
+              runbook: docs/operate/balancing.md#blocked-moves
 
   - interval: 1m
     input_series:
@@ -449,7 +449,7 @@ tests:
           - exp_labels: {job: bad, backup: metadata, severity: warning}
             exp_annotations:
               summary: The broker has not confirmed a current backup for 10 minutes, so a restore may lack recent changes. Run barnabas doctor.
-              runbook: docs/TIERED-STORAGE.md#troubleshooting
+              runbook: docs/operate/tiered-storage.md#troubleshooting
 
   - interval: 1m
     input_series:
@@ -464,7 +464,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The broker cannot upload to the object store, so its disk keeps growing. Run barnabas doctor.
-              runbook: docs/TIERED-STORAGE.md#troubleshooting
+              runbook: docs/operate/tiered-storage.md#troubleshooting
 
   - interval: 1m
     input_series:
@@ -480,11 +480,11 @@ tests:
           - exp_labels: {job: bad, topic: blocked, severity: warning}
             exp_annotations:
               summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
-              runbook: docs/DELAYED-DELIVERY.md#troubleshooting
+              runbook: docs/develop/delayed-delivery.md#troubleshooting
           - exp_labels: {job: bad, topic: late, severity: warning}
             exp_annotations:
               summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
-              runbook: docs/DELAYED-DELIVERY.md#troubleshooting
+              runbook: docs/develop/delayed-delivery.md#troubleshooting
 
   - interval: 1m
     input_series:
@@ -497,4 +497,4 @@ tests:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
               summary: The broker does not trust its system clock. Check the clock before the new time is accepted.
-              runbook: docs/OPERATIONS.md#a-clock-is-wrong
+              runbook: docs/operate/recovery.md#a-clock-is-wrong

@@ -203,7 +203,7 @@ def check_dashboard():
 def check_rules():
     rules = [rule for group in api("rules")["groups"] for rule in group["rules"]]
     tests = Path(__file__).with_name("alerts.test.yml").read_text()
-    documentation = (MONITORING / "../../docs/MONITORING.md").read_text()
+    documentation = (MONITORING / "../../docs/operate/monitoring.md").read_text()
     executable = BINARY.read_bytes()
     for rule in rules:
         assert rule["health"] == "ok", rule

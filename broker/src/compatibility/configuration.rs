@@ -1,4 +1,4 @@
-//! Generates `docs/CONFIGURATION.md` from the config table, with the same descriptions that the broker shows.
+//! Generates `docs/reference/configuration.md` from the config table, with the same descriptions that the broker shows.
 
 use std::fmt::Write as _;
 
@@ -175,7 +175,7 @@ fn row(key: &ConfigKey, column: ExtraColumn) -> String {
 
 #[test]
 fn configuration_doc_is_up_to_date() {
-    compare("CONFIGURATION.md", &document());
+    compare("configuration.md", &document());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-# The guide for these values is docs/KUBERNETES.md in the Barnabas repository.
+# The guide for these values is docs/operate/kubernetes.md in the Barnabas repository.
 
 # The number of pods. Pod N is the broker with node.id=N.
 replicas: 3
@@ -28,7 +28,7 @@ persistence:
   # The default is the default storage class of the Kubernetes cluster.
   storageClass: ""
 
-# Tiered storage keeps old records in an object store. See docs/TIERED-STORAGE.md.
+# Tiered storage keeps old records in an object store. See docs/operate/tiered-storage.md.
 tier:
   # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. An empty value turns tiered storage off.
   url: ""

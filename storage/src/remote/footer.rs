@@ -1,5 +1,5 @@
 //! The index section of a footer: lookups by offset and timestamp, block checksums and aborted transactions.
-//! docs/FILE-FORMATS.md has the layout.
+//! docs/reference/file-formats.md has the layout.
 
 use std::ops::Range;
 

@@ -1,6 +1,6 @@
 //! The progress record, which is the whole persistent state of a schedule partition's delivery.
 //!
-//! docs/FILE-FORMATS.md describes its encoding. Only the last progress record of a partition counts.
+//! docs/reference/file-formats.md describes its encoding. Only the last progress record of a partition counts.
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use protocol_codec::{Offset, ProducerId};

@@ -241,7 +241,7 @@ fn directories_are_described() {
     broker.stop();
 }
 
-/// Collects the file names below `dir` in the notation of `docs/FILE-FORMATS.md`, with offsets as `N`. Skips sled's own
+/// Collects the file names below `dir` in the notation of `docs/reference/file-formats.md`, with offsets as `N`. Skips sled's own
 /// folder.
 fn add_names(dir: &Path, names: &mut BTreeSet<String>) {
     for entry in fs::read_dir(dir).expect("a directory").flatten() {
@@ -280,10 +280,14 @@ fn every_file_is_documented() {
     for expected in ["barnabas-journal", "N.log", "durable", ".kafka_cleanshutdown"] {
         assert!(names.contains(expected), "{expected} is not among {names:?}");
     }
-    let doc = fs::read_to_string(workspace().join("docs/FILE-FORMATS.md"))
-        .expect("docs/FILE-FORMATS.md exists");
+    let doc = fs::read_to_string(workspace().join("docs/reference/file-formats.md"))
+        .expect("docs/reference/file-formats.md exists");
     names.retain(|name| !doc.contains(&format!("`{name}`")));
-    assert_eq!(names, BTreeSet::new(), "docs/FILE-FORMATS.md does not mention these files");
+    assert_eq!(
+        names,
+        BTreeSet::new(),
+        "docs/reference/file-formats.md does not mention these files"
+    );
 }
 
 #[test]

@@ -43,10 +43,10 @@ fn readme_walkthrough_works() {
 
 #[test]
 fn getting_started_walkthrough_works() {
-    run_walkthrough("docs/GETTING-STARTED.md");
+    run_walkthrough("docs/start/getting-started.md");
 }
 
 #[test]
 fn delayed_delivery_walkthrough_works() {
-    run_walkthrough("docs/DELAYED-DELIVERY.md");
+    run_walkthrough("docs/develop/delayed-delivery.md");
 }

@@ -1,7 +1,7 @@
 //! The table of all config keys: the broker, topic, group and client metrics keys of Kafka 4.4, and the `barnabas.*`
 //! keys.
 //!
-//! Validation, DescribeConfigs, typo suggestions, dynamic updates and `docs/CONFIGURATION.md` are all derived from
+//! Validation, DescribeConfigs, typo suggestions, dynamic updates and `docs/reference/configuration.md` are all derived from
 //! these rows. No other code defines a key's type, default or range. The rows are in `table/*.rs`, grouped by subject
 //! and sorted by name. A test checks that every default is valid.
 

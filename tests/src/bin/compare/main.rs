@@ -1,5 +1,5 @@
 //! Compares Barnabas with Apache Kafka and with an older build, and regenerates the tables and charts in
-//! `docs/PERFORMANCE.md` and `README.md`. `compare --help` shows the usage.
+//! `docs/reference/performance.md` and `README.md`. `compare --help` shows the usage.
 //!
 //! The measurements form groups. A group starts its brokers, measures them in turns so that other load on the machine
 //! affects them equally, and stops them. Its results then replace its earlier ones in `docs/performance.json`.

@@ -11,10 +11,10 @@ use crate::results::{Contestant, Results, Row, Table};
 use crate::workload::SOAK;
 use crate::{targets, timeline};
 
-pub(crate) const PERFORMANCE: &str = "docs/PERFORMANCE.md";
+pub(crate) const PERFORMANCE: &str = "docs/reference/performance.md";
 
 /// Each document, and its relative path to the charts.
-const DOCUMENTS: [(&str, &str); 2] = [(PERFORMANCE, "pictures"), ("README.md", "docs/pictures")];
+const DOCUMENTS: [(&str, &str); 2] = [(PERFORMANCE, "../pictures"), ("README.md", "docs/pictures")];
 
 const START: &str = "<!-- compare: ";
 const END: &str = "<!-- end compare -->";

@@ -1,4 +1,4 @@
-//! Executes "The disk is full" in docs/OPERATIONS.md, with one full disk and with three.
+//! Executes "The disk is full" in docs/operate/recovery.md, with one full disk and with three.
 
 use std::fs;
 use std::process::Command;

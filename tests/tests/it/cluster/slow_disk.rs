@@ -158,7 +158,7 @@ fn a_controller_is_elected_although_a_vote_takes_longer_than_the_election_timeou
     let _ = slow.cluster.active_controller(old);
 }
 
-/// This executes "A disk hangs" in docs/OPERATIONS.md.
+/// This executes "A disk hangs" in docs/operate/recovery.md.
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn leadership_leaves_a_hung_disk_only_for_a_healthier_one() {

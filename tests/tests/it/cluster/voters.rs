@@ -145,7 +145,7 @@ fn only_voter(cluster: &Cluster, options: &[&str]) -> ToolOutput {
     )
 }
 
-/// Follows "The controller quorum is lost" in docs/OPERATIONS.md.
+/// Follows "The controller quorum is lost" in docs/operate/recovery.md.
 #[test]
 #[ignore = "needs kcat; run ./test full"]
 fn sole_survivor_recovers_the_quorum() {

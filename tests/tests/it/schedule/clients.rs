@@ -42,7 +42,7 @@ fn check_retry_example(bootstrap: &str, language: &str) {
     // The retries of records with the same key must not replace each other.
     let _ = kcat(bootstrap, "-P -t payments -p 1 -K :", "alice:10\nalice:20\n");
 
-    let page = fs::read_to_string(workspace().join("docs/DELAYED-DELIVERY.md")).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/develop/delayed-delivery.md")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let (mut command, file) = if language == "java" {
         let mut java = Command::new("java");

@@ -1,4 +1,4 @@
-//! Runs the shell commands in `docs/SECURITY.md` verbatim.
+//! Runs the shell commands in `docs/operate/security.md` verbatim.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -29,7 +29,7 @@ fn install_programs(directory: &Path) {
 #[test]
 #[ignore = "needs Java; run ./test full"]
 fn documented_commands_work() {
-    let doc = fs::read_to_string(workspace().join("docs/SECURITY.md")).unwrap();
+    let doc = fs::read_to_string(workspace().join("docs/operate/security.md")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     install_programs(directory.path());
     // The first block starts the node in the background, and a reader waits for it before entering the next block.

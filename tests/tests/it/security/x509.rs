@@ -33,7 +33,7 @@ const LEGACY: [&str; 8] = [
     "ca-eku-other",
 ];
 
-/// The features that Barnabas may reject although Java accepts them. docs/SECURITY.md lists them.
+/// The features that Barnabas may reject although Java accepts them. docs/operate/security.md lists them.
 const STRICTER: [&str; 8] = [
     "ca-rsa-1024",
     "ca-maps-any-policy",

@@ -159,7 +159,7 @@ fn relative(current: &Producer, id: i64, epoch: i16) -> String {
     if id == current.id { format!("epoch {epoch}") } else { format!("another, epoch {epoch}") }
 }
 
-/// Returns whether the case is a difference listed in docs/COMPATIBILITY.md, or one that no client produces.
+/// Returns whether the case is a difference listed in docs/reference/compatibility.md, or one that no client produces.
 fn is_different_on_purpose(
     (state, protocol): (State, TxnProtocol),
     role: Caller,

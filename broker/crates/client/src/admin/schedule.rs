@@ -1,4 +1,4 @@
-//! Describes and cancels delayed deliveries. `docs/DELAYED-DELIVERY.md` describes the behaviour.
+//! Describes and cancels delayed deliveries. `docs/develop/delayed-delivery.md` describes the behaviour.
 //!
 //! Only Barnabas serves the Schedule API. Each broker reports the partitions that it leads, and the functions here
 //! combine the responses. They fail with [`ClusterError::Unsupported`] on Apache Kafka and on release 0.1.0.

@@ -1,4 +1,4 @@
-//! The reasons why keys have no effect. The startup log and `docs/CONFIGURATION.md` show them.
+//! The reasons why keys have no effect. The startup log and `docs/reference/configuration.md` show them.
 
 // Not applicable.
 

@@ -109,7 +109,7 @@ fn log_change(problem: Option<String>) {
     match problem {
         Some(problem) => tracing::warn!(
             "The system clock is suspect, because {problem}. No data expires by this clock until it is \
-             confirmed; see \"A clock is wrong\" in docs/OPERATIONS.md"
+             confirmed; see \"A clock is wrong\" in docs/operate/recovery.md"
         ),
         None => tracing::info!("The system clock is trusted again"),
     }

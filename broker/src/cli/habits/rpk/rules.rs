@@ -1,4 +1,4 @@
-//! The commands and flags of rpk, with their Barnabas equivalents. `docs/CLI.md` summarizes them.
+//! The commands and flags of rpk, with their Barnabas equivalents. `docs/reference/cli.md` summarizes them.
 
 use super::Rule::{Advise, Convert, Rename, Repeat, Switch};
 use super::{CommandRule, FlagRule, values};
