@@ -1,5 +1,5 @@
 # Builds the artifacts with `packaging/release`, and publishes them for a version tag. A manual run publishes nothing.
-# CONTRIBUTING.md describes the procedure and the required variable and secrets.
+# docs/internals/releasing.md describes the procedure and the required variable and secrets.
 name: Release
 on:
   push:

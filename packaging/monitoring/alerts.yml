@@ -220,7 +220,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Coordinator or producer state is close to its limit.
-          runbook: docs/operate/recovery.md#coordinator-state-reaches-its-limit
+          runbook: docs/operate/limits.md#coordinator-state-reaches-its-limit
 
       - alert: BarnabasCacheFull
         expr: rate(barnabas_cache_rejections_total[5m]) + rate(barnabas_cache_evictions_total[5m]) > 0
@@ -228,14 +228,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A session cache or the telemetry cache is full.
-          runbook: docs/operate/recovery.md#a-session-cache-is-full
+          runbook: docs/operate/limits.md#a-session-cache-is-full
 
       - alert: BarnabasSharePartitionsRejected
         expr: increase(barnabas_share_partitions_rejections_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: The broker has no capacity to load share partitions.
-          runbook: docs/operate/recovery.md#a-session-cache-is-full
+          runbook: docs/operate/limits.md#a-session-cache-is-full
 
       - alert: BarnabasConsoleRequestsRejected
         expr: increase(barnabas_http_requests_rejected_total[15m]) > 0
@@ -250,7 +250,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The node uses more than 90% of its file descriptors.
-          runbook: docs/operate/recovery.md#resource-limits
+          runbook: docs/operate/limits.md#resource-limits
 
       - alert: BarnabasCertificateExpiring
         expr: barnabas_certificate_days_left < 14

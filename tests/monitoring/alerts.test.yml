@@ -272,7 +272,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: Coordinator or producer state is close to its limit.
-              runbook: docs/operate/recovery.md#coordinator-state-reaches-its-limit
+              runbook: docs/operate/limits.md#coordinator-state-reaches-its-limit
 
   - interval: 1m
     input_series:
@@ -287,7 +287,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: A session cache or the telemetry cache is full.
-              runbook: docs/operate/recovery.md#a-session-cache-is-full
+              runbook: docs/operate/limits.md#a-session-cache-is-full
 
   - interval: 1m
     input_series:
@@ -300,7 +300,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The broker has no capacity to load share partitions.
-              runbook: docs/operate/recovery.md#a-session-cache-is-full
+              runbook: docs/operate/limits.md#a-session-cache-is-full
 
   - interval: 1m
     input_series:
@@ -330,7 +330,7 @@ tests:
           - exp_labels: {job: bad, severity: warning}
             exp_annotations:
               summary: The node uses more than 90% of its file descriptors.
-              runbook: docs/operate/recovery.md#resource-limits
+              runbook: docs/operate/limits.md#resource-limits
 
   - interval: 1m
     input_series:

@@ -1,6 +1,6 @@
 //! Delayed delivery: the leader of a schedule partition appends each record to the target topic when it is due.
 //!
-//! docs/internals/components.md explains the protocol, and `storage::schedule` has the record formats.
+//! docs/internals/delayed-delivery.md explains the protocol, and `storage::schedule` has the record formats.
 //!
 //! | file | contents |
 //! |---|---|

@@ -126,7 +126,7 @@ fn assert_does_not_serve(broker: &mut Barnabas, message: &str) {
     });
 }
 
-/// Follows "Creating a cluster" and "Adding nodes" in docs/operate/recovery.md.
+/// Follows "Creating a cluster" and "Adding nodes" in docs/operate/cluster.md.
 #[test]
 #[ignore = "needs kcat; run ./test full"]
 fn cluster_that_lists_only_its_first_node_grows_and_survives_its_loss() {

@@ -1,7 +1,7 @@
 //! Injects random, overlapping faults into three real nodes, and checks every response that the clients received.
 //!
 //! Each round injects faults into one, two or three nodes, heals them in random order, and waits until the cluster is
-//! healthy. A round stays within the README's guarantee: at most one machine loses power or its disk. The test also
+//! healthy. A round stays within the durability guarantee: at most one machine loses power or its disk. The test also
 //! prints how long clients with default timeouts stalled in each round.
 //!
 //! `BARNABAS_SEED` repeats the faults of another run, and `BARNABAS_LONG` extends the run to 15 minutes.

@@ -30,7 +30,7 @@ fn previous_release() -> PathBuf {
     PathBuf::from(output_of(&mut script, "").ok().trim_end())
 }
 
-/// Restarts each node with `binary`, following docs/operate/recovery.md.
+/// Restarts each node with `binary`, following docs/operate/upgrades.md.
 fn roll(cluster: &mut Cluster, clients: &Clients, binary: &Path, label: &str) {
     for id in NODES {
         let _ = cluster.status(&format!("--can-stop {id} --wait")).ok();

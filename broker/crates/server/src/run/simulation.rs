@@ -3,7 +3,7 @@
 //! One seed runs three or four brokers on one thread, with simulated time. These parts are the product code:
 //! the controller's decisions, broker registration and heartbeats, `ReplicaManager` with its partitions and
 //! background tasks, `LogManager` on the in-memory file system, and the transaction coordinator. The network, the
-//! raft log and the request loops around those parts are models. docs/internals/testing.md lists the checks.
+//! raft log and the request loops around those parts are models. docs/internals/simulation.md lists the checks.
 //!
 //! | file | contents |
 //! |---|---|
