@@ -48,29 +48,26 @@ pub struct LoopDisk {
 }
 
 impl LoopDisk {
-    /// Creates an empty disk of this many MiB. Prints the reason and returns `None` if this machine cannot provide one.
+    /// Creates an empty disk of this many MiB.
     ///
     /// # Panics
-    /// If creation fails despite root and loop devices.
+    /// Without root or loop devices.
     #[must_use]
-    pub fn new(mebibytes: u64) -> Option<Self> {
-        Self::formatted(mebibytes).inspect(Self::mount)
+    pub fn new(mebibytes: u64) -> Self {
+        let disk = Self::formatted(mebibytes);
+        disk.mount();
+        disk
     }
 
-    fn formatted(mebibytes: u64) -> Option<Self> {
-        if !rustix::process::geteuid().is_root() || !Path::new("/dev/loop-control").exists() {
-            #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
-            {
-                println!("SKIPPED: simulating a power failure needs root and loop devices");
-            }
-            return None;
-        }
+    fn formatted(mebibytes: u64) -> Self {
+        assert!(rustix::process::geteuid().is_root(), "a loop disk needs root");
+        assert!(Path::new("/dev/loop-control").exists(), "a loop disk needs /dev/loop-control");
         let disk = Self { directory: tempfile::tempdir().expect("a temporary directory") };
         let image = std::fs::File::create(disk.image()).expect("a file");
         image.set_len(mebibytes << 20).expect("a sparse file");
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(disk.image()));
         std::fs::create_dir(disk.path()).expect("a mount point");
-        Some(disk)
+        disk
     }
 
     /// Returns the mount point.

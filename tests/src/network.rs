@@ -39,20 +39,13 @@ pub struct Network {
 struct Namespace(Process);
 
 impl Network {
-    /// Moves the thread to a new network with this many nodes. Prints the reason and returns `None` if that is not
-    /// permitted.
+    /// Moves the thread to a new network with this many nodes.
     ///
     /// # Panics
-    /// If setup fails despite the permission.
+    /// Without root or network namespaces.
     #[must_use]
-    pub fn enter(nodes: usize) -> Option<Self> {
-        if !output_of(Command::new("unshare").args(["--net", "true"]), "").success {
-            #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
-            {
-                println!("SKIPPED: simulating network faults needs root and network namespaces");
-            }
-            return None;
-        }
+    pub fn enter(nodes: usize) -> Self {
+        assert!(rustix::process::geteuid().is_root(), "a virtual network needs root");
         let outside =
             File::open("/proc/thread-self/ns/net").expect("failed to open the thread's namespace");
         let bridge = Namespace::new();
@@ -74,7 +67,7 @@ impl Network {
             node.run(&format!("ip link set eth0 address {} up", mac(number)));
             node.run(&format!("ip addr add {}/24 dev eth0", host(number)));
         }
-        Some(network)
+        network
     }
 
     /// Returns the command prefix that runs a process in a node's namespace.

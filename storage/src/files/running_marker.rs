@@ -137,24 +137,20 @@ mod tests {
 
     const SEGMENT: &str = "t-0/00000000000000000000.log";
 
-    /// Returns the result of `take` after a process in epoch 7 appended a record and `change` ran. The outer
-    /// `None` means that this machine does not support the marker.
-    fn epoch_after(change: impl FnOnce(&Path)) -> Option<Option<i64>> {
+    /// Returns the result of `take` after a process in epoch 7 appended a record and `change` ran.
+    fn epoch_after(change: impl FnOnce(&Path)) -> Option<i64> {
         let root = tempfile::tempdir().unwrap();
         let dirs = ["a", "b"].map(|name| root.path().join(name));
         for dir in &dirs {
             fs::create_dir_all(dir.join("t-0")).unwrap();
             fs::write(dir.join(META_PROPERTIES_FILE), "").unwrap();
-            match write(dir, 7) {
-                Err(error) if error.kind() == io::ErrorKind::Unsupported => return None,
-                written => written.unwrap(),
-            }
+            write(dir, 7).unwrap();
             fs::write(dir.join(SEGMENT), "record").unwrap();
         }
         change(&dirs[1]);
         let epoch = take(&dirs);
         assert_eq!(take(&dirs), None, "a marker is valid for one start");
-        Some(epoch)
+        epoch
     }
 
     fn edit_marker(dir: &Path, from: &str, to: &str) {
@@ -163,11 +159,13 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs Linux 6.8; run ./test full"]
     fn untouched_directories_prove_the_broker_epoch() {
-        assert!(epoch_after(|_| {}).is_none_or(|epoch| epoch == Some(7)));
+        assert_eq!(epoch_after(|_| {}), Some(7));
     }
 
     #[test]
+    #[ignore = "needs Linux 6.8; run ./test full"]
     fn a_reboot_remount_or_restore_of_one_directory_proves_nothing() {
         let changes: [fn(&Path); 7] = [
             |dir| edit_marker(dir, "boot.id=", "boot.id=0"),
@@ -189,7 +187,7 @@ mod tests {
             },
         ];
         for (number, change) in changes.into_iter().enumerate() {
-            assert_eq!(epoch_after(change).flatten(), None, "change {number}");
+            assert_eq!(epoch_after(change), None, "change {number}");
         }
     }
 }

@@ -36,25 +36,20 @@ pub struct SlowDisk {
 }
 
 impl SlowDisk {
-    /// Creates an empty disk of this many MiB without limits. Prints the reason and returns `None` if this machine
-    /// cannot provide one.
+    /// Creates an empty disk of this many MiB without limits.
     ///
     /// # Panics
-    /// If creation fails despite root, loop devices and FUSE.
+    /// Without root, loop devices or FUSE.
     #[must_use]
-    #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
-    pub fn new(mebibytes: u64) -> Option<Self> {
-        if !Path::new("/dev/fuse").exists() {
-            println!("SKIPPED: a slow disk needs /dev/fuse");
-            return None;
-        }
-        let disk = LoopDisk::formatted(mebibytes)?;
+    pub fn new(mebibytes: u64) -> Self {
+        assert!(Path::new("/dev/fuse").exists(), "a slow disk needs /dev/fuse");
+        let disk = LoopDisk::formatted(mebibytes);
         let mut command = Command::new("python3");
         command.args(["-c", include_str!("slow.py")]).arg(disk.image()).arg(disk.path());
         let server = Process::start("the slow disk", &mut command);
         let _ = server.wait_for_line("serving");
         disk.mount();
-        Some(Self { server, changes: 0, written_before: device_bytes_written(&disk), disk })
+        Self { server, changes: 0, written_before: device_bytes_written(&disk), disk }
     }
 
     /// Returns the bytes that have reached the device. The value is invalid after a power failure.

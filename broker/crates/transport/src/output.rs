@@ -428,10 +428,8 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for sendfile")]
     async fn reads_a_large_region_before_sendfile_only_if_it_is_not_cached() {
-        if platform::is_portable() {
-            return;
-        }
         let dir = tempfile::tempdir().unwrap();
         let (warm, cold) = (FaultyFs::new(Arc::new(RealFs)), FaultyFs::new(Arc::new(RealFs)));
         cold.add(FaultRule::next(Op::CacheLookup, usize::MAX, Fault::NotCached));

@@ -119,14 +119,9 @@ mod tests {
 
     const CHILD_DIR: &str = "BARNABAS_TEST_LOCK_DIR";
 
-    /// The child process of the next test. It locks the directory named in its environment, prints the result, and
-    /// holds the lock until stdin closes.
-    #[test]
-    fn child_that_holds_a_lock() {
-        let Some(dir) = std::env::var_os(CHILD_DIR) else {
-            return;
-        };
-        let lock = DirLock::acquire(&RealFs, Path::new(&dir));
+    /// The child process of the next test. It locks `dir`, prints the result, and holds the lock until stdin closes.
+    fn hold_lock(dir: &Path) {
+        let lock = DirLock::acquire(&RealFs, dir);
         println!("{}", if lock.is_ok() { "locked" } else { "refused" });
         io::stdout().flush().unwrap();
         let _ = io::stdin().lines().next();
@@ -135,7 +130,7 @@ mod tests {
     fn start_child(dir: &Path) -> (std::process::Child, String) {
         let (_crate, here) = module_path!().split_once("::").unwrap();
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", &format!("{here}::child_that_holds_a_lock"), "--nocapture"])
+            .args(["--exact", &format!("{here}::lock_excludes_other_processes"), "--nocapture"])
             .env(CHILD_DIR, dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -152,6 +147,9 @@ mod tests {
 
     #[test]
     fn lock_excludes_other_processes() {
+        if let Some(dir) = std::env::var_os(CHILD_DIR) {
+            return hold_lock(Path::new(&dir));
+        }
         let dir = tempfile::tempdir().unwrap();
         let (mut holder, reply) = start_child(dir.path());
         assert_eq!(reply, "locked");

@@ -58,10 +58,8 @@ fn client_histories_are_consistent_under_random_faults() {
     let seed = chosen.unwrap_or_else(|| RandomState::new().build_hasher().finish() >> 32);
     println!("BARNABAS_SEED={seed}");
     let mut numbers = SeededRng::new(seed);
-    let disks: Option<Vec<_>> = NODES.iter().map(|_| LoopDisk::new(DISK_MEBIBYTES)).collect();
+    let disks = NODES.map(|_| LoopDisk::new(DISK_MEBIBYTES));
     let network = Network::enter(NODES.len());
-    let faults = Fault::available(network.is_some(), disks.is_some());
-    let disks = disks.unwrap_or_default();
     let mut cluster = start_cluster(network, &disks, &mut numbers);
     let clients = Clients::start(&cluster.bootstrap(), [TOPIC, COPY], PARTITIONS);
     let default_clients = DefaultClients::start(&cluster.bootstrap(), STALLS, PARTITIONS);
@@ -71,7 +69,7 @@ fn client_histories_are_consistent_under_random_faults() {
     let end = Instant::now() + Duration::from_secs(rounds(22, 15 * 60) as u64);
     let mut history = Vec::new();
     while Instant::now() < end {
-        let (round, start) = (choose_round(&faults, &mut numbers), Instant::now());
+        let (round, start) = (choose_round(&mut numbers), Instant::now());
         println!("{round:?}, {:?} before the end", end - start);
         run_round(
             &round,
@@ -105,14 +103,14 @@ fn client_histories_are_consistent_under_random_faults() {
 /// Starts the nodes and creates the topics. Of the two checked topics, one has `min.insync.replicas=1` and the other
 /// 2. The seed decides which, and also decides the value for the internal topics.
 #[expect(clippy::print_stdout, reason = "the test reports this value instead of asserting it")]
-fn start_cluster(network: Option<Network>, disks: &[LoopDisk], numbers: &mut SeededRng) -> Cluster {
+fn start_cluster(network: Network, disks: &[LoopDisk], numbers: &mut SeededRng) -> Cluster {
     let default = ["1", "2"][numbers.index(2)];
     let [topic_min_isr, copy_min_isr] = [["1", "2"], ["2", "1"]][numbers.index(2)];
     println!(
         "min.insync.replicas: {topic_min_isr} for {TOPIC}, {copy_min_isr} for {COPY}, otherwise {default}"
     );
     let min_isr = [("min.insync.replicas", default), ("transaction.state.log.min.isr", default)];
-    let mut cluster = Cluster::on(network, &[FAST_TIMEOUTS, &min_isr].concat());
+    let mut cluster = Cluster::on(Some(network), &[FAST_TIMEOUTS, &min_isr].concat());
     for (id, disk) in NODES.into_iter().zip(disks) {
         cluster.move_to(id, &disk.path());
     }
@@ -125,10 +123,10 @@ fn start_cluster(network: Option<Network>, disks: &[LoopDisk], numbers: &mut See
     cluster
 }
 
-fn choose_round(faults: &[Fault], numbers: &mut SeededRng) -> Round {
+fn choose_round(numbers: &mut SeededRng) -> Round {
     let mut nodes = shuffled(NODES.to_vec(), numbers);
     nodes.truncate(1 + numbers.index(NODES.len()));
-    let mut allowed = faults.to_vec();
+    let mut allowed = Fault::CHOICES.to_vec();
     let choose = |id| {
         let fault = allowed[numbers.index(allowed.len())];
         if fault.loses_data() {

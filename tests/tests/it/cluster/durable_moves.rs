@@ -22,7 +22,7 @@ fn create_and_produce(cluster: &Cluster, replicas: &[i32]) -> NumberedProducer {
 
 /// Reassigns a partition from `replicas` to broker 4 alone, which then loses power.
 fn move_to_one_broker(replicas: &[i32]) {
-    let Some(disk) = LoopDisk::new(256) else { return };
+    let disk = LoopDisk::new(256);
     let cluster = Cluster::start(&[]);
     let node = broker_beside(&cluster, 4, 1).on(&disk.path());
     // The delay keeps an fsync that starts after the reassignment from finishing before the power failure.
@@ -58,7 +58,7 @@ fn last_remaining_replica_survives_a_power_failure() {
 
 /// Runs `copy`, which replaces all fsynced copies of a log on `replicas`. The whole cluster then loses power.
 fn copy_and_cut_power(replicas: &[i32], copy: impl FnOnce(&mut Cluster)) {
-    let Some(disk) = LoopDisk::new(1024) else { return };
+    let disk = LoopDisk::new(1024);
     let mut cluster = Cluster::new(&[]);
     for id in NODES {
         cluster.move_to(id, &disk.path().join(id.to_string()));

@@ -13,7 +13,7 @@ const MORE: usize = 3_000;
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn writes_continue_while_one_disk_is_full() {
-    let Some(disk) = LoopDisk::new(512) else { return };
+    let disk = LoopDisk::new(512);
     let mut cluster = Cluster::new(&[]);
     cluster.move_to(1, &disk.path());
     cluster.start_all();

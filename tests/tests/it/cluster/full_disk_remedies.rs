@@ -82,7 +82,7 @@ resize2fs -f "$image"
 mount -o loop "$image" "$0""#;
 
 fn run_enlargement() {
-    let Some(mut small) = SmallCluster::start(&NODES, Cause::Producers, 128) else { return };
+    let mut small = SmallCluster::start(&NODES, Cause::Producers, 128);
     let bootstrap = small.cluster.bootstrap();
     small.create("orders", 4);
     let orders = read_all(&bootstrap, "orders");
@@ -101,7 +101,7 @@ fn run_enlargement() {
 }
 
 fn run_remedies(full: &[i32], cause: Cause) {
-    let Some(mut small) = SmallCluster::start(full, cause, 180) else { return };
+    let mut small = SmallCluster::start(full, cause, 180);
     let bootstrap = small.cluster.bootstrap();
     for topic in ["trimmed", "shortened", "deleted", "moved"] {
         small.create(topic, RECORDS_TO_FREE);
@@ -154,8 +154,8 @@ fn run_remedies(full: &[i32], cause: Cause) {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn healing_moves_replicas_from_full_disks_to_a_new_broker() {
-    let Some(mut small) = SmallCluster::start(&NODES, Cause::Producers, 128) else { return };
-    let Some(new_disk) = LoopDisk::new(512) else { return };
+    let mut small = SmallCluster::start(&NODES, Cause::Producers, 128);
+    let new_disk = LoopDisk::new(512);
     let bootstrap = small.cluster.bootstrap();
     let topics: Vec<String> = (0..12).map(|number| format!("orders-{number}")).collect();
     topics.iter().for_each(|topic| small.create(topic, 14));
@@ -179,9 +179,8 @@ fn healing_moves_replicas_from_full_disks_to_a_new_broker() {
 }
 
 impl SmallCluster {
-    fn start(full: &[i32], cause: Cause, mebibytes: u64) -> Option<Self> {
-        let disks = full.iter().map(|id| Some((*id, LoopDisk::new(mebibytes)?)));
-        let disks: Vec<_> = disks.collect::<Option<_>>()?;
+    fn start(full: &[i32], cause: Cause, mebibytes: u64) -> Self {
+        let disks: Vec<_> = full.iter().map(|id| (*id, LoopDisk::new(mebibytes))).collect();
         let mut cluster = Cluster::new(&[
             ("broker.heartbeat.interval.ms", "200"),
             ("offsets.topic.num.partitions", "3"),
@@ -197,7 +196,7 @@ impl SmallCluster {
         let mut client = Client::connect(&cluster.bootstrap_of(1));
         full.iter().for_each(|id| create_topic_on(&mut client, &format!("only-{id}"), &[*id]));
         create_topic(&mut client, "flood", 1, &[]);
-        Some(Self { cluster, disks, cause })
+        Self { cluster, disks, cause }
     }
 
     fn create(&self, topic: &str, records: usize) {

@@ -38,7 +38,7 @@ const TOPICS: [(&str, &[i32]); 6] = [
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
-    let [Some(healthy_disk), Some(disk)] = [512, 512].map(LoopDisk::new) else { return };
+    let [healthy_disk, disk] = [512, 512].map(LoopDisk::new);
     let [healthy_dir, hung_dir] = [&healthy_disk, &disk].map(|disk| disk.path().join("data"));
     let http = format!("127.0.0.1:{}", free_port());
     let mut cluster = Cluster::new(&[]);
@@ -109,8 +109,7 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
 #[ignore = "needs root; run ./test full"]
 fn clients_resume_when_the_only_disk_of_the_active_controller_hangs() {
     const NAMES: [&str; 2] = ["input", "output"];
-    let disks: Option<Vec<_>> = NODES.iter().map(|_| LoopDisk::new(512)).collect();
-    let Some(disks) = disks else { return };
+    let disks: Vec<_> = NODES.iter().map(|_| LoopDisk::new(512)).collect();
     let mut cluster = Cluster::new(&[("transaction.state.log.replication.factor", "3")]);
     for (id, disk) in NODES.into_iter().zip(&disks) {
         cluster.move_to(id, &disk.path());

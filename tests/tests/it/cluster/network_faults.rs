@@ -36,17 +36,17 @@ const PRODUCE_TIMEOUT_MS: i32 = 25_000;
 const ELECTION_ROUNDS: Duration = Duration::from_secs(3);
 
 /// Starts a cluster on its own network. Returns `None` without the privileges for that.
-fn start(properties: &[(&str, &str)]) -> Option<Cluster> {
+fn start(properties: &[(&str, &str)]) -> Cluster {
     let common = [
         ("barnabas.http.listeners", "http://:9644"),
         ("offsets.topic.num.partitions", "3"),
         ("transaction.state.log.num.partitions", "3"),
     ];
-    let network = Network::enter(NODES.len())?;
+    let network = Network::enter(NODES.len());
     let mut cluster = Cluster::on(Some(network), &[&common[..], properties].concat());
     cluster.start_all();
     cluster.wait_until_healthy();
-    Some(cluster)
+    cluster
 }
 
 /// Creates the topic with `leader` as its preferred leader, and starts clients that use `coordinator`.
@@ -127,7 +127,7 @@ fn wait_for_metric(node: i32, name: &str, expected: f64) {
 #[test]
 #[ignore = "needs root and kcat; run ./test full"]
 fn an_isolated_active_controller_redirects_its_clients() {
-    let Some(cluster) = start(&[]) else { return };
+    let cluster = start(&[]);
     let node = cluster.active_controller(-1);
     let mut client = Client::connect(&cluster.bootstrap_of(node));
     create_topic_on(&mut client, "single", &[node]);
@@ -172,9 +172,7 @@ fn an_isolated_active_controller_redirects_its_clients() {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn an_isolated_leader_fails_a_pending_share_acknowledgement() {
-    let Some(cluster) = start(&[("share.coordinator.state.topic.num.partitions", "1")]) else {
-        return;
-    };
+    let cluster = start(&[("share.coordinator.state.topic.num.partitions", "1")]);
     let leader = 1;
     let mut client = Client::connect(&cluster.bootstrap_of(leader));
     create_topic_on(&mut client, TOPIC, &NODES);
@@ -195,7 +193,7 @@ fn an_isolated_leader_fails_a_pending_share_acknowledgement() {
 #[test]
 #[ignore = "needs root and kcat; run ./test full"]
 fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
-    let Some(cluster) = start(&[]) else { return };
+    let cluster = start(&[]);
     let controller = cluster.active_controller(-1);
     let leader = others(controller)[0];
     let clients = start_clients(&cluster, leader, leader);
@@ -215,7 +213,7 @@ fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
 #[test]
 #[ignore = "needs root and kcat; run ./test full"]
 fn unreachable_leader_steps_down_until_the_fault_ends() {
-    let Some(cluster) = start(&[("leader.imbalance.check.interval.seconds", "1")]) else { return };
+    let cluster = start(&[("leader.imbalance.check.interval.seconds", "1")]);
     let (leader, followers) = (1, others(1));
     let clients = start_clients(&cluster, leader, leader);
 
@@ -243,7 +241,7 @@ fn unreachable_leader_steps_down_until_the_fault_ends() {
 #[test]
 #[ignore = "needs root and kcat; run ./test full"]
 fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
-    let Some(cluster) = start(&[]) else { return };
+    let cluster = start(&[]);
     let (leader, follower) = (1, 2);
     let clients = start_clients(&cluster, leader, follower);
 
@@ -264,7 +262,7 @@ fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
 #[test]
 #[ignore = "needs root and kcat; run ./test full"]
 fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
-    let Some(cluster) = start(&[]) else { return };
+    let cluster = start(&[]);
     let ends = others(cluster.active_controller(-1));
     let (leader, coordinator) = (ends[0], ends[1]);
     let clients = start_clients(&cluster, leader, coordinator);
@@ -280,7 +278,7 @@ fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
 fn a_new_client_leaves_an_isolated_bootstrap_broker() {
     use rdkafka::producer::{BaseProducer, Producer as _};
 
-    let Some(cluster) = start(&[]) else { return };
+    let cluster = start(&[]);
     let node = cluster.active_controller(-1);
     let transactional_id = key_coordinated_by(&cluster, TRANSACTION_KEY_TYPE, node);
     create_topic_on(&mut Client::connect(&cluster.bootstrap_of(node)), "single", &[node]);

@@ -37,8 +37,8 @@ struct Epochs {
 }
 
 impl SlowCluster {
-    fn start() -> Option<Self> {
-        let disks: Vec<_> = NODES.iter().map(|_| SlowDisk::new(1024)).collect::<Option<_>>()?;
+    fn start() -> Self {
+        let disks: Vec<_> = NODES.iter().map(|_| SlowDisk::new(1024)).collect();
         let mut cluster = Cluster::new(&[("group.initial.rebalance.delay.ms", "0")]);
         for (id, disk) in NODES.into_iter().zip(&disks) {
             cluster.move_to(id, &disk.path());
@@ -47,7 +47,7 @@ impl SlowCluster {
         let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), UNRELATED, 3, &[]);
         let clients = DefaultClients::start(&cluster.bootstrap(), UNRELATED, 3);
         cluster.wait_until_healthy();
-        Some(Self { disks, cluster, clients })
+        Self { disks, cluster, clients }
     }
 
     fn limit(&mut self, limits: DiskLimits) {
@@ -75,7 +75,7 @@ impl SlowCluster {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn a_large_flush_on_all_nodes_causes_no_election() {
-    let Some(slow) = SlowCluster::start() else { return };
+    let slow = SlowCluster::start();
     slow.assert_stable(|slow| {
         let burst = Burst::get();
         slow.limit(burst.limits);
@@ -90,14 +90,14 @@ fn other_fsyncs_overtake_a_large_flush() {
     let mut burst = Burst::get();
     burst.limits.bytes_per_second = rounds(8_000_000, 20_000_000) as u64;
     // The kernel's periodic writeback, which is not paced, can spoil an attempt.
-    let is_paced = |_| longest_queue(&burst).is_none_or(|bytes| bytes < burst.flushed_bytes / 2);
+    let is_paced = |_| longest_queue(&burst) < burst.flushed_bytes / 2;
     assert!((0..6).any(is_paced));
 }
 
 /// Sends a burst to a single node, and returns the most bytes that the disk wrote during one fsync of another file.
 #[expect(clippy::print_stdout, reason = "the measurement is reported, not asserted")]
-fn longest_queue(burst: &Burst) -> Option<u64> {
-    let mut disk = SlowDisk::new(1024)?;
+fn longest_queue(burst: &Burst) -> u64 {
+    let mut disk = SlowDisk::new(1024);
     let node = Node::new().on(&disk.path()).with("barnabas.durability", "kafka");
     let node = node.with("group.initial.rebalance.delay.ms", "0");
     let mut broker = node.start();
@@ -119,13 +119,13 @@ fn longest_queue(burst: &Burst) -> Option<u64> {
     print_longest_stall(clients, start);
     println!("An fsync waited behind at most {longest_queue} bytes");
     assert!(!broker.process().output().contains(HUNG));
-    Some(longest_queue)
+    longest_queue
 }
 
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn slow_fsyncs_on_all_nodes_cause_no_election() {
-    let Some(slow) = SlowCluster::start() else { return };
+    let slow = SlowCluster::start();
     slow.assert_stable(|slow| {
         let mut admin = Client::connect(&slow.cluster.bootstrap_of(1));
         slow.limit(fsyncs_take(Duration::from_secs(5)));
@@ -149,7 +149,7 @@ fn slow_fsyncs_on_all_nodes_cause_no_election() {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn a_controller_is_elected_although_a_vote_takes_longer_than_the_election_timeout() {
-    let Some(mut slow) = SlowCluster::start() else { return };
+    let mut slow = SlowCluster::start();
     let old = slow.cluster.active_controller(-1);
     for (_, disk) in NODES.iter().zip(&mut slow.disks).filter(|(id, _)| **id != old) {
         disk.limit(fsyncs_take(Duration::from_millis(2_400)));
@@ -163,7 +163,7 @@ fn a_controller_is_elected_although_a_vote_takes_longer_than_the_election_timeou
 #[ignore = "needs root; run ./test full"]
 fn leadership_leaves_a_hung_disk_only_for_a_healthier_one() {
     let mut cluster = Cluster::new(&[("min.insync.replicas", "1"), ("log.flush.interval.ms", "1")]);
-    let [Some(first), Some(second)] = [256; 2].map(SlowDisk::new) else { return };
+    let [first, second] = [256; 2].map(SlowDisk::new);
     let mut disks = [first, second];
     // Node 2 has the longer timeout, so it is only slow when node 1 reports a hang.
     for ((id, timeout_ms), disk) in [(1, "4000"), (2, "3600000")].into_iter().zip(&disks) {

@@ -1,9 +1,9 @@
 //! Overlapping failures after which no replica is known to be complete (unclean recovery, KIP-966).
 
-use std::io::ErrorKind;
 use std::process::Command;
 
 use storage::files::running_marker;
+use storage::platform;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::disk::LoopDisk;
@@ -49,7 +49,7 @@ fn remove_running_marker(cluster: &Cluster, id: i32) {
 
 /// Node 1 is stopped, node 2 loses power, and node 3 has every record but returns last.
 fn power_failure_while_a_node_is_down(min_insync_replicas: &str) {
-    let Some(disk) = LoopDisk::new(256) else { return };
+    let disk = LoopDisk::new(256);
     let mut cluster = Cluster::new(&[("min.insync.replicas", min_insync_replicas)]);
     cluster.move_to(2, &disk.path());
     cluster.start_all();
@@ -106,12 +106,7 @@ fn partitions_recover_after_all_nodes_are_killed_and_one_loses_its_disk() {
 #[ignore = "needs Linux 6.8; run ./test full"]
 fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
     let probe = tempfile::tempdir().expect("a temporary directory");
-    if running_marker::write(probe.path(), 0)
-        .is_err_and(|error| error.kind() == ErrorKind::Unsupported)
-    {
-        println!("SKIPPED: this kernel or file system does not support the running marker");
-        return;
-    }
+    platform::boot_and_mount_id(probe.path()).expect("the running marker needs Linux 6.8");
     let mut cluster = Cluster::start(&[]);
     let mut load = create_and_produce(&cluster);
     cluster.stop(1);

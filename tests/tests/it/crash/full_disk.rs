@@ -28,7 +28,7 @@ use tests::topics::{create_topic, try_create_topic};
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn recovers_from_a_full_disk_without_a_restart() {
-    let Some(disk) = LoopDisk::new(256) else { return };
+    let disk = LoopDisk::new(256);
     let node = Node::new().on(&disk.path()).with("num.partitions", "3");
     let mut broker = node.start();
     let mut load = NumberedProducer::new(&node.bootstrap(), "full", 3);
@@ -84,7 +84,7 @@ const FORTY_MEGABYTES: Load = Load {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn deleting_data_recovers_a_full_disk() {
-    let Some(disk) = LoopDisk::new(256) else { return };
+    let disk = LoopDisk::new(256);
     let node = Node::new().on(&disk.path());
     let mut broker = node.start();
     let bootstrap = node.bootstrap();
@@ -125,7 +125,7 @@ fn deleting_data_recovers_a_full_disk() {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn starts_on_a_full_disk_after_repeated_power_failures() {
-    let Some(disk) = LoopDisk::new(128) else { return };
+    let disk = LoopDisk::new(128);
     let node = Node::new().on(&disk.path());
     let mut broker = node.start();
     let bootstrap = node.bootstrap();

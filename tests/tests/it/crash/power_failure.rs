@@ -25,9 +25,9 @@ struct Machine {
 }
 
 impl Machine {
-    fn new(change: impl FnOnce(Node) -> Node) -> Option<Self> {
-        let disk = LoopDisk::new(DISK_MEBIBYTES)?;
-        Some(Self { node: change(Node::new().on(&disk.path())), disk })
+    fn new(change: impl FnOnce(Node) -> Node) -> Self {
+        let disk = LoopDisk::new(DISK_MEBIBYTES);
+        Self { node: change(Node::new().on(&disk.path())), disk }
     }
 
     /// Simulates a power failure and restarts the broker.
@@ -52,7 +52,7 @@ fn run_power_failures<L>(
 ) {
     let mut left = rounds(10, 150);
     while left > 0 {
-        let Some(machine) = Machine::new(&change) else { return };
+        let machine = Machine::new(&change);
         let mut broker = machine.node.start();
         let mut load = init(&machine.node);
         for _ in 0..left.min(FAILURES_PER_DISK) {

@@ -3,23 +3,14 @@
 use std::process::Command;
 use tests::environment::{barnabas_binary, workspace};
 
-/// The exit code of `tests/container/engine` if no engine is available.
-const NO_ENGINE: i32 = 77;
-
 /// Runs a script with a Docker engine and asserts that it succeeds. The script's path is relative to the workspace, and
-/// `BARNABAS_BIN` names the binary under test. Without an engine, the test is skipped unless `CI` is `true`.
-#[expect(clippy::print_stdout, reason = "it reports a skipped test")]
+/// `BARNABAS_BIN` names the binary under test.
 pub(super) fn run_with_engine(script: &str, arguments: &[&str]) {
     let mut command = Command::new(workspace().join("tests/container/engine"));
     command.arg(workspace().join(script)).args(arguments).env("BARNABAS_BIN", barnabas_binary());
     let output = command.output().expect("bash is installed");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let log = text(&output.stdout) + &text(&output.stderr);
-    let must_run = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    if output.status.code() == Some(NO_ENGINE) && !must_run {
-        println!("SKIPPED, the container was not tested: {log}");
-        return;
-    }
     assert!(output.status.success(), "{log}");
 }
 

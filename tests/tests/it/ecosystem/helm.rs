@@ -4,19 +4,10 @@
 use std::process::Command;
 use tests::environment::{barnabas_binary, workspace};
 
-/// The exit code of `tests/kubernetes/run` if it cannot create namespaces.
-const NOT_ROOT: i32 = 77;
-
-#[expect(clippy::print_stdout, reason = "it reports a skipped test")]
 fn run(scenario: &str) {
     let mut command = Command::new(workspace().join("tests/kubernetes/run"));
     let output = command.arg(barnabas_binary()).arg(scenario).output().expect("bash is installed");
     let log = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    let must_run = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    if output.status.code() == Some(NOT_ROOT) && !must_run {
-        println!("SKIPPED, the chart was not tested: {log}");
-        return;
-    }
     assert!(output.status.success(), "{log}");
 }
 

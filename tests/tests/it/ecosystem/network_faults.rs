@@ -29,7 +29,7 @@ fn wait_for_leaders(cluster: &Cluster, observer: i32, is_expected: impl Fn(i32) 
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn java_clients_leave_an_isolated_broker_and_an_unreachable_leader() {
-    let Some(network) = Network::enter(NODES.len()) else { return };
+    let network = Network::enter(NODES.len());
     let properties = [("leader.imbalance.check.interval.seconds", "1")];
     let mut cluster = Cluster::on(Some(network), &properties);
     cluster.start_all();

@@ -3,19 +3,11 @@
 use std::process::Command;
 use tests::environment::{barnabas_binary, workspace};
 
-/// The exit code of `tests/packages/scenario` if this machine cannot run a container.
-const NO_CONTAINER: i32 = 77;
-
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn packages_run_under_systemd_and_keep_data_and_config() {
     let mut command = Command::new(workspace().join("tests/packages/scenario"));
     let output = command.arg(barnabas_binary()).output().expect("bash is installed");
     let log = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    let must_run = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    if output.status.code() == Some(NO_CONTAINER) && !must_run {
-        println!("SKIPPED, the packages were not tested: {log}");
-        return;
-    }
     assert!(output.status.success(), "{log}");
 }

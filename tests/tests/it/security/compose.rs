@@ -66,7 +66,7 @@ fn barnabas(directory: &Path, args: &str) -> ToolOutput {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn secure_compose_cluster_requires_the_admin_password() {
-    let Some(network) = Network::enter(3) else { return };
+    let network = Network::enter(3);
     let file = fs::read_to_string(workspace().join("docker-compose.secure.yml")).unwrap();
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();

@@ -126,10 +126,6 @@ fn an_unresolved_reference_in_a_static_password_prevents_startup() {
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn a_command_sends_no_file_to_a_server_in_another_mount_namespace() {
-    if !output_of(Command::new("unshare").args(["--mount", "true"]), "").success {
-        println!("SKIPPED: creating a mount namespace requires root");
-        return;
-    }
     let host = tempfile::tempdir().unwrap();
     fs::write(host.path().join("private"), "node-secret").unwrap();
     let reference = format!("password=\"${{dir:{}:private}}\"", host.path().display());

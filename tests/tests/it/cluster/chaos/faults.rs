@@ -36,19 +36,24 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// Returns the faults that this machine can inject. Kills and clean shutdowns appear twice, because their overlap
+    /// The faults that a round chooses from. Kills and clean shutdowns appear twice, because their overlap
     /// with a power failure tests the choice of the next leader.
-    pub(super) fn available(has_network: bool, has_disks: bool) -> Vec<Self> {
-        use Fault::*;
-        let mut faults = vec![Kill, Kill, Stop, Stop, Freeze, Wipe, Clock];
-        if has_disks {
-            faults.extend([PowerFailure, PowerFailure, HungDisk]);
-        }
-        if has_network {
-            faults.extend([CutOff, Isolate, DropPackets, SlowDown]);
-        }
-        faults
-    }
+    pub(super) const CHOICES: [Self; 14] = [
+        Self::Kill,
+        Self::Kill,
+        Self::Stop,
+        Self::Stop,
+        Self::Freeze,
+        Self::Wipe,
+        Self::Clock,
+        Self::PowerFailure,
+        Self::PowerFailure,
+        Self::HungDisk,
+        Self::CutOff,
+        Self::Isolate,
+        Self::DropPackets,
+        Self::SlowDown,
+    ];
 
     pub(super) fn loses_data(self) -> bool {
         matches!(self, Self::Wipe | Self::PowerFailure)
