@@ -1,4 +1,4 @@
-//! A fake wall clock for one process, which can jump while the process runs.
+//! A fake wall clock for one process, which can jump while the process runs. It can be set only on Linux.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -32,8 +32,9 @@ impl Clock {
     /// Sets the offset from the real time, in seconds.
     ///
     /// # Panics
-    /// If the temporary file cannot be written.
+    /// If the temporary file cannot be written, or if the offset is not 0 and the system is not Linux.
     pub fn set(&self, seconds: i64) {
+        assert!(seconds == 0 || cfg!(target_os = "linux"), "setting a clock needs Linux");
         let file: &File = self.shift.as_file();
         file.write_all_at(&seconds.to_ne_bytes(), 0).expect("a temporary file can be written");
     }
@@ -41,6 +42,9 @@ impl Clock {
     /// Returns the command prefix that runs a process with this clock.
     #[must_use]
     pub fn runner(&self) -> Vec<String> {
+        if !cfg!(target_os = "linux") {
+            return Vec::new();
+        }
         let library = format!("LD_PRELOAD={}", library().display());
         vec!["env".to_owned(), library, format!("CLOCK_SHIFT={}", self.shift.path().display())]
     }

@@ -5,10 +5,7 @@
 //! with the processes that hold the namespaces. It needs root.
 
 use std::fs::File;
-use std::os::fd::AsFd;
 use std::process::Command;
-
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::process::Process;
 use crate::tool::output_of;
@@ -158,9 +155,18 @@ impl Namespace {
 }
 
 /// Moves this thread, and the processes that it starts later, into a namespace.
+#[cfg(target_os = "linux")]
 fn enter(namespace: &File) {
+    use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+    use std::os::fd::AsFd;
+
     move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
         .expect("failed to enter the network namespace");
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enter(_namespace: &File) {
+    panic!("network namespaces need Linux");
 }
 
 fn ip(arguments: &str) {

@@ -1,6 +1,6 @@
 //! A child process whose output lines can be awaited.
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -36,6 +36,7 @@ impl Process {
     /// If the program cannot be started.
     #[must_use]
     pub fn start(name: &str, command: &mut Command) -> Self {
+        raise_open_file_limit();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command
             .spawn()
@@ -159,6 +160,13 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Raises the soft limit of this process. Concurrent tests exceed the default, which is 256 on macOS.
+fn raise_open_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = storage::platform::open_files_max(limit.maximum);
+    setrlimit(Resource::Nofile, limit).expect("a soft limit may be raised");
 }
 
 /// Reads a stream line by line into the shared output until it is closed.

@@ -44,14 +44,10 @@ impl Service {
         Self { directory, address: format!("127.0.0.1:{port}"), http, variables: all }
     }
 
-    fn launch_by(&self, runner: &[&str]) -> Process {
-        let mut command = Command::new("env");
-        command.arg("-i").args(&self.variables).args(runner).arg(barnabas_binary()).arg("server");
-        Process::start("barnabas", &mut command)
-    }
-
     fn launch(&self) -> Process {
-        self.launch_by(&[])
+        let mut command = Command::new("env");
+        command.arg("-i").args(&self.variables).arg(barnabas_binary()).arg("server");
+        Process::start("barnabas", &mut command)
     }
 
     fn start(&self) -> Process {
@@ -298,15 +294,18 @@ fn cub_waits_for_the_brokers() {
 
 #[test]
 fn an_unwritable_volume_names_the_variable_the_user_and_the_fix() {
-    // Without its capabilities, root is subject to the permission bits.
     let user = rustix::process::geteuid();
-    let runner = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"];
-    let runner = if user.is_root() { &runner[..] } else { &[] };
+    // Root ignores the permission bits, unless this thread's children start without capabilities.
+    #[cfg(target_os = "linux")]
+    if user.is_root() {
+        use rustix::thread::{CapabilitiesSecureBits, set_capabilities_secure_bits};
+        set_capabilities_secure_bits(CapabilitiesSecureBits::NO_ROOT).unwrap();
+    }
     for mode in [0o555, 0o000] {
         let service = Service::new(&[]);
         let volume = service.directory.path();
         std::fs::set_permissions(volume, std::fs::Permissions::from_mode(mode)).unwrap();
-        let mut process = service.launch_by(runner);
+        let mut process = service.launch();
         let status = process.wait_for_end();
         std::fs::set_permissions(volume, std::fs::Permissions::from_mode(0o700)).unwrap();
         assert_eq!(status.code(), Some(1), "{}", process.output());

@@ -101,8 +101,8 @@ fn end_offsets(client: &mut Client) -> Vec<(i16, i64)> {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn serves_more_partitions_than_file_descriptors() {
-    let limit = format!("--nofile={LIMIT}:{LIMIT}");
-    let node = Node::new().run_by(&["prlimit", &limit]);
+    let limit = format!(r#"ulimit -n {LIMIT} && exec "$@""#);
+    let node = Node::new().run_by(&["sh", "-c", &limit, "sh"]);
     let mut broker = node.start();
     let mut client = Client::connect(&node.bootstrap());
     // The records are from 1970, so retention would delete them if the test lasted until its first check.

@@ -170,10 +170,6 @@ fn serves_clients_despite_ten_thousand_idle_connections() {
     let node = Node::new();
     let mut broker = node.start();
     let before = resident_kib(&mut broker);
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    let raised = rustix::process::Rlimit { current: limit.maximum, maximum: limit.maximum };
-    rustix::process::setrlimit(rustix::process::Resource::Nofile, raised)
-        .expect("a soft limit may be raised");
     let mut held = Vec::new();
     for number in 0..10_000_usize {
         let mut stream = connect(&broker);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tests::barnabas::Node;
 use tests::environment::{barnabas_binary, workspace};
-use tests::tool::output_of;
+use tests::process::Process;
 
 /// Returns the fenced code blocks of a Markdown page that have this language tag.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
@@ -22,12 +22,14 @@ fn run_walkthrough(page: &str) {
     let node = Node::new();
     let broker = node.start();
 
-    let script = format!("set -e\n{}", blocks(&page, "sh").concat());
+    let script = format!("set -e\nexec >stdout\n{}", blocks(&page, "sh").concat());
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
-    let mut bash = Command::new("timeout");
-    bash.args(["120", "bash", "-c", &script]).current_dir(directory.path()).env("PATH", path);
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &script]).current_dir(directory.path()).env("PATH", path);
     // Other tests run nodes on this machine too.
-    let output = output_of(bash.env("BARNABAS_BOOTSTRAP", node.bootstrap()), "").ok();
+    let mut bash = Process::start("bash", bash.env("BARNABAS_BOOTSTRAP", node.bootstrap()));
+    assert!(bash.wait_for_end().success(), "{}", bash.output());
+    let output = fs::read_to_string(directory.path().join("stdout")).unwrap();
     let shown = blocks(&page, "text");
     assert!(!shown.is_empty());
     for text in shown {

@@ -111,6 +111,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for a limit above 10,240")]
     fn raises_soft_limit_to_hard_limit() {
         let raised = raise_open_files();
         assert_eq!(raised, getrlimit(Resource::Nofile).maximum);

@@ -267,7 +267,7 @@ mod tests {
         assert_eq!(log_dirs("/var/lib/kafka/data"), Some("/var/lib/kafka/data"));
         assert_eq!(log_dirs("/bitnami/kafka"), Some("/bitnami/kafka/data"));
         assert_eq!(log_dirs("/var/lib/barnabas"), None);
-        assert!(is_mounted(Path::new("/proc")));
-        assert!(!is_mounted(Path::new("/proc/self")));
+        assert!(is_mounted(Path::new("/dev")));
+        assert!(!is_mounted(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")));
     }
 }

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use rustix::fs::{Advice, fadvise};
 
 use super::clients::VALUE;
 use super::topics::{BACKLOG, segments};
@@ -50,10 +49,18 @@ pub(super) fn load(log_dirs: &[PathBuf]) {
 }
 
 /// Evicts the backlog from the page cache.
+#[cfg(target_os = "linux")]
 pub(super) fn evict(log_dirs: &[PathBuf]) {
+    use rustix::fs::{Advice, fadvise};
+
     for_each_segment(log_dirs, |file| {
         fadvise(file, 0, None, Advice::DontNeed).expect("failed to evict a segment");
     });
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn evict(_log_dirs: &[PathBuf]) {
+    panic!("evicting a file from the page cache needs Linux");
 }
 
 fn for_each_segment(log_dirs: &[PathBuf], action: impl Fn(&File)) {

@@ -67,7 +67,7 @@ fn a_restored_node_revives_no_key_transaction_or_cancelled_record() {
     }
     let (data, backup) = (cluster.data_of(3), cluster.directory_of(3).join("backup"));
     cluster.stop(3);
-    let _ = output_of(Command::new("cp").arg("-aT").args([&data, &backup]), "").ok();
+    let _ = output_of(Command::new("cp").arg("-a").arg(data.join(".")).arg(&backup), "").ok();
     cluster.start_all();
 
     assert_eq!(retry_transient(|| transaction.end(&mut client, 5, false)), 0);

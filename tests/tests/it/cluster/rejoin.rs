@@ -44,7 +44,7 @@ fn assert_rejoined(cluster: &mut Cluster, id: i32, records: &str) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    let _ = output_of(Command::new("cp").arg("-aT").args([from, to]), "").ok();
+    let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
 }
 
 #[test]

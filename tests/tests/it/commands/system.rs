@@ -42,7 +42,7 @@ fn bench_reports_results_and_cleans_up() {
 #[test]
 fn generates_completions_and_man_pages() {
     let script = r#"
-        source <("$0" completions bash)
+        eval "$("$0" completions bash)"
         COMP_WORDS=(barnabas topic cre) COMP_CWORD=2
         _barnabas barnabas cre topic
         echo "${COMPREPLY[@]}"

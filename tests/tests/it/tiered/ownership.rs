@@ -16,7 +16,7 @@ const ORDERS: Partition<'_> = ("orders", 0);
 const ROLLED_BACK: &str = "is newer than this cluster's metadata";
 
 fn copy(from: &Path, to: &Path) {
-    let _ = output_of(Command::new("cp").arg("-aT").args([from, to]), "").ok();
+    let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
 }
 
 /// Waits until retention has run on the broker, by watching it delete the records of a new topic that is not tiered.

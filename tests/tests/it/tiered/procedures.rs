@@ -21,7 +21,7 @@ mod takeover;
 const ORDERS: Partition<'_> = ("orders", 0);
 
 fn copy(from: &Path, to: &Path) {
-    let _ = output_of(Command::new("cp").arg("-aT").args([from, to]), "").ok();
+    let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
 }
 
 fn restore(bootstrap: &str, bucket: &TestBucket, options: &str) -> ToolOutput {
