@@ -103,6 +103,8 @@ impl TestBucket {
         properties.push(("barnabas.tier.endpoint", endpoint.clone()));
         root.endpoint = Some(endpoint);
         let mut bucket = Self { server: None, root: Some(root), directory, properties };
+        // A download may take longer than the timeout for startup.
+        let _ = output_of(&mut bucket.script(&["install", server]), "").ok();
         let process = Process::start(server, &mut bucket.script(&["serve", server]));
         let _ = process.wait_for_line("the bucket is ready");
         bucket.server = Some(process);

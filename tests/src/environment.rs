@@ -1,9 +1,9 @@
 //! Paths of the target directory, the broker binary and Kafka's jars.
 //!
-//! A missing prerequisite fails the test with a message that names the command to run. The test is not skipped, so that
-//! it cannot appear to have passed.
+//! Jars are downloaded when a test first uses them. Any other missing prerequisite fails the test.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Returns the workspace root.
 #[must_use]
@@ -54,13 +54,10 @@ pub fn flink() -> String {
 }
 
 fn class_path(set: &str) -> String {
-    let dir = target().join(format!("kafka-{set}"));
-    assert!(
-        dir.join(".complete").is_file(),
-        "{} is missing: run tests/java/fetch-jars {set}",
-        dir.display()
-    );
-    format!("{}/*", dir.display())
+    let mut fetch = Command::new(workspace().join("tests/java/fetch-jars"));
+    let output = fetch.arg(set).output().expect("bash is installed");
+    assert!(output.status.success(), "cannot download the jars: {output:?}");
+    format!("{}/kafka-{set}/*", target().display())
 }
 
 /// Returns the number of test iterations: `long` if `BARNABAS_LONG` is set, and otherwise `short`.
