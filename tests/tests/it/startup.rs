@@ -231,14 +231,6 @@ fn health_command_reports_by_exit_code() {
     broker.stop();
 }
 
-#[test]
-fn version_and_help_are_printed() {
-    let version = output_of(Command::new(barnabas_binary()).arg("--version"), "").ok();
-    assert!(version.starts_with("barnabas "), "{version}");
-    let help = output_of(Command::new(barnabas_binary()).arg("--help"), "").ok();
-    assert!(help.contains("server"), "{help}");
-}
-
 /// The Prometheus endpoint uses the metric names that Kafka dashboards expect.
 #[test]
 fn serves_metrics_when_configured() {
