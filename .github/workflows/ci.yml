@@ -19,10 +19,10 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        suite: [default, ecosystem]
+        command: [.ci/run, ./test ecosystem]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
-    # The job runs as root on Debian so that `./test` can install its dependencies. The container is
+    # The job runs as root on Debian so that `./test full` can install its dependencies. The container is
     # privileged because the tests mount disks to simulate power failures and start a Docker engine.
     container:
       image: rust:1.95.0-bookworm
@@ -36,16 +36,16 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add rustfmt clippy
       # The tests of the release artifacts and of MinIO need micromamba and npm. `tests/clients/run` installs its own Go.
-      - if: matrix.suite == 'ecosystem'
+      - if: matrix.command == './test ecosystem'
         uses: mamba-org/setup-micromamba@v2.0.4
         with:
           init-shell: none
           generate-run-shell: false
-      - if: matrix.suite == 'ecosystem'
+      - if: matrix.command == './test ecosystem'
         uses: actions/setup-node@v6.0.0
         with:
           node-version: 24
-      - run: ./test ${{ matrix.suite }}
+      - run: ${{ matrix.command }}
 
   # The counts in `tests/instructions.txt` are for this architecture and this compiler.
   instructions:
@@ -61,7 +61,7 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test instructions
 
-  # macOS is supported only for development, so this job is a smoke test.
+  # macOS is supported only for development, and `./test full` needs Linux.
   macos:
     if: github.event_name != 'schedule'
     runs-on: macos-15
@@ -69,8 +69,9 @@ jobs:
     steps:
       - uses: actions/checkout@v6.0.2
       - run: rustup default 1.95.0
-      - run: cargo build --locked
-      - run: tests/release/quick-start README.md "$PWD/target/debug/barnabas"
+      - run: rustup component add rustfmt clippy
+      - run: /bin/bash ./test
+      - run: tests/release/quick-start README.md "$PWD/target/ci/barnabas"
 
   fuzz:
     if: github.event_name == 'schedule'
@@ -98,7 +99,8 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test advisories
 
-  # Checks that the project builds with the minimum supported Rust version (`rust-version` in Cargo.toml).
+  # Checks that the project builds with the minimum supported Rust version (`rust-version` in Cargo.toml),
+  # and without protoc.
   stated-rust-version:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -108,4 +110,4 @@ jobs:
         run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
           rustup toolchain install "$version" --profile minimal
-          cargo "+$version" build --locked
+          PROTOC=/bin/false cargo "+$version" build --locked
