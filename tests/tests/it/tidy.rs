@@ -3,6 +3,7 @@
 mod dependencies;
 mod ignored;
 mod lexer;
+mod line_endings;
 mod modules;
 mod names;
 
