@@ -80,10 +80,10 @@ impl Service {
         topics
     }
 
-    /// Returns the response of `/readyz`.
-    fn readiness(&self) -> String {
+    /// Returns the HTTP response for `path`.
+    fn get(&self, path: &str) -> String {
         let mut stream = TcpStream::connect(&self.http).unwrap();
-        write!(stream, "GET /readyz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
         response
@@ -202,12 +202,12 @@ fn a_broker_is_not_ready_while_a_topic_waits_for_other_brokers() {
     assert_eq!(first.topics(), ["local:1:1"]);
     let _ = first.run("health").ok();
     let _ = first.run("health --ready").failed();
-    assert_contains(&first.readiness(), &["HTTP/1.1 503", "barnabas.create.topics"]);
+    assert_contains(&first.get("/readyz"), &["HTTP/1.1 503", "barnabas.create.topics"]);
 
     let mut second = Service::new(&quorum);
     second.variables.extend(["KAFKA_PROCESS_ROLES=broker", "KAFKA_NODE_ID=2"].map(String::from));
     let _second = second.start();
-    wait_until("the broker is ready", || first.readiness().contains("200 OK").then_some(()));
+    wait_until("the broker is ready", || first.get("/readyz").contains("200 OK").then_some(()));
     assert_eq!(first.topics(), ["local:1:1", "replicated:2:2"]);
     let _ = first.run("health --ready").ok();
 }
@@ -222,7 +222,7 @@ fn initial_topics_exist_for_the_first_client_and_survive_a_restart() {
     let mut process = service.launch();
     wait_until("the port is open", || TcpStream::connect(&service.address).ok());
     assert_eq!(service.topics(), ["orders:3:1", "plain:4:1", "users:1:1"]);
-    assert_contains(&service.readiness(), &["200 OK"]);
+    assert_contains(&service.get("/readyz"), &["200 OK"]);
     assert_contains(&service.run("topic describe users").ok(), &["compact,delete"]);
     assert!(process.terminate().success());
     assert!(!process.output().contains("[KafkaServer id="), "{}", process.output());
@@ -313,4 +313,12 @@ fn an_unwritable_volume_names_the_variable_the_user_and_the_fix() {
         let (named, fix) = (format!("user ID {user} "), format!("chown -R {user}:"));
         assert_contains(&process.output(), &["KAFKA_LOG_DIRS", "log.dirs", &named, &fix]);
     }
+}
+
+#[test]
+fn metrics_can_be_disabled() {
+    let service = Service::new(&["BARNABAS_HTTP_METRICS_ENABLE=false"]);
+    let _process = service.start();
+    assert_contains(&service.get("/metrics"), &["HTTP/1.1 404", "barnabas.http.metrics.enable"]);
+    assert_contains(&service.get("/healthz"), &["200 OK"]);
 }

@@ -389,6 +389,8 @@ pub struct HttpConfig {
     pub listeners: Vec<Endpoint>,
     /// Whether the listeners were configured explicitly. If so, startup fails when they cannot be bound.
     pub is_explicit: bool,
+    /// Whether `/metrics` is served. If not, no response to an unauthenticated client names a topic or a group.
+    pub serves_metrics: bool,
     /// Additional host names by which browsers reach this node.
     pub names: Vec<String>,
     /// Whether console users may make changes, even without authentication.

@@ -526,6 +526,7 @@ impl<'a> Reader<'a> {
         Ok(HttpConfig {
             listeners: addresses?,
             is_explicit: self.layers.get(HTTP).is_some(),
+            serves_metrics: self.flag("barnabas.http.metrics.enable"),
             names: self.list("barnabas.http.names").unwrap_or_default(),
             allows_changes: self.flag("barnabas.http.write"),
             registry: self.registry()?,

@@ -5,13 +5,17 @@ use std::time::Instant;
 
 use axum::extract::State;
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse as _, Response};
 use broker_common::prometheus::exposition;
 use broker_server::broker::Broker;
 
-pub(super) async fn metrics(State(broker): State<Arc<Broker>>) -> impl IntoResponse {
+pub(super) async fn metrics(State(broker): State<Arc<Broker>>) -> Response {
+    if !broker.config().http.serves_metrics {
+        let message = "metrics are disabled; set barnabas.http.metrics.enable=true to serve them\n";
+        return (StatusCode::NOT_FOUND, message).into_response();
+    }
     let text = broker.metrics().scrape(Instant::now());
-    ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], text)
+    ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], text).into_response()
 }
 
 /// The liveness probe. It always succeeds, so that a node is not restarted while it waits for other nodes.
@@ -23,6 +27,9 @@ pub(super) async fn health() -> &'static str {
 pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, String) {
     match broker.check_ready() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
+        Err(reason) if !broker.config().http.serves_metrics => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
+        }
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", reason.with_example())),
     }
 }

@@ -49,6 +49,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \
          all interfaces. https://host:port uses ssl.keystore.location or \
          listener.name.https.ssl.keystore.location. An empty list disables HTTP."),
+    boolean("barnabas.http.metrics.enable").default("true").implemented(
+        "Whether the HTTP listeners serve /metrics, which needs no authentication and names topics and \
+         groups. If false, /readyz names no partition either."),
     list("barnabas.http.names").default("").implemented(
         "Additional hostnames under which browsers reach the web console, such as that of a \
          reverse proxy. IP addresses, localhost and the hosts of advertised.listeners are always \
