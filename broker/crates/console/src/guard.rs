@@ -42,6 +42,17 @@ pub(super) async fn guard(
     response
 }
 
+/// Applies [`guard`] to the monitoring endpoints, which name topics, unless `barnabas.http.listeners` is set. An operator
+/// who sets it may scrape the node under any name.
+pub(super) async fn guard_default_listener(
+    State(broker): State<Arc<Broker>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_explicit = broker.config().http.is_explicit;
+    if is_explicit { next.run(request).await } else { guard(State(broker), request, next).await }
+}
+
 /// Returns the reason to reject a request, if there is one.
 fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());

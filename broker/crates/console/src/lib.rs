@@ -81,8 +81,9 @@ fn router(state: HttpState) -> Router {
     let guarded = console.layer(from_fn_with_state(state.clone(), guard::guard));
     Router::new()
         .route("/metrics", get(probes::metrics))
-        .route("/healthz", get(probes::health))
         .route("/readyz", get(probes::readiness))
+        .route_layer(from_fn_with_state(state.clone(), guard::guard_default_listener))
+        .route("/healthz", get(probes::health))
         .merge(guarded)
         .with_state(state)
 }
