@@ -1,10 +1,9 @@
 //! Startup warnings for cluster configs that are valid but cause problems later.
 
-use std::net::IpAddr;
-
 use broker_common::internal_topics::replication_warnings;
 
 use super::BrokerConfig;
+use super::listeners::is_loopback;
 
 pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
     let quorum = &config.controller.quorum;
@@ -28,10 +27,6 @@ pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
         ));
     }
     advice
-}
-
-fn is_loopback(host: &str) -> bool {
-    host.parse().map_or(host == "localhost", |ip: IpAddr| ip.is_loopback())
 }
 
 #[cfg(test)]

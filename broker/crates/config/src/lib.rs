@@ -18,6 +18,7 @@ pub mod env;
 mod error;
 mod group_protocols;
 pub mod hint;
+mod image_console;
 mod initial_topics;
 mod jaas;
 mod listener_keys;
@@ -389,6 +390,8 @@ pub struct HttpConfig {
     pub listeners: Vec<Endpoint>,
     /// Whether the listeners were configured explicitly. If so, startup fails when they cannot be bound.
     pub is_explicit: bool,
+    /// Whether the node runs in the container image, where browsers reach it only through a published port.
+    pub in_image: bool,
     /// Whether `/metrics` is served. If not, no response to an unauthenticated client names a topic or a group.
     pub serves_metrics: bool,
     /// Additional host names by which browsers reach this node.
@@ -414,11 +417,12 @@ impl BrokerConfig {
     /// # Errors
     /// [`ConfigError`] for the first config that is invalid or unsupported.
     pub fn load(sources: &Sources) -> Result<LoadedConfig, ConfigError> {
-        let load::Merged { mut settings, cluster_id, format_args, notes, mut warnings } =
+        let load::Merged { mut settings, cluster_id, format_args, notes, mut warnings, in_image } =
             sources.merge()?;
         check::validate_values(&settings, &mut warnings)?;
         load::mirror_node_id(&mut settings);
-        let mut layers = Layers { static_configs: Arc::new(settings), ..Layers::default() };
+        let mut layers =
+            Layers { static_configs: Arc::new(settings), in_image, ..Layers::default() };
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
         if layers.get("log.dirs").or(layers.get("log.dir")).is_none() {
             let default = "/tmp/kafka-logs, which may be erased when the machine restarts";
@@ -426,6 +430,12 @@ impl BrokerConfig {
                 .push(format!("log.dirs is not set: data is stored in Kafka's default, {default}"));
         }
         let mut config = Self::from_layers(layers, &mut warnings)?;
+        if let Some(setting) = image_console::built_in(&config) {
+            let mut layers = config.layers.clone();
+            Arc::make_mut(&mut layers.static_configs)
+                .insert(image_console::KEY.to_owned(), setting);
+            config = Self::from_layers(layers, &mut Vec::new())?;
+        }
         config.cluster_id = cluster_id;
         config.format_args = format_args;
         warnings.extend(zookeeper::check(&config)?);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 
 use super::ProcessRoles;
 use super::error::{ConfigError, OriginPrefix};
@@ -130,7 +131,21 @@ pub enum ParseEndpointError {
     Port { text: String, port: String },
 }
 
+pub(super) fn is_loopback(host: &str) -> bool {
+    host.parse().map_or(host == "localhost", |ip: IpAddr| ip.is_loopback())
+}
+
 impl Endpoint {
+    /// Returns whether the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        is_loopback(&self.host)
+    }
+
+    /// Returns whether the endpoint binds all interfaces.
+    pub fn is_wildcard(&self) -> bool {
+        matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
+    }
+
     /// Parses `NAME://host:port`. The host may be empty or an IPv6 address in brackets.
     ///
     /// # Errors
@@ -388,7 +403,7 @@ fn advertised_controller(
     configured.retain(|endpoint| controller_names.contains(&endpoint.name));
     let mut endpoint = configured.into_iter().next().or_else(|| controller.first().cloned());
     if let Some(endpoint) = &mut endpoint
-        && matches!(endpoint.host.as_str(), "" | "0.0.0.0" | "::")
+        && endpoint.is_wildcard()
     {
         host_name.clone_into(&mut endpoint.host);
     }

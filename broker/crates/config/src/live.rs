@@ -119,6 +119,7 @@ impl BrokerConfig {
             dynamic_default: Arc::new(dynamic_default),
             static_configs: Arc::clone(&self.layers.static_configs),
             jaas_file: Arc::clone(&self.layers.jaas_file),
+            in_image: self.layers.in_image,
         };
         let mut config = Self::from_layers(layers, &mut Vec::new())?;
         config.cluster_id.clone_from(&self.cluster_id);

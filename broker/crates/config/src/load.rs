@@ -35,6 +35,7 @@ pub(super) struct Merged {
     pub format_args: Vec<String>,
     pub notes: Vec<String>,
     pub warnings: Vec<String>,
+    pub in_image: bool,
 }
 
 /// Built-in values for an unconfigured single node. Any source can override them.
@@ -119,7 +120,7 @@ impl Sources {
         let mut merged = Merged::default();
         let Environment { settings, cluster_id, format_args, notes, mounted } =
             env::read(self.environment.clone());
-        let in_image = mounted.is_some();
+        merged.in_image = mounted.is_some();
         let file = self.file.clone().or(mounted.filter(|path| path.exists()));
         let mut result = file.as_ref().map_or(Ok(()), |path| merged.add_file(path));
         merged.settings.extend(settings);
@@ -134,7 +135,7 @@ impl Sources {
         merged.add_built_in(NODE);
         merged.add_heartbeat_timing();
         if file.is_none() {
-            if in_image {
+            if merged.in_image {
                 let log_dirs = log_dirs_of_another_image(is_mounted);
                 merged.add_built_in(log_dirs.map(|dirs| ("log.dirs", dirs)).as_slice());
                 merged.add_built_in(IMAGE);

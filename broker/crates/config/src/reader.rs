@@ -525,7 +525,8 @@ impl<'a> Reader<'a> {
             self.list(HTTP).unwrap_or_default().iter().map(address).collect();
         Ok(HttpConfig {
             listeners: addresses?,
-            is_explicit: self.layers.get(HTTP).is_some(),
+            is_explicit: self.layers.get(HTTP).is_some_and(|set| set.origin != Origin::BuiltIn),
+            in_image: self.layers.in_image,
             serves_metrics: self.flag("barnabas.http.metrics.enable"),
             names: self.list("barnabas.http.names").unwrap_or_default(),
             allows_changes: self.flag("barnabas.http.write"),

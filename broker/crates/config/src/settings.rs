@@ -87,6 +87,8 @@ pub struct Layers {
     pub static_configs: Arc<Settings>,
     /// The contents of `barnabas.jaas.file`. It is read once, so that validating a change does no file I/O.
     pub(super) jaas_file: Arc<JaasFile>,
+    /// Whether the process runs in the container image.
+    pub(super) in_image: bool,
 }
 
 impl Layers {

@@ -71,6 +71,21 @@ impl AuthMode {
     }
 }
 
+/// Returns the listener for an anonymous user in [`AuthMode::Open`]. A remote user cannot use `preferred` if it is bound
+/// to loopback, and gets a listener on all interfaces instead if there is one.
+pub(super) fn reachable(config: &BrokerConfig, preferred: Endpoint, local_ip: IpAddr) -> Endpoint {
+    if local_ip.is_loopback() || !preferred.is_loopback() {
+        return preferred;
+    }
+    config
+        .listeners
+        .bound
+        .iter()
+        .find(|endpoint| endpoint.is_wildcard())
+        .cloned()
+        .unwrap_or(preferred)
+}
+
 fn is_open(config: &BrokerConfig, listener: &str) -> bool {
     let wants_certificate =
         || config.tls(listener).map_or(true, |tls| tls.client_auth == ClientAuth::Required);
@@ -160,7 +175,7 @@ fn client_tls(settings: TlsConfig, is_single: bool) -> Result<ClientTls, TlsErro
 }
 
 fn host(listener: &Endpoint, local_ip: IpAddr) -> String {
-    let is_any = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
+    let is_any = listener.is_wildcard();
     match local_ip {
         // A local user can reach all addresses of this machine.
         local if local.is_loopback() && !is_any => listener.host.clone(),

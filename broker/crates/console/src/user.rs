@@ -137,7 +137,9 @@ impl ConsoleUsers {
         }
         let mode = AuthMode::of(&self.broker.config());
         let listener = match mode {
-            AuthMode::Open(listener) => listener,
+            AuthMode::Open(listener) => {
+                auth::reachable(&self.broker.config(), listener, addrs.local.ip())
+            }
             AuthMode::Login(_) | AuthMode::Token(_) => {
                 return Err(ApiError::new(StatusCode::UNAUTHORIZED, "login required"));
             }

@@ -48,7 +48,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     list("barnabas.http.listeners").default("http://127.0.0.1:9644").implemented(
         "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \
          all interfaces. https://host:port uses ssl.keystore.location or \
-         listener.name.https.ssl.keystore.location. An empty list disables HTTP."),
+         listener.name.https.ssl.keystore.location. An empty list disables HTTP. In the container \
+         image, a broker that is open to all clients binds all interfaces by default."),
     boolean("barnabas.http.metrics.enable").default("true").implemented(
         "Whether the HTTP listeners serve /metrics, which needs no authentication and names topics and \
          groups. If false, /readyz names no partition either."),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_config::{BrokerConfig, Endpoint, LiveConfig, SecurityProtocol};
+use broker_config::{BrokerConfig, Endpoint, HttpConfig, LiveConfig, SecurityProtocol};
 use broker_security::authenticator::Authenticator;
 use broker_security::context::ListenerKind;
 use broker_security::metrics::LoginMetrics;
@@ -179,6 +179,21 @@ pub(super) fn log_ready(
         report.logs,
     );
     if let Some(address) = http_urls.first() {
-        tracing::info!("Web console: {address}");
+        tracing::info!("Web console: {address}{}", container_hint(&config.http));
+    }
+}
+
+/// Returns the condition under which the console's URL works, because a container cannot see its published ports.
+fn container_hint(http: &HttpConfig) -> &'static str {
+    if !http.in_image {
+        ""
+    } else if !http.listeners.iter().all(Endpoint::is_loopback) {
+        " (if this port of the container is published under the same number)"
+    } else if http.is_explicit {
+        " (only inside the container, because barnabas.http.listeners is a loopback address)"
+    } else {
+        " (only inside the container, because this node restricts its Kafka clients; to publish \
+         the port, set BARNABAS_HTTP_LISTENERS=http://:9644 or https://:9644, where /metrics \
+         needs no authentication)"
     }
 }
