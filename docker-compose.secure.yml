@@ -7,6 +7,9 @@
 # containers in this file. Both authenticate clients with SCRAM. The BROKERS and CONTROLLER listeners are
 # only for the nodes, which authenticate each other with certificates (mutual TLS).
 # Clients need the CA certificate: docker compose -f docker-compose.secure.yml cp barnabas-1:/secrets/ca.pem .
+#
+# The web console is at https://localhost:9644, and your browser warns about it unless it trusts that CA. The other two
+# nodes serve it on ports 9645 and 9646, also inside their containers, because the session cookie is named after the port.
 x-node: &node
   # The certificates service builds this image.
   image: barnabas:latest
@@ -36,6 +39,8 @@ x-environment: &environment
   KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:admin;User:CN=node
+  # /metrics would show the names of topics and groups without authentication.
+  BARNABAS_HTTP_METRICS_ENABLE: "false"
   # Applies only if the user has never existed in the cluster. Change the password with kafka-configs.sh.
   BARNABAS_ADD_SCRAM: SCRAM-SHA-512=[name=admin,password=${ADMIN_PASSWORD:?is the password of the first user}]
 
@@ -49,29 +54,32 @@ services:
 
   barnabas-1:
     <<: *node
-    ports: ["${BARNABAS_PORT:-9092}:9092"]
+    ports: ["${BARNABAS_PORT:-9092}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:${BARNABAS_PORT:-9092},DOCKER://barnabas-1:19092,BROKERS://barnabas-1:19093
+      BARNABAS_HTTP_LISTENERS: https://:9644
     volumes: ["data-1:/var/lib/barnabas", "secrets:/secrets:ro"]
 
   barnabas-2:
     <<: *node
-    ports: ["${BARNABAS_PORT_2:-9093}:9092"]
+    ports: ["${BARNABAS_PORT_2:-9093}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9645"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:${BARNABAS_PORT_2:-9093},DOCKER://barnabas-2:19092,BROKERS://barnabas-2:19093
+      BARNABAS_HTTP_LISTENERS: https://:9645
     volumes: ["data-2:/var/lib/barnabas", "secrets:/secrets:ro"]
 
   barnabas-3:
     <<: *node
-    ports: ["${BARNABAS_PORT_3:-9094}:9092"]
+    ports: ["${BARNABAS_PORT_3:-9094}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9646"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:${BARNABAS_PORT_3:-9094},DOCKER://barnabas-3:19092,BROKERS://barnabas-3:19093
+      BARNABAS_HTTP_LISTENERS: https://:9646
     volumes: ["data-3:/var/lib/barnabas", "secrets:/secrets:ro"]
 
 volumes:

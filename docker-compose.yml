@@ -5,6 +5,8 @@
 # clients on this host (localhost:9092, 9093 and 9094). DOCKER is for other containers in this file
 # (barnabas-1:19092, barnabas-2:19092, ...) and for traffic between brokers. The CONTROLLER listener
 # serves the metadata quorum, and clients do not use it.
+#
+# The web console is at http://localhost:9644. The other two nodes serve it on ports 9645 and 9646.
 x-node: &node
   # The barnabas-1 service builds this image.
   image: barnabas:latest
@@ -30,7 +32,7 @@ services:
   barnabas-1:
     <<: *node
     build: .
-    ports: ["${BARNABAS_PORT:-9092}:9092"]
+    ports: ["${BARNABAS_PORT:-9092}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
@@ -39,7 +41,7 @@ services:
 
   barnabas-2:
     <<: *node
-    ports: ["${BARNABAS_PORT_2:-9093}:9092"]
+    ports: ["${BARNABAS_PORT_2:-9093}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9644"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
@@ -48,7 +50,7 @@ services:
 
   barnabas-3:
     <<: *node
-    ports: ["${BARNABAS_PORT_3:-9094}:9092"]
+    ports: ["${BARNABAS_PORT_3:-9094}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9644"]
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3

@@ -40,6 +40,12 @@ fn image_runs_commands_and_restricted_users() {
 
 #[test]
 #[ignore = "run ./test ecosystem"]
+fn console_is_published_only_to_those_who_may_read() {
+    run_with_engine("tests/container/console", &[]);
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
 fn compose_files_for_kafka_images_work() {
     run_with_engine("tests/container/compose", &[]);
 }

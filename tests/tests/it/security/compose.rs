@@ -22,7 +22,8 @@ fn environments(file: &str) -> Vec<BTreeMap<String, String>> {
         let lines = section.lines().filter_map(|line| line.trim().split_once(": "));
         let set =
             lines.filter(|(name, _)| name.starts_with("KAFKA_") || name.starts_with("BARNABAS_"));
-        set.map(|(name, value)| (name.to_owned(), expand(value))).collect::<BTreeMap<_, _>>()
+        set.map(|(name, value)| (name.to_owned(), expand(value.trim_matches('"'))))
+            .collect::<BTreeMap<_, _>>()
     };
     let (shared, services) = file.split_once("\nservices:").expect("the file has services");
     let own = services.split("\n  barnabas-").skip(1).map(variables);
