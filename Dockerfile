@@ -9,15 +9,19 @@ COPY . .
 RUN cargo build --locked --profile "$PROFILE" --bin barnabas \
  && install -D "target/$PROFILE/barnabas" /out/barnabas
 
-# These files are the same for every architecture. Preparing them on the build machine's architecture leaves nothing
-# to run in the last stage, so an image for another architecture needs no emulator.
+# Preparing these files on the build machine's architecture leaves nothing to run in the last stage, so an image for
+# another architecture needs no emulator.
 FROM --platform=${BUILDPLATFORM:-linux} debian:12.13-slim AS files
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
+ARG TARGETARCH
+COPY packaging/container/add-programs /add-programs
+RUN /add-programs /programs $TARGETARCH
 COPY packaging/container/root /out
 COPY packaging/container/prepare /prepare
 RUN /prepare /out
 
 FROM $BASE
+COPY --from=files /programs /
 COPY --from=files /out /
 ENV PATH="$PATH:/opt/kafka/bin" BARNABAS_MOUNTED_CONFIG=/mnt/shared/config/server.properties
 # Kubernetes can enforce runAsNonRoot only for a numeric user.
