@@ -29,8 +29,8 @@ USER 1000:1000
 VOLUME /var/lib/barnabas
 EXPOSE 9092
 STOPSIGNAL SIGTERM
-# Docker waits one interval before the first check, and --start-interval would need Docker 25.
-HEALTHCHECK --interval=1s --timeout=3s --start-period=60s --retries=15 CMD ["barnabas", "health"]
+# Once the node is healthy, the script waits 30 seconds before each check. The timeout includes that time.
+HEALTHCHECK --interval=1s --timeout=40s --start-period=60s --retries=15 CMD ["/usr/local/bin/healthcheck"]
 LABEL org.opencontainers.image.title=Barnabas \
       org.opencontainers.image.description="A Kafka-compatible message broker" \
       org.springframework.boot.service-connection=kafka

@@ -46,6 +46,12 @@ fn console_is_published_only_to_those_who_may_read() {
 
 #[test]
 #[ignore = "run ./test ecosystem"]
+fn health_checks_of_this_and_other_images_work() {
+    run_with_engine("tests/container/health", &[]);
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
 fn compose_files_for_kafka_images_work() {
     run_with_engine("tests/container/compose", &[]);
 }
