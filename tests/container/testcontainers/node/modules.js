@@ -5,7 +5,9 @@ const { KafkaContainer } = require("@testcontainers/kafka");
 const { Kafka, logLevel } = require("kafkajs");
 
 async function roundTrip(name, container, port = 9093, security = {}) {
-  await using started = await container.start();
+  const started = await container.start();
+  // The containers of version 10 are not disposable themselves.
+  await using _stop = { [Symbol.asyncDispose]: () => started.stop() };
   const brokers = [`${started.getHost()}:${started.getMappedPort(port)}`];
   const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING, ...security });
   const producer = kafka.producer();
@@ -23,6 +25,11 @@ async function roundTrip(name, container, port = 9093, security = {}) {
 }
 
 async function main(image) {
+  // These versions wait for ZooKeeper's port instead of the health check.
+  for (const version of [10, 11]) {
+    const older = require(`testcontainers-kafka-${version}`);
+    await roundTrip(`version ${version}`, new older.KafkaContainer(`${image}:0.1.0`));
+  }
   await roundTrip("ZooKeeper mode", new KafkaContainer(`${image}:0.1.0`));
   await roundTrip("KRaft mode", new KafkaContainer(`${image}:8.0.0`));
   const secured = new KafkaContainer(`${image}:8.0.0`).withSaslSslListener({
