@@ -78,12 +78,7 @@ impl DevArgs {
 
         let directory = TemporaryDirectory::create()?;
         let data_dir = directory.data_dir();
-        let mut overrides: Vec<String> = DEFAULTS.iter().map(|&line| line.to_owned()).collect();
-        overrides.push(format!("log.dirs={}", data_dir.display()));
-        overrides.extend(self.overrides);
-        let LoadedConfig { config, notes, warnings } =
-            BrokerConfig::load(&Sources { overrides, ..Sources::default() })
-                .map_err(|error| Failure::usage(error.to_string()))?;
+        let LoadedConfig { config, notes, warnings } = load_config(&data_dir, self.overrides)?;
         let observability = &config.observability;
         let levels = logging::init(&observability.log_level, observability.log_format)
             .map_err(|error| Failure::usage(error.to_string()))?;
@@ -98,6 +93,23 @@ impl DevArgs {
         run::run_with(config, levels, started, broker_console::start, Some(options))
             .map_err(|error| Failure::new(error.to_string()))
     }
+}
+
+/// Loads the configuration. An unknown key is an error, because a test that passes does not show the broker's warnings.
+fn load_config(data_dir: &Path, overrides: Vec<String>) -> Result<LoadedConfig, Failure> {
+    let mut sources = Sources::default();
+    sources.overrides.extend(DEFAULTS.iter().map(|&line| line.to_owned()));
+    sources.overrides.push(format!("log.dirs={}", data_dir.display()));
+    sources.overrides.extend(overrides);
+    let load = |sources: &Sources| {
+        BrokerConfig::load(sources).map_err(|error| Failure::usage(error.to_string()))
+    };
+    let loaded = load(&sources)?;
+    let unknown = loaded.config.unknown_key_messages();
+    if !unknown.is_empty() {
+        return Err(Failure::usage(unknown.join("\n")));
+    }
+    Ok(loaded)
 }
 
 /// Starts a thread that exits the process when it has a new parent. The data is not worth a clean shutdown, and

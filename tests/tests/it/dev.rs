@@ -213,6 +213,8 @@ fn rejects_bad_input_and_leaves_nothing() {
         ("--topic a/b", "cannot create topic 'a/b'"),
         ("--override num.partitions", "KEY=VALUE"),
         ("--override num.partitions=many", "num.partitions=many"),
+        ("--override num.partitons=3", "did you mean num.partitions?"),
+        ("--override colour=red", "colour is unknown"),
         ("--override log.dirs=/srv/kafka", "set TMPDIR"),
     ] {
         let output = output_of(&mut dev(&tmp, arguments), "");
@@ -223,4 +225,12 @@ fn rejects_bad_input_and_leaves_nothing() {
     }
     let missing = output_of(dev(&tmp, "").env("TMPDIR", tmp.path().join("missing")), "").failed();
     assert!(missing.contains("set TMPDIR to a writable directory"), "{missing}");
+}
+
+#[test]
+fn accepts_kafka_keys_that_have_no_effect() {
+    let tmp = tempdir().unwrap();
+    let arguments =
+        "--override group.coordinator.threads=2 --override log.message.format.version=3.0";
+    let _ = ready(&Process::start("dev", &mut dev(&tmp, arguments)), 0);
 }

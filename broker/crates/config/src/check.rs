@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol_codec::BrokerId;
 
+use super::BrokerConfig;
 use super::error::{ConfigError, OriginPrefix};
 use super::hint;
 use super::reader::per_ip_overrides;
@@ -50,6 +51,19 @@ fn reject_unsupported_protection(
     }
     let reason = "this security feature is not implemented yet; remove the config to start the broker without it";
     Err(ConfigError::refused(name, Some(setting), reason))
+}
+
+impl BrokerConfig {
+    /// Returns a message for each configured key that is unknown, with a suggestion if a known key is similar. Keys that
+    /// are deliberately ignored, such as those that Kafka 4 removed, count as known.
+    pub fn unknown_key_messages(&self) -> Vec<String> {
+        self.layers
+            .static_configs
+            .iter()
+            .filter(|(name, _)| broker_key(name).is_none() && ignore_reason(name).is_none())
+            .map(|(name, setting)| unknown_key_warning(name, setting))
+            .collect()
+    }
 }
 
 /// Returns the warning for a key that is not in the config table.
