@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_common::logging;
-use broker_config::{BrokerConfig, LoadedConfig, Sources};
+use broker_config::{BrokerConfig, Endpoint, LoadedConfig, Sources};
 use broker_server::broker::Broker;
 use broker_server::run::{self, DevOptions, DevTopic};
 use clap::Args;
@@ -109,7 +109,12 @@ fn load_config(data_dir: &Path, overrides: Vec<String>) -> Result<LoadedConfig, 
     if !unknown.is_empty() {
         return Err(Failure::usage(unknown.join("\n")));
     }
-    Ok(loaded)
+    if !loaded.config.http.listeners.iter().all(Endpoint::is_loopback) {
+        return Ok(loaded);
+    }
+    // Only local processes reach the console, and they can make the same changes through the Kafka listener.
+    sources.overrides.insert(0, "barnabas.http.write=true".to_owned());
+    load(&sources)
 }
 
 /// Starts a thread that exits the process when it has a new parent. The data is not worth a clean shutdown, and

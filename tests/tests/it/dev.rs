@@ -15,6 +15,8 @@ use tests::environment::barnabas_binary;
 use tests::process::{Process, TEST_TIMEOUT};
 use tests::tool::{kcat, output_of};
 
+use crate::web_console::http_request;
+
 const READY: &str = "\"bootstrap_servers\"";
 
 fn dev(tmp: &TempDir, arguments: &str) -> Command {
@@ -233,4 +235,31 @@ fn accepts_kafka_keys_that_have_no_effect() {
     let arguments =
         "--override group.coordinator.threads=2 --override log.message.format.version=3.0";
     let _ = ready(&Process::start("dev", &mut dev(&tmp, arguments)), 0);
+}
+
+#[test]
+fn console_accepts_changes_only_from_local_users() {
+    const LOCAL: &str = "Host: localhost";
+    const SASL: &str = "--override listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0 \
+                        --override sasl.enabled.mechanisms=SCRAM-SHA-512";
+    let tmp = tempdir().unwrap();
+    for (arguments, headers, expected) in [
+        ("", LOCAL, "HTTP/1.1 20"),
+        ("", "Host: localhost\r\nOrigin: http://example.com", "cross-site requests"),
+        ("", "Host: example.com", "unknown host name"),
+        ("--override barnabas.http.write=false", LOCAL, "changes require a login"),
+        ("--override barnabas.http.listeners=http://0.0.0.0:0", LOCAL, "changes require a login"),
+        (SASL, LOCAL, "HTTP/1.1 401"),
+    ] {
+        let broker = Process::start("dev", &mut dev(&tmp, arguments));
+        let ready = ready(&broker, 0);
+        let (_, port) = text(&ready, "http_url").rsplit_once(':').unwrap();
+        let body = r#"{"name":"orders"}"#;
+        let request = format!(
+            "{headers}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let response = http_request(&format!("127.0.0.1:{port}"), "POST /api/topics", &request);
+        assert!(response.contains(expected), "{arguments} {headers}: {response}");
+    }
 }
