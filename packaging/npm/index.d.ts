@@ -1,8 +1,11 @@
 /// <reference lib="esnext.disposable" />
 
+/** Topic configs and an optional partition count, such as `{ partitions: 3, "cleanup.policy": "compact" }`. */
+export type TopicOptions = Readonly<{ partitions?: number } & Record<string, string | number | boolean>>;
+
 export interface BrokerOptions {
-  /** The topics to create, as names or as an object from name to partition count. */
-  topics?: readonly string[] | Readonly<Record<string, number>>;
+  /** The topics to create, as names or as an object from name to partition count or options. */
+  topics?: readonly string[] | Readonly<Record<string, number | TopicOptions>>;
   /** Broker configs, such as `{ "auto.create.topics.enable": false }`. */
   config?: Readonly<Record<string, string | number | boolean>>;
   /** The startup timeout in milliseconds. The default is 60,000. */

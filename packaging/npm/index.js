@@ -54,9 +54,18 @@ function commandLine(topics, config) {
   if (typeof topics === "string") {
     throw new TypeError(`topics must be an array or an object, not a string; use topics: ["${topics}"]`);
   }
-  const specs = Array.isArray(topics) ? topics : Object.entries(topics).map(([name, count]) => `${name}:${count}`);
-  const overrides = Object.entries(config).map(([key, value]) => `--override=${key}=${value}`);
-  return ["dev", ...specs.map((spec) => `--topic=${spec}`), ...overrides];
+  const specs = Array.isArray(topics) ? topics : Object.entries(topics).map(topicArgument);
+  return ["dev", ...specs.map((spec) => `--topic=${spec}`), ...pairs(config).map((pair) => `--override=${pair}`)];
+}
+
+function topicArgument([name, options]) {
+  if (typeof options !== "object") return `${name}:${options}`;
+  const { partitions, ...config } = options;
+  return [name, ...(partitions === undefined ? [] : [partitions]), ...pairs(config)].join(":");
+}
+
+function pairs(config) {
+  return Object.entries(config).map(([key, value]) => `${key}=${value}`);
 }
 
 // Opens an unlinked file for the broker's log. A pipe would block the broker while the event loop is busy.

@@ -11,16 +11,21 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_common::logging;
+use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, Endpoint, LoadedConfig, Sources};
 use broker_server::broker::Broker;
-use broker_server::run::{self, DevOptions, DevTopic};
+use broker_server::run::{self, DevOptions};
 use clap::Args;
+use controller::command::NewTopic;
 
 use self::directory::TemporaryDirectory;
+use super::advice::key_hint;
 use super::failure::Failure;
+use super::session::parse_config;
 
 const EXAMPLES: &str = "Examples:\n  barnabas dev --topic orders:3 --topic payments\n      Start a \
-     broker with two topics.\n  barnabas dev --override auto.create.topics.enable=false\n      \
+     broker with two topics.\n  barnabas dev --topic users:3:cleanup.policy=compact\n      Start a \
+     broker with a compacted topic.\n  barnabas dev --override auto.create.topics.enable=false\n      \
      Start a broker that does not create topics automatically.";
 
 /// The configs that differ from those of `barnabas server`. `--override` takes precedence.
@@ -59,9 +64,9 @@ const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct DevArgs {
-    /// Create a topic before reporting readiness. May be repeated.
-    #[arg(long = "topic", value_name = "NAME[:PARTITIONS]", value_parser = parse_topic)]
-    topics: Vec<DevTopic>,
+    /// Create a topic, optionally with topic configs, before reporting readiness. May be repeated.
+    #[arg(long = "topic", value_name = "NAME[:PARTITIONS][:KEY=VALUE]...", value_parser = parse_topic)]
+    topics: Vec<NewTopic>,
     /// Set a broker config. May be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     overrides: Vec<String>,
@@ -154,14 +159,30 @@ fn print_ready(broker: &Broker, http_urls: &[String], data_dir: &Path) -> io::Re
     stdout.flush()
 }
 
-fn parse_topic(text: &str) -> Result<DevTopic, String> {
-    let Some((name, count)) = text.split_once(':') else {
-        return Ok(DevTopic { name: text.to_owned(), partitions: None });
+/// Parses `NAME[:PARTITIONS][:KEY=VALUE]...`. Commas cannot separate the configs, because values such as
+/// `compact,delete` contain them.
+fn parse_topic(text: &str) -> Result<NewTopic, String> {
+    let mut fields = text.split(':').peekable();
+    let name = fields.next().unwrap_or_default().into();
+    let num_partitions = match fields.next_if(|field| !field.contains('=')).map(str::parse::<i32>) {
+        None => -1,
+        Some(Ok(count @ 1..)) => count,
+        Some(_) => {
+            return Err("the partition count must be a positive integer, as in orders:3".to_owned());
+        }
     };
-    match count.parse() {
-        Ok(count @ 1..) => Ok(DevTopic { name: name.to_owned(), partitions: Some(count) }),
-        _ => Err("the partition count must be a positive integer, as in orders:3".to_owned()),
+    let mut configs = Vec::new();
+    for field in fields {
+        let (key, value) = parse_config(field)?;
+        if table::find(Scope::Topic, &key).is_none() {
+            let hint = key_hint(Scope::Topic, &key);
+            let hint =
+                hint.as_deref().unwrap_or("expected a form such as orders:3:retention.ms=1h");
+            return Err(format!("{key} is not a topic config; {hint}"));
+        }
+        configs.push((key.into(), Some(value.into())));
     }
+    Ok(NewTopic { name, num_partitions, replication_factor: -1, configs, ..NewTopic::default() })
 }
 
 fn parse_override(text: &str) -> Result<String, String> {

@@ -10,6 +10,7 @@ import tempfile
 import weakref
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import Union
 
 __all__ = ["BINARY", "Broker", "StartupError"]
 
@@ -17,6 +18,9 @@ __all__ = ["BINARY", "Broker", "StartupError"]
 BINARY = Path(__file__).parent / "bin" / "barnabas"
 
 _STOP_TIMEOUT_SECONDS = 10
+
+_Config = Mapping[str, Union[str, int, float, bool]]
+_Topics = Union[Iterable[str], Mapping[str, Union[int, _Config]]]
 
 
 class StartupError(RuntimeError):
@@ -30,7 +34,8 @@ class Broker:
     ends or this process exits.
 
     Args:
-        topics: The topics to create, as names or as a mapping from name to partition count.
+        topics: The topics to create, as names or as a mapping from name to partition count. A mapping of topic
+            configs can replace the count, such as `{"users": {"partitions": 3, "cleanup.policy": "compact"}}`.
         config: Broker configs, such as `{"auto.create.topics.enable": False}`.
         timeout: The startup timeout in seconds.
 
@@ -51,8 +56,8 @@ class Broker:
 
     def __init__(
         self,
-        topics: Iterable[str] | Mapping[str, int] = (),
-        config: Mapping[str, str | int | float | bool] | None = None,
+        topics: _Topics = (),
+        config: _Config | None = None,
         timeout: float = 60,
     ) -> None:
         command = [str(BINARY), "dev", *_arguments(topics, config or {})]
@@ -106,10 +111,21 @@ class Broker:
         return line
 
 
-def _arguments(topics: Iterable[str] | Mapping[str, int], config: Mapping[str, object]) -> list[str]:
+def _arguments(topics: _Topics, config: _Config) -> list[str]:
     if isinstance(topics, str):
         raise TypeError(f"topics must be a list or a mapping, not a string; use topics=[{topics!r}]")
     if isinstance(topics, Mapping):
-        topics = [f"{name}:{partitions}" for name, partitions in topics.items()]
-    values = {key: str(value).lower() if isinstance(value, bool) else value for key, value in config.items()}
-    return [f"--topic={topic}" for topic in topics] + [f"--override={key}={value}" for key, value in values.items()]
+        topics = [_topic_argument(name, options) for name, options in topics.items()]
+    return [f"--topic={topic}" for topic in topics] + [f"--override={pair}" for pair in _pairs(config)]
+
+
+def _topic_argument(name: str, options: int | _Config) -> str:
+    if not isinstance(options, Mapping):
+        return f"{name}:{options}"
+    config = dict(options)
+    partitions = [str(config.pop("partitions"))] if "partitions" in config else []
+    return ":".join([name, *partitions, *_pairs(config)])
+
+
+def _pairs(config: _Config) -> list[str]:
+    return [f"{key}={str(value).lower() if isinstance(value, bool) else value}" for key, value in config.items()]

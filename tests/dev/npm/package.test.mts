@@ -38,6 +38,15 @@ test("the config applies, and the command and the HTTP listener work", async () 
   assert.match(broker.logs(), /Ready in/);
 });
 
+test("topics have configs", async () => {
+  const topics = { users: { partitions: 2, "cleanup.policy": "compact" }, logs: { "retention.ms": 5000 } };
+  await using broker = await startBroker({ topics });
+  const run = (line: string) => String(execFileSync(binaryPath, [...line.split(" "), "-b", broker.bootstrapServers]));
+  assert.match(run("topic list --json"), /"name": "users",\s+"partitions": 2/);
+  assert.match(run("config get --topic users"), /cleanup.policy +compact/);
+  assert.match(run("config get --topic logs"), /retention.ms +5000/);
+});
+
 test("stop removes the process and the data", async () => {
   const broker = await startBroker();
   assert.ok(existsSync(broker.dataDir));
@@ -50,6 +59,7 @@ test("stop removes the process and the data", async () => {
 
 test("bad options are rejected with errors that name them", async () => {
   await assert.rejects(startBroker({ config: { "num.partitions": "many" } }), /num.partitions=many/);
+  await assert.rejects(startBroker({ config: { "num.partitons": 3 } }), /did you mean num.partitions/);
   await assert.rejects(startBroker({ topics: ["a/b"] }), /cannot create topic 'a\/b'/);
   // @ts-expect-error: the types reject a string too.
   await assert.rejects(startBroker({ topics: "orders" }), /not a string/);

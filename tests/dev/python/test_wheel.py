@@ -56,6 +56,15 @@ def test_the_marker_sets_topics_and_configs(barnabas_broker):
     assert configs.result(TIMEOUT)["auto.create.topics.enable"].value == "false"
 
 
+@pytest.mark.barnabas(topics={"users": {"partitions": 2, "cleanup.policy": "compact"}, "logs": {"retention.ms": 5000}})
+def test_topics_have_configs(barnabas_broker):
+    admin = AdminClient({"bootstrap.servers": barnabas_broker.bootstrap_servers})
+    assert len(admin.list_topics(timeout=TIMEOUT).topics["users"].partitions) == 2
+    for topic, key, value in [("users", "cleanup.policy", "compact"), ("logs", "retention.ms", "5000")]:
+        (configs,) = admin.describe_configs([ConfigResource("topic", topic)]).values()
+        assert configs.result(TIMEOUT)[key].value == value
+
+
 def test_the_command_and_the_http_listener_work(barnabas_broker):
     command = ["barnabas", "topic", "create", "invoices", "-b", barnabas_broker.bootstrap_servers]
     assert "invoices: 1 partition" in subprocess.check_output(command, text=True)
@@ -82,6 +91,8 @@ def test_bad_options_raise_errors_that_name_them():
         barnabas.Broker(config={"num.partitions": "many"})
     with pytest.raises(barnabas.StartupError, match="cannot create topic 'a/b'"):
         barnabas.Broker(topics=["a/b"])
+    with pytest.raises(barnabas.StartupError, match="did you mean num.partitions"):
+        barnabas.Broker(config={"num.partitons": 3})
     with pytest.raises(TypeError, match="not a string"):
         barnabas.Broker(topics="orders")
 

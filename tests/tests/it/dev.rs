@@ -212,6 +212,9 @@ fn rejects_bad_input_and_leaves_nothing() {
     let tmp = tempdir().unwrap();
     for (arguments, expected) in [
         ("--topic orders:0", "positive integer"),
+        ("--topic orders:3:compact", "expected KEY=VALUE"),
+        ("--topic orders:cleanup.polcy=compact", "did you mean cleanup.policy?"),
+        ("--topic orders:retention.ms=soon", "cannot create topic 'orders'"),
         ("--topic a/b", "cannot create topic 'a/b'"),
         ("--override num.partitions", "KEY=VALUE"),
         ("--override num.partitions=many", "num.partitions=many"),
@@ -261,5 +264,25 @@ fn console_accepts_changes_only_from_local_users() {
         );
         let response = http_request(&format!("127.0.0.1:{port}"), "POST /api/topics", &request);
         assert!(response.contains(expected), "{arguments} {headers}: {response}");
+    }
+}
+
+#[test]
+fn creates_topics_with_configs() {
+    let tmp = tempdir().unwrap();
+    let arguments = "--topic later:barnabas.deliver.to=users \
+                     --topic users:3:cleanup.policy=compact,delete:retention.ms=1h";
+    let broker = Process::start("dev", &mut dev(&tmp, arguments));
+    let ready = ready(&broker, 0);
+    for (arguments, expected) in [
+        ("config get --topic users", "compact,delete"),
+        ("config get --topic users", "3600000"),
+        ("config get --topic later", "barnabas.deliver.to"),
+        ("topic list --json", "\"partitions\": 3"),
+    ] {
+        let mut command = Command::new(barnabas_binary());
+        command.args(arguments.split(' ')).args(["-b", text(&ready, "bootstrap_servers")]);
+        let output = output_of(&mut command, "").ok();
+        assert!(output.contains(expected), "{expected} is not in: {output}");
     }
 }

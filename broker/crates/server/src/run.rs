@@ -34,7 +34,7 @@ use controller::BoxFuture;
 use crate::broker::Broker;
 use crate::broker::RequestGuards;
 
-pub use dev::{DevOptions, DevTopic};
+pub use dev::DevOptions;
 pub use gauges::groups::{PartitionProgress, TopicProgress, group_progress};
 pub use startup::StartError;
 

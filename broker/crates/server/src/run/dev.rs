@@ -4,6 +4,7 @@ use std::io;
 
 use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
+use controller::image::configs::DELIVER_TO;
 
 use super::StartError;
 use crate::auto_topics::new_topic;
@@ -12,18 +13,10 @@ use crate::broker::Broker;
 /// Receives the broker and the URLs of its HTTP listeners.
 type ReadyCallback = Box<dyn FnOnce(&Broker, &[String]) -> io::Result<()>>;
 
-/// A topic to create at startup.
-#[derive(Clone, Debug)]
-pub struct DevTopic {
-    pub name: String,
-    /// `None` selects `num.partitions`.
-    pub partitions: Option<i32>,
-}
-
 /// The additional startup steps of a single node for application tests.
 #[expect(missing_debug_implementations, reason = "it contains a closure")]
 pub struct DevOptions {
-    pub topics: Vec<DevTopic>,
+    pub topics: Vec<NewTopic>,
     /// Called once the topics exist. An error shuts the node down.
     pub on_ready: ReadyCallback,
 }
@@ -41,29 +34,35 @@ impl DevOptions {
         let config = broker.config().clone();
         let internal = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
         let internal = internal.into_iter().map(|name| new_topic(name.into(), &config, 1));
-        let requested = self.topics.into_iter().map(|topic| NewTopic {
-            name: topic.name.into(),
-            num_partitions: topic.partitions.unwrap_or(-1),
-            replication_factor: -1,
-            ..NewTopic::default()
-        });
-        let command = Command::CreateTopics(CreateTopics {
-            topics: internal.chain(requested).collect(),
-            validate_only: false,
-            default_num_partitions: config.topics.num_partitions,
-            default_replication_factor: config.topics.default_replication_factor,
-        });
-        let CommandOutcome::CreateTopics(results) = broker.controller().submit(command).await?
-        else {
-            return Err(StartError::Failed("CreateTopics had an unexpected result".to_owned()));
-        };
-        for topic in results {
-            if let Err(error) = topic.result {
-                let name = topic.name;
-                return Err(StartError::Failed(format!("cannot create topic '{name}': {error}")));
-            }
+        let is_schedule =
+            |topic: &NewTopic| topic.configs.iter().any(|(key, _)| **key == *DELIVER_TO);
+        let (schedules, others): (Vec<_>, Vec<_>) = self.topics.into_iter().partition(is_schedule);
+        create_topics(broker, internal.chain(others).collect()).await?;
+        // The target of a schedule topic must exist before the request that creates the schedule topic.
+        if !schedules.is_empty() {
+            create_topics(broker, schedules).await?;
         }
         (self.on_ready)(broker, http_urls)
             .map_err(|error| StartError::Failed(format!("cannot write to stdout: {error}")))
     }
+}
+
+async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Result<(), StartError> {
+    let config = broker.config().clone();
+    let command = Command::CreateTopics(CreateTopics {
+        topics,
+        validate_only: false,
+        default_num_partitions: config.topics.num_partitions,
+        default_replication_factor: config.topics.default_replication_factor,
+    });
+    let CommandOutcome::CreateTopics(results) = broker.controller().submit(command).await? else {
+        return Err(StartError::Failed("CreateTopics had an unexpected result".to_owned()));
+    };
+    for topic in results {
+        if let Err(error) = topic.result {
+            let name = topic.name;
+            return Err(StartError::Failed(format!("cannot create topic '{name}': {error}")));
+        }
+    }
+    Ok(())
 }
