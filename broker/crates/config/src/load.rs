@@ -54,6 +54,10 @@ const SINGLE_NODE: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.min.isr", "1"),
 ];
 
+/// More defaults of a [`SINGLE_NODE`] outside the image, which keeps the defaults of the images that it replaces. The
+/// delay only saves rebalances when many members start together, and no client depends on it (KIP-134).
+const LOCAL_NODE: &[(&str, &str)] = &[("group.initial.rebalance.delay.ms", "0")];
+
 /// Heartbeat timing for a node of a cluster. With Kafka's 2 s and 9 s, a controller failover followed by a full session
 /// would stall clients for more than 10 s. The two values depend on each other, so setting either disables both.
 const HEARTBEATS: &[(&str, &str)] =
@@ -143,6 +147,9 @@ impl Sources {
             merged.add_built_in(ZERO_CONFIG);
             if !CLUSTER_KEYS.iter().any(|key| merged.settings.contains_key(*key)) {
                 merged.add_built_in(SINGLE_NODE);
+                if !merged.in_image {
+                    merged.add_built_in(LOCAL_NODE);
+                }
             }
         }
         result = result
@@ -261,6 +268,24 @@ pub(super) fn mirror_node_id(settings: &mut Settings) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_local_node_without_a_file_has_no_initial_rebalance_delay() {
+        let delay = |file: Option<&str>, variables: &[(&str, &str)]| {
+            let environment =
+                variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+            let sources =
+                Sources { file: file.map(PathBuf::from), environment, overrides: Vec::new() };
+            let setting =
+                sources.merge().unwrap().settings.remove("group.initial.rebalance.delay.ms");
+            setting.map(|setting| setting.value)
+        };
+        assert_eq!(delay(None, &[]).unwrap(), "0");
+        assert_eq!(delay(None, &[("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS", "7")]).unwrap(), "7");
+        assert_eq!(delay(Some("/dev/null"), &[]), None);
+        assert_eq!(delay(None, &[("BARNABAS_MOUNTED_CONFIG", "/missing")]), None);
+        assert_eq!(delay(None, &[("KAFKA_CONTROLLER_QUORUM_VOTERS", "1@host:9093")]), None);
+    }
 
     #[test]
     fn stores_data_in_mounted_volume() {

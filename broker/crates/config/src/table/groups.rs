@@ -52,7 +52,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.coordinator.threads").default("4").min(1).not_applicable(reasons::THREADS,
         "The number of group coordinator threads."),
     int("group.initial.rebalance.delay.ms").default("3000").implemented(
-        "How long the first rebalance of an empty group waits for more members."),
+        "How long the first rebalance of an empty group waits for more members. A single node \
+         without a config file uses 0, except in the container image."),
     int("group.max.session.timeout.ms").default("1800000").implemented(
         "The maximum session timeout that a member of a classic group can request."),
     int("group.max.size").default("2147483647").min(1).implemented("The maximum number of members in a classic group."),
