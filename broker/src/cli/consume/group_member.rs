@@ -4,6 +4,8 @@
 //! a crash can repeat records but never skips them. A slow reader does not cause the member to be evicted.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
+use std::pin::pin;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
@@ -21,9 +23,13 @@ use super::printer::Printer;
 use super::stop::StopSignal;
 use super::{ReadRange, resolve_topics};
 use crate::cli::failure::{Failure, FailureKind};
+use crate::cli::output::print_stderr;
 use crate::cli::zone::now_ms;
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long joining a group may take before the command explains the wait.
+const JOIN_NOTICE_DELAY: Duration = Duration::from_millis(500);
 
 /// The reason why a member stopped reading its assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +51,7 @@ pub(super) async fn consume(
     let initial_topics = resolve_topics(cluster, subscription).await?;
     range.require_topics(&initial_topics)?;
     let mut member = tokio::select! {
-        member = Member::join(cluster, group, subscription) => member?,
+        member = join(cluster, group, subscription) => member?,
         () = stop.reached() => return Ok(()),
     };
     loop {
@@ -62,6 +68,25 @@ pub(super) async fn consume(
         let _ = timeout(DRAIN_TIMEOUT, member.leave()).await;
         return result.map(|_| ());
     }
+}
+
+/// Joins the group, and explains a long wait if stderr is a terminal.
+async fn join(
+    cluster: &Cluster,
+    group: &str,
+    subscription: &Subscription,
+) -> Result<Member, ClusterError> {
+    let mut joining = pin!(Member::join(cluster, group, subscription));
+    if let Ok(result) = timeout(JOIN_NOTICE_DELAY, &mut joining).await {
+        return result;
+    }
+    if io::stderr().is_terminal() {
+        print_stderr(&format!(
+            "waiting for group {group} to rebalance; an empty group first waits for the broker's \
+             group.initial.rebalance.delay.ms"
+        ));
+    }
+    joining.await
 }
 
 /// Reads the current assignment. `topics` has the subscription, and its topics when the command started.

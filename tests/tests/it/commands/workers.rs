@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
-use tests::process::TEST_TIMEOUT;
+use tests::process::{Process, TEST_TIMEOUT};
 use tests::tool::output_of;
 
 use super::{run_cli, run_cli_until};
@@ -107,4 +107,17 @@ fn check_from_end(bootstrap: &str) {
     interrupt(&mut child);
     write(bootstrap, "letters", &["three".into()]);
     assert_eq!(run_cli(bootstrap, "consume letters -g new").ok(), "three\n");
+}
+
+#[test]
+#[ignore = "needs script from util-linux; run ./test full"]
+fn explains_a_slow_join_on_a_terminal() {
+    let node = Node::new().with("group.initial.rebalance.delay.ms", "1000000");
+    let broker = node.start();
+    let _ = run_cli(&broker.bootstrap(), "topic create work").ok();
+    let mut script = Command::new("script");
+    script.args(["-qfc", "exec \"$BINARY\" consume work -g slow", "/dev/null"]);
+    script.env("BINARY", barnabas_binary()).env("BARNABAS_BOOTSTRAP", broker.bootstrap());
+    let consumer = Process::start("consume", &mut script);
+    let _ = consumer.wait_for_line("waiting for group slow to rebalance");
 }
