@@ -6,6 +6,7 @@ mod lexer;
 mod line_endings;
 mod modules;
 mod names;
+mod project_files;
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
