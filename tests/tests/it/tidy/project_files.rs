@@ -47,3 +47,18 @@ fn git_and_docker_ignore_the_keys_and_data_of_the_guides() {
         assert_no_offenders(&format!("add these names to {file}"), &exposed);
     }
 }
+
+/// With another version, rustup would download a second toolchain in every build.
+#[test]
+fn the_image_and_ci_use_the_pinned_toolchain() {
+    let toolchain = read("rust-toolchain.toml");
+    let channel = toolchain.lines().find_map(|line| line.strip_prefix("channel = ")).unwrap();
+    for file in ["Dockerfile", ".github/workflows/ci.yml"] {
+        let text = read(file);
+        let rests =
+            [" rust:", "rustup default "].into_iter().flat_map(|prefix| text.split(prefix).skip(1));
+        let versions: BTreeSet<_> =
+            rests.filter_map(|rest| rest.split(['-', ' ', '\n']).next()).collect();
+        assert_eq!(versions, BTreeSet::from([channel.trim_matches('"')]), "{file}");
+    }
+}
