@@ -22,6 +22,7 @@ mod directory_moves;
 mod ecosystem;
 mod effects;
 mod exactly_once;
+mod examples;
 mod files;
 mod hostile;
 mod idempotence;
