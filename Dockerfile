@@ -30,7 +30,8 @@ VOLUME /var/lib/barnabas
 EXPOSE 9092
 STOPSIGNAL SIGTERM
 # Once the node is healthy, the script waits 30 seconds before each check. The timeout includes that time.
-HEALTHCHECK --interval=1s --timeout=40s --start-period=60s --retries=15 CMD ["/usr/local/bin/healthcheck"]
+# The retries cover the startup, because recent engines check only every 5 seconds during a --start-period.
+HEALTHCHECK --interval=1s --timeout=40s --retries=60 CMD ["/usr/local/bin/healthcheck"]
 LABEL org.opencontainers.image.title=Barnabas \
       org.opencontainers.image.description="A Kafka-compatible message broker" \
       org.springframework.boot.service-connection=kafka
