@@ -7,7 +7,7 @@ import { dirname } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { binaryPath, startBroker } from "barnabas";
+import { binaryPath, startBroker } from "barnabas-broker";
 import kafkajs from "kafkajs";
 
 test("a group consumes a record", async () => {
@@ -72,7 +72,7 @@ for (const [name, ending, signal] of [
   ["is killed", "process.kill(process.pid, 9)", "SIGKILL"],
 ] as const) {
   test(`the data is removed when a CommonJS program ${name}`, async () => {
-    const program = `require("barnabas").startBroker().then((broker) => { console.log(broker.dataDir); ${ending} })`;
+    const program = `require("barnabas-broker").startBroker().then((broker) => { console.log(broker.dataDir); ${ending} })`;
     const result = spawnSync(process.execPath, ["-e", program], { encoding: "utf8" });
     assert.equal(result.signal, signal);
     assert.match(result.stdout, /barnabas-dev-/);
