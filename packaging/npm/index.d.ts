@@ -37,5 +37,5 @@ export interface Broker extends AsyncDisposable {
  */
 export function startBroker(options?: BrokerOptions): Promise<Broker>;
 
-/** The path of the bundled `barnabas` executable. */
+/** The path of the bundled `barnabas` executable for this platform. */
 export const binaryPath: string;

@@ -9,13 +9,18 @@ const path = require("node:path");
 // Unlike the global functions, these are not replaced by the fake timers of Jest.
 const { clearTimeout, setTimeout } = require("node:timers");
 
-const binaryPath = path.join(__dirname, "bin", "barnabas");
+const PLATFORM = `${process.platform}-${process.arch}`;
+const binaryPath = path.join(__dirname, "bin", PLATFORM, "barnabas");
 const STOP_TIMEOUT_MS = 10_000;
 
 async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...unknown } = {}) {
   const [unknownOption] = Object.keys(unknown);
   if (unknownOption) throw new TypeError(`Unknown option '${unknownOption}'; use topics, config or timeoutMs`);
   const args = commandLine(topics, config);
+  if (!fs.existsSync(binaryPath)) {
+    const bundled = fs.readdirSync(path.join(__dirname, "bin")).join(", ");
+    throw new Error(`This package has no binary for ${PLATFORM}; use one of these platforms: ${bundled}`);
+  }
   const log = openLog();
   const child = spawn(binaryPath, args, { stdio: ["ignore", "pipe", log.descriptor] });
   const closed = new Promise((resolve) => child.once("close", resolve)).then(log.close);
@@ -33,7 +38,9 @@ async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...un
     ready = JSON.parse(await readReadyLine(child, timeoutMs));
   } catch (error) {
     await stop();
-    throw new Error(`${error.message}:\n${log.read()}`, { cause: error });
+    // The binary exists, so the missing file is its dynamic loader.
+    const details = error.code === "ENOENT" ? "The binary needs glibc; use a system such as Debian" : log.read();
+    throw new Error(`${error.message}:\n${details}`, { cause: error });
   }
   child.stdout.destroy();
   child.unref();

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { existsSync } from "node:fs";
-import { dirname } from "node:path";
+import { cpSync, existsSync, mkdtempSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -79,3 +79,25 @@ for (const [name, ending, signal] of [
     while (existsSync(dirname(result.stdout.trim()))) await sleep(10);
   });
 }
+
+/** Evaluates an expression in a Node.js process that reports another platform. */
+function evaluateOn(os: string, cpu: string, cwd: string, expression: string) {
+  const setup = `Object.defineProperties(process, { platform: { value: "${os}" }, arch: { value: "${cpu}" } })`;
+  return spawnSync(process.execPath, ["-p", `${setup}; ${expression}`], { cwd, encoding: "utf8" });
+}
+
+for (const [cpu, target] of [["arm64", "aarch64-apple-darwin"], ["x64", "x86_64-apple-darwin"]]) {
+  test(`the lock file from Linux installs the binary for ${target}`, () => {
+    const cwd = mkdtempSync("clone-");
+    for (const name of ["package.json", "package-lock.json", "dist"]) cpSync(name, join(cwd, name), { recursive: true });
+    execFileSync("npm", ["ci", "--no-audit", "--os=darwin", `--cpu=${cpu}`], { cwd });
+    const binary = evaluateOn("darwin", cpu, cwd, 'require("barnabas-broker").binaryPath').stdout.trim();
+    assert.ok(binary.includes(cwd), binary);
+    assert.equal(execFileSync(binary, { encoding: "utf8" }), `${target}\n`);
+  });
+}
+
+test("an unsupported platform is named in the error", () => {
+  const { stderr } = evaluateOn("win32", "x64", ".", 'require("barnabas-broker").startBroker()');
+  assert.match(stderr, /no binary for win32-x64; .*darwin-arm64, darwin-x64, linux-arm64, linux-x64/);
+});
