@@ -18,25 +18,25 @@ jobs:
   validate:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
-    outputs:
-      version: ${{ steps.version.outputs.version }}
+    permissions:
+      actions: read
+      contents: read
     steps:
       - uses: actions/checkout@v6.0.2
+        with:
+          fetch-depth: 0
       - name: Check the registry configuration
         env:
           HAS_CREDENTIALS: ${{ secrets.REGISTRY_USERNAME != '' && secrets.REGISTRY_PASSWORD != '' }}
+          HAS_TOKENS: ${{ secrets.NPM_TOKEN != '' && secrets.PYPI_TOKEN != '' }}
         run: |
           [[ $REGISTRY == ?*/?* ]] || { echo "::error::Set the repository variable REGISTRY to HOST/NAMESPACE."; exit 1; }
           $HAS_CREDENTIALS || { echo "::error::Set the secrets REGISTRY_USERNAME and REGISTRY_PASSWORD."; exit 1; }
-      - name: Check the version
-        id: version
-        run: |
-          version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
-          echo "version=$version" >>"$GITHUB_OUTPUT"
-          [ "$GITHUB_EVENT_NAME" = push ] || exit 0
-          [ "$GITHUB_REF_NAME" = "v$version" ] ||
-            { echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml requires v$version."; exit 1; }
-          grep -qF "## [$version]" CHANGELOG.md || { echo "::error::Add a section [$version] to CHANGELOG.md."; exit 1; }
+          $HAS_TOKENS || { echo "::error::Set the secrets NPM_TOKEN and PYPI_TOKEN."; exit 1; }
+      - if: github.event_name == 'push'
+        run: packaging/publish check
+        env:
+          GH_TOKEN: ${{ github.token }}
 
   linux:
     needs: validate
@@ -53,18 +53,19 @@ jobs:
         with:
           init-shell: none
           generate-run-shell: false
-      - run: rustup default 1.95.0
+      - run: rustup toolchain install
       - run: sudo apt-get update && sudo apt-get install --yes rpm
       - run: packaging/release --target ${{ matrix.target }} --image "$REGISTRY/barnabas" --out artifacts
       - run: tests/release/check artifacts
       - uses: actions/upload-artifact@v6.0.0
         with:
           name: ${{ matrix.target }}
-          # The last job builds the files that all targets share.
+          # The job `assemble` builds the files that all targets share.
           path: |
             artifacts/*
             !artifacts/SHA256SUMS
             !artifacts/*-chart.tgz
+            !artifacts/*-npm.tgz
 
   macos:
     needs: validate
@@ -77,8 +78,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6.0.2
-      - run: rustup default 1.95.0
-      - run: packaging/release --target ${{ matrix.target }} --out artifacts archive sbom wheel npm
+      - run: rustup toolchain install
+      - run: packaging/release --target ${{ matrix.target }} --out artifacts archive sbom wheel
       - name: Run the quick start with the unpacked archive
         run: |
           tar -C "$RUNNER_TEMP" --strip-components 1 -xzf artifacts/*-darwin.tar.gz
@@ -88,19 +89,13 @@ jobs:
           name: ${{ matrix.target }}
           path: artifacts/*
 
-  publish:
-    if: github.event_name == 'push'
-    needs: [validate, linux, macos]
+  assemble:
+    needs: [linux, macos]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    permissions:
-      contents: write
-    env:
-      VERSION: ${{ needs.validate.outputs.version }}
     steps:
       - uses: actions/checkout@v6.0.2
-        with:
-          persist-credentials: false
+      - run: rustup toolchain install
       - uses: mamba-org/setup-micromamba@v2.0.4
         with:
           init-shell: none
@@ -108,34 +103,52 @@ jobs:
       - uses: actions/download-artifact@v7.0.0
         with:
           path: artifacts
+          pattern: '{x86_64,aarch64}-*'
           merge-multiple: true
       # GitHub replaces the tilde in the package names of a pre-release with a dot, and SHA256SUMS must match.
       - name: Use the file names of the release assets
         run: |
           shopt -s nullglob
           for file in artifacts/*~*; do mv "$file" "${file//\~/.}"; done
-      - run: packaging/release --image "$REGISTRY/barnabas" --out artifacts chart checksums
-      - name: Push the image and the chart
+      - run: packaging/release --image "$REGISTRY/barnabas" --out artifacts npm chart checksums
+      - run: '"$(packaging/tool twine)/twine" check --strict artifacts/*.whl'
+      - uses: actions/upload-artifact@v6.0.0
+        with:
+          name: release
+          path: artifacts/*
+
+  publish:
+    if: github.event_name == 'push'
+    needs: assemble
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      actions: read
+      contents: write
+    steps:
+      - uses: actions/checkout@v6.0.2
+        with:
+          fetch-depth: 0 # The tags decide whether this is the newest version.
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2.0.4
+        with:
+          init-shell: none
+          generate-run-shell: false
+      - run: packaging/tool helm twine | tr ':' '\n' >>"$GITHUB_PATH"
+      - uses: actions/download-artifact@v7.0.0
+        with:
+          name: release
+          path: artifacts
+      - name: Publish
         env:
+          GH_TOKEN: ${{ github.token }}
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+          TWINE_PASSWORD: ${{ secrets.PYPI_TOKEN }}
           USERNAME: ${{ secrets.REGISTRY_USERNAME }}
           PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
-          docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<<"$PASSWORD"
-          image=$REGISTRY/barnabas
-          for architecture in amd64 arm64; do
-            docker load --input "artifacts/barnabas-$VERSION-image-$architecture.tar.gz"
-            docker push "$image:$VERSION-$architecture"
-          done
-          tags=(--tag "$image:$VERSION")
-          [[ $VERSION == *-* ]] || tags+=(--tag "$image:latest")
-          docker buildx imagetools create "${tags[@]}" "$image:$VERSION-amd64" "$image:$VERSION-arm64"
           # Helm uses Docker's credentials.
-          "$(packaging/tool helm)/helm" push "artifacts/barnabas-$VERSION-chart.tgz" "oci://$REGISTRY/charts"
-      - name: Create the GitHub release
-        env:
-          GH_TOKEN: ${{ github.token }}
-        run: |
-          awk -v title="[$VERSION]" '$1 == "##" { selected = $2 == title; next } selected' CHANGELOG.md >notes.md
-          options=(--verify-tag --title "Barnabas $VERSION" --notes-file notes.md)
-          [[ $VERSION != *-* ]] || options+=(--prerelease)
-          gh release create "v$VERSION" "${options[@]}" artifacts/*
+          docker login "${REGISTRY%%/*}" --username "$USERNAME" --password-stdin <<<"$PASSWORD"
+          npm_registry=$(npm config get registry)
+          npm config set "${npm_registry#*:}:_authToken=$NPM_TOKEN"
+          packaging/publish upload artifacts

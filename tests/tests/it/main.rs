@@ -28,6 +28,7 @@ mod hostile;
 mod idempotence;
 mod import;
 mod portable;
+mod publishing;
 mod records;
 mod recovery;
 mod rewriting;
