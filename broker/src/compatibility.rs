@@ -1,5 +1,5 @@
-//! Generates `docs/reference/compatibility.md` from the API and error tables, and tests that the committed documents are up to
-//! date.
+//! Generates `docs/reference/compatibility.md` from the API and error tables, and tests that the committed documents
+//! are up to date.
 
 mod configuration;
 

@@ -1,5 +1,5 @@
-//! Names, formats and defensive parsers of the small files in log and partition directories. See `docs/reference/file-formats.md`
-//! for an overview.
+//! Names, formats and defensive parsers of the small files in log and partition directories. See
+//! `docs/reference/file-formats.md` for an overview.
 
 pub mod checkpoint;
 pub mod clean_shutdown;

@@ -1,6 +1,7 @@
 //! `barnabas dev`: a temporary single-node broker for the tests of an application.
 //!
-//! Stdout carries exactly one line, the JSON object that announces readiness. `docs/develop/testing-applications.md` describes it.
+//! Stdout carries exactly one line, the JSON object that announces readiness. `docs/develop/testing-applications.md`
+//! describes it.
 
 mod directory;
 

@@ -1,4 +1,4 @@
-//! The manifest: the remote segments and the leader epochs of one partition. docs/reference/file-formats.md has the layout.
+//! The manifest: the remote segments and the leader epochs of one partition. See docs/reference/file-formats.md.
 
 use bytes::{Buf, BufMut, Bytes};
 use protocol_codec::{LeaderEpoch, Offset};

@@ -268,7 +268,8 @@ fn resume(shared: &Workload, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
             Err(error) => assert!(Instant::now() < deadline, "no committed offsets: {error}"),
         }
         // librdkafka does not rebootstrap while it holds prefetched records from a broker that has left the metadata
-        // (docs/operate/recovery.md, "A node is down"). The assignment below makes it fetch the discarded records again.
+        // (docs/operate/recovery.md, "A node is down"). The assignment below makes it fetch the discarded records
+        // again.
         while consumer.poll(POLL_TIMEOUT).is_some() && Instant::now() < deadline {}
     };
     let (mut assignment, mut next) = (TopicPartitionList::new(), BTreeMap::new());

@@ -241,8 +241,8 @@ fn directories_are_described() {
     broker.stop();
 }
 
-/// Collects the file names below `dir` in the notation of `docs/reference/file-formats.md`, with offsets as `N`. Skips sled's own
-/// folder.
+/// Collects the file names below `dir` in the notation of `docs/reference/file-formats.md`, with offsets as `N`. Skips
+/// sled's own folder.
 fn add_names(dir: &Path, names: &mut BTreeSet<String>) {
     for entry in fs::read_dir(dir).expect("a directory").flatten() {
         let name = entry.file_name().into_string().expect("a name in ASCII");

@@ -1,9 +1,9 @@
 //! The table of all config keys: the broker, topic, group and client metrics keys of Kafka 4.4, and the `barnabas.*`
 //! keys.
 //!
-//! Validation, DescribeConfigs, typo suggestions, dynamic updates and `docs/reference/configuration.md` are all derived from
-//! these rows. No other code defines a key's type, default or range. The rows are in `table/*.rs`, grouped by subject
-//! and sorted by name. A test checks that every default is valid.
+//! Validation, DescribeConfigs, typo suggestions, dynamic updates and `docs/reference/configuration.md` are all derived
+//! from these rows. No other code defines a key's type, default or range. The rows are in `table/*.rs`, grouped by
+//! subject and sorted by name. A test checks that every default is valid.
 
 mod authorizer;
 mod bucket;

@@ -178,8 +178,8 @@ fn configuring_a_dead_letter_topic_needs_write_and_create_permission() {
     }
 }
 
-/// The node has no credentials of its own, like the one in docs/operate/security.md. It uses PLAIN because the test client
-/// does not implement SCRAM.
+/// The node has no credentials of its own, like the one in docs/operate/security.md. It uses PLAIN because the test
+/// client does not implement SCRAM.
 fn single_sasl_node() -> Node {
     let node = SMALL_INTERNAL_TOPICS.iter().fold(Node::new(), |node, (key, n)| node.with(key, n));
     let listeners = format!("SASL_PLAINTEXT://{}", node.bootstrap());

@@ -337,7 +337,8 @@ impl Node {
             if !image.voters.voters.iter().any(|voter| voter.node_id == id) {
                 tracing::warn!(
                     "controller.quorum.voters lists node {id}, but it is not a voter of this cluster. \
-                     That config forms only a new cluster; see \"Adding nodes\" in docs/operate/cluster.md"
+                     That config forms only a new cluster; see \
+                     \"Adding nodes\" in docs/operate/cluster.md"
                 );
             }
         }

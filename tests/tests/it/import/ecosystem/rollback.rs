@@ -1,4 +1,5 @@
-//! Rollback: Kafka starts again on data that Barnabas has served. These tests back the claims in `docs/start/migration.md`.
+//! Rollback: Kafka starts again on data that Barnabas has served. These tests back the claims in
+//! `docs/start/migration.md`.
 
 use std::collections::BTreeSet;
 use std::process::Command;

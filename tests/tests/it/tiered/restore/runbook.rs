@@ -1,4 +1,5 @@
-//! "Restore a lost cluster" in docs/operate/tiered-storage.md, on three nodes whose clients reconnect before the restore.
+//! "Restore a lost cluster" in docs/operate/tiered-storage.md, on three nodes whose clients reconnect before the
+//! restore.
 
 use std::time::Duration;
 
