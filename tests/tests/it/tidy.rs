@@ -1,6 +1,7 @@
 //! Checks the repository conventions from CONTRIBUTING.md that can be automated.
 
 mod dependencies;
+mod documentation;
 mod ignored;
 mod lexer;
 mod line_endings;
@@ -173,33 +174,6 @@ fn codec_and_storage_deny_panics() {
     }
     let workspace_lints = std::fs::read_to_string(workspace().join("Cargo.toml")).unwrap();
     assert!(workspace_lints.contains("unwrap_used = \"deny\""));
-}
-
-/// Checks relative links and source paths in the Markdown files.
-#[test]
-fn documentation_links_resolve() {
-    let pages = ["", "docs"].iter().flat_map(|dir| std::fs::read_dir(workspace().join(dir)));
-    let pages = pages.flatten().flatten().map(|entry| entry.path());
-    let (mut seen, mut broken) = (0, Vec::new());
-    for page in pages.filter(|path| path.extension().is_some_and(|extension| extension == "md")) {
-        let text = std::fs::read_to_string(&page).unwrap();
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
-        let links = links.filter(|link| !link.is_empty() && !link.contains("://"));
-        let links = links.map(|link| (page.parent().unwrap().join(link), link));
-        let is_path = |span: &&str| {
-            CRATES.iter().any(|name| span.strip_prefix(name).is_some_and(|r| r.starts_with('/')))
-                && !span.contains(['{', '<', '*', ':', ' ', '\n'])
-        };
-        let paths = text.split('`').filter(is_path).map(|path| (workspace().join(path), path));
-        for (target, named) in links.chain(paths) {
-            seen += 1;
-            if !target.exists() {
-                broken.push(format!("{}: {named}", page.display()));
-            }
-        }
-    }
-    assert!(seen > 50, "only {seen} were found");
-    assert_no_offenders("broken links in the documentation", &broken);
 }
 
 /// Each API has a schema, a handler and a test file that are named after it.
