@@ -117,7 +117,9 @@ fn emit_message(out: &mut String, schema: &Schema, message: &Struct) -> Result<(
                 if !({min}..={max}).contains(&version) {{
                     return Err(DecodeError::UnsupportedVersion {{ name: Self::NAME, version }});
                 }}
-                Self::read(r, version)
+                let mut m = Self::default();
+                m.read(r, version)?;
+                Ok(m)
             }}
             fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{
                 if !({min}..={max}).contains(&version) {{

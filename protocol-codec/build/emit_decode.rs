@@ -1,4 +1,6 @@
 //! Generates each struct's `read` method, which decodes a given version.
+//!
+//! The method fills in a default struct. It owns no values, so its error paths need no cleanup code.
 
 use std::fmt::Write as _;
 
@@ -7,19 +9,21 @@ use crate::model::{Field, Kind, Struct};
 
 /// Generates the `read` method of a struct.
 pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
-    writeln!(out, "fn read(r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{")?;
+    writeln!(
+        out,
+        "fn read(&mut self, r: &mut Reader, version: i16) -> Result<(), DecodeError> {{"
+    )?;
     let flexible = match (context.always_flexible(), context.first_flexible) {
         (None, Some(from)) => format!("version >= {from}"),
         (always, _) => always.unwrap_or(false).to_string(),
     };
     writeln!(out, "let flexible = {flexible};")?;
-    writeln!(out, "let mut m = Self::default();")?;
     for field in s.fields.iter().filter(|field| field.tag.is_none()) {
         let value = value(context, field);
         let name = ident(&field.name);
         match context.condition(field.versions) {
-            None => writeln!(out, "m.{name} = {value};")?,
-            Some(condition) => writeln!(out, "if {condition} {{ m.{name} = {value}; }}")?,
+            None => writeln!(out, "self.{name} = {value};")?,
+            Some(condition) => writeln!(out, "if {condition} {{ self.{name} = {value}; }}")?,
         }
     }
     match context.always_flexible() {
@@ -31,7 +35,7 @@ pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
             writeln!(out, "}}")?;
         }
     }
-    writeln!(out, "Ok(m)\n}}")
+    writeln!(out, "Ok(())\n}}")
 }
 
 fn tags(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
@@ -47,7 +51,7 @@ fn tags(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
             None => String::new(),
             Some(condition) => format!("if {condition} "),
         };
-        writeln!(out, "{tag} {guard}=> m.{} = {},", ident(&field.name), value(context, field))?;
+        writeln!(out, "{tag} {guard}=> self.{} = {},", ident(&field.name), value(context, field))?;
     }
     writeln!(out, "_ => r.skip_tag(tag)?,")?;
     writeln!(out, "}}")?;
@@ -61,9 +65,9 @@ fn value(context: &Context, field: &Field) -> String {
         return if field.is_option() { format!("Some({plain})") } else { plain };
     };
     let with_null = match &field.kind {
-        Kind::Struct(name) => {
+        Kind::Struct(_) => {
             let is_present = if field.tag.is_some() { "is_tagged_present" } else { "is_present" };
-            format!("if r.{is_present}()? {{ Some({name}::read(r, version)?) }} else {{ None }}")
+            format!("if r.{is_present}()? {{ Some({}) }} else {{ None }}", read(&field.kind, ""))
         }
         kind => read(kind, "nullable_"),
     };
@@ -80,7 +84,9 @@ fn value(context: &Context, field: &Field) -> String {
 
 fn read(kind: &Kind, prefix: &str) -> String {
     match kind {
-        Kind::Struct(name) => format!("{name}::read(r, version)?"),
+        Kind::Struct(name) => {
+            format!("{{ let mut m = {name}::default(); m.read(r, version)?; m }}")
+        }
         Kind::Array(element) => match &**element {
             Kind::Struct(name) => format!("r.{prefix}array(flexible, version, {name}::read)?"),
             element => format!("r.{prefix}{}_array(flexible)?", method(element)),

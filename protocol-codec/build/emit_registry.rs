@@ -48,6 +48,8 @@ fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> 
 
     writeln!(out, "/// Decodes a {word} of this API. Trailing bytes are not checked.\n///")?;
     writeln!(out, "/// # Errors\n/// [`DecodeError`] if the bytes are not a valid {word}.")?;
+    // An inline function is compiled only by its callers, and only tests call these.
+    writeln!(out, "#[inline]")?;
     writeln!(
         out,
         "pub fn decode(key: ApiKey, r: &mut Reader, version: i16) -> Result<Self, DecodeError> {{"
@@ -69,7 +71,7 @@ fn any(out: &mut String, apis: &[Schema], kind: &str, word: &str) -> Result<()> 
     )?;
     writeln!(
         out,
-        "pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{"
+        "#[inline]\npub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{"
     )?;
     writeln!(out, "match self {{")?;
     for api in apis {

@@ -26,26 +26,31 @@ impl JsonWriter {
     }
 
     /// Writes `{`.
+    #[inline(never)]
     pub fn begin_object(&mut self) {
         self.begin('{');
     }
 
     /// Writes `}`.
+    #[inline(never)]
     pub fn end_object(&mut self) {
         self.end('}');
     }
 
     /// Writes `[`.
+    #[inline(never)]
     pub fn begin_array(&mut self) {
         self.begin('[');
     }
 
     /// Writes `]`.
+    #[inline(never)]
     pub fn end_array(&mut self) {
         self.end(']');
     }
 
     /// Writes the key of the next value.
+    #[inline(never)]
     pub fn key(&mut self, key: &str) {
         self.comma();
         self.quoted(key);
@@ -54,37 +59,44 @@ impl JsonWriter {
     }
 
     /// Writes an escaped string.
+    #[inline(never)]
     pub fn string(&mut self, value: &str) {
         self.comma();
         self.quoted(value);
     }
 
     /// Writes bytes as a standard base64 string, as Kafka's JSON converters do.
+    #[inline(never)]
     pub fn base64(&mut self, bytes: &[u8]) {
         self.string(&BASE64_STANDARD.encode(bytes));
     }
 
     /// Writes an integer.
+    #[inline(never)]
     pub fn int(&mut self, value: i64) {
         self.raw(format_args!("{value}"));
     }
 
     /// Writes a number, or `null` for NaN and infinities.
+    #[inline(never)]
     pub fn float(&mut self, value: f64) {
         if value.is_finite() { self.raw(format_args!("{value:?}")) } else { self.null() }
     }
 
     /// Writes `true` or `false`.
+    #[inline(never)]
     pub fn bool(&mut self, value: bool) {
         self.raw(format_args!("{value}"));
     }
 
     /// Writes a value that is already encoded as JSON.
+    #[inline(never)]
     pub fn json(&mut self, value: &str) {
         self.raw(format_args!("{value}"));
     }
 
     /// Writes `null`.
+    #[inline(never)]
     pub fn null(&mut self) {
         self.raw(format_args!("null"));
     }

@@ -7,6 +7,8 @@
 //! * All arrays of a message together hold at most [`MAX_ELEMENTS`] elements and take at most [`allocation_limit`]
 //!   bytes, even while an array grows.
 //! * Nothing panics.
+//!
+//! The larger methods are not inlined, because the generated decoders call them in thousands of places.
 
 mod arrays;
 mod tags;
@@ -179,6 +181,7 @@ impl Reader {
     ///
     /// # Errors
     /// The string is null, truncated or too long.
+    #[inline(never)]
     pub fn string(&mut self, flexible: bool) -> Result<StrBytes, DecodeError> {
         self.nullable_string(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
@@ -187,6 +190,7 @@ impl Reader {
     ///
     /// # Errors
     /// The string is truncated or too long.
+    #[inline(never)]
     pub fn nullable_string(&mut self, flexible: bool) -> Result<Option<StrBytes>, DecodeError> {
         let length = if flexible { self.compact_length()? } else { length(i32::from(self.i16()?)) };
         let Some(length) = length else { return Ok(None) };
@@ -214,6 +218,7 @@ impl Reader {
     ///
     /// # Errors
     /// The field is null or truncated.
+    #[inline(never)]
     pub fn bytes(&mut self, flexible: bool) -> Result<Bytes, DecodeError> {
         self.nullable_bytes(flexible)?.ok_or(DecodeError::UnexpectedNull)
     }
@@ -222,6 +227,7 @@ impl Reader {
     ///
     /// # Errors
     /// The field is truncated.
+    #[inline(never)]
     pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
         match self.length(flexible)? {
             None => Ok(None),

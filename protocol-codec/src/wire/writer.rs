@@ -2,6 +2,8 @@
 //!
 //! Lengths are patched in afterwards, so no second pass is needed to compute a message's size. [`Records::External`]
 //! leaves a [`Splice`] instead of bytes, and the enclosing lengths include its size.
+//!
+//! The generated encoders call these methods in thousands of places, so inlining them would multiply the code size.
 
 use bytes::{BufMut, BytesMut};
 
@@ -104,52 +106,65 @@ impl Writer {
     }
 
     /// Writes a signed byte.
+    #[inline(never)]
     pub fn i8(&mut self, value: i8) {
         self.buf.put_i8(value);
     }
 
     /// Writes a signed 16-bit integer.
+    #[inline(never)]
     pub fn i16(&mut self, value: i16) {
         self.buf.put_i16(value);
     }
 
     /// Writes a signed 32-bit integer.
+    #[inline(never)]
     pub fn i32(&mut self, value: i32) {
         self.buf.put_i32(value);
     }
 
     /// Writes a signed 64-bit integer.
+    #[inline(never)]
     pub fn i64(&mut self, value: i64) {
         self.buf.put_i64(value);
     }
 
     /// Writes an unsigned 16-bit integer.
+    #[inline(never)]
     pub fn u16(&mut self, value: u16) {
         self.buf.put_u16(value);
     }
 
     /// Writes an unsigned 32-bit integer.
+    #[inline(never)]
     pub fn u32(&mut self, value: u32) {
         self.buf.put_u32(value);
     }
 
     /// Writes a 64-bit floating point number.
+    #[inline(never)]
     pub fn f64(&mut self, value: f64) {
         self.buf.put_f64(value);
     }
 
     /// Writes a boolean.
+    #[inline(never)]
     pub fn bool(&mut self, value: bool) {
         self.buf.put_u8(u8::from(value));
     }
 
     /// Writes a UUID.
+    #[inline(never)]
     pub fn uuid(&mut self, value: Uuid) {
         self.buf.put_slice(value.as_bytes());
     }
 
     /// Writes an unsigned varint.
+    #[inline(never)]
     pub fn unsigned_varint(&mut self, value: u32) {
+        if let Ok(byte @ ..0x80) = u8::try_from(value) {
+            return self.buf.put_u8(byte);
+        }
         let (bytes, length) = varint::write_u32(value);
         self.buf.put_slice(bytes.get(..length).unwrap_or_default());
     }
@@ -158,6 +173,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 32,767 bytes.
+    #[inline(never)]
     pub fn string(&mut self, value: &str, flexible: bool) -> Result<(), EncodeError> {
         let short = i16::try_from(value.len()).map_err(|_| EncodeError::TooLong(value.len()))?;
         if flexible {
@@ -174,6 +190,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 32,767 bytes.
+    #[inline(never)]
     pub fn nullable_string(
         &mut self,
         value: Option<&str>,
@@ -191,6 +208,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
+    #[inline(never)]
     pub fn bytes(&mut self, value: &[u8], flexible: bool) -> Result<(), EncodeError> {
         self.length(value.len(), flexible)?;
         self.buf.put_slice(value);
@@ -217,6 +235,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
+    #[inline(never)]
     pub fn records(&mut self, value: &Records, flexible: bool) -> Result<(), EncodeError> {
         match value {
             Records::Memory(bytes) => self.bytes(bytes, flexible)?,
@@ -250,6 +269,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2^31 - 1.
+    #[inline(never)]
     pub fn length(&mut self, length: usize, flexible: bool) -> Result<(), EncodeError> {
         let short = wire_length(length)?;
         self.check_limit()?;
@@ -267,6 +287,7 @@ impl Writer {
     }
 
     /// Writes a null byte field or array.
+    #[inline(never)]
     pub fn null(&mut self, flexible: bool) {
         if flexible {
             self.unsigned_varint(0);
@@ -287,6 +308,7 @@ impl Writer {
 
     /// Starts the tagged fields of a struct. A struct has far fewer than 128, so their count is one
     /// byte that [`Writer::end_tags`] fills in.
+    #[inline(never)]
     pub fn begin_tags(&mut self) -> OpenTags {
         let at = self.buf.len();
         self.buf.put_u8(0);
@@ -294,6 +316,7 @@ impl Writer {
     }
 
     /// Starts a tagged field. Numbers must ascend within a struct.
+    #[inline(never)]
     pub fn begin_tag(&mut self, tags: &mut OpenTags, number: u32) -> OpenTag {
         tags.count += 1;
         self.unsigned_varint(number);
@@ -304,6 +327,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`EncodeError::TooLong`] above 2 GiB.
+    #[inline(never)]
     pub fn end_tag(&mut self, tag: &OpenTag) -> Result<(), EncodeError> {
         let end = self.buf.len();
         let size = wire_length(end.saturating_sub(tag.at))?;
@@ -325,6 +349,7 @@ impl Writer {
     }
 
     /// Writes an empty set of tagged fields.
+    #[inline(never)]
     pub fn no_tags(&mut self) {
         self.buf.put_u8(0);
     }

@@ -11,6 +11,7 @@ macro_rules! arrays {
         ///
         /// # Errors
         /// See [`Reader::array`].
+        #[inline(never)]
         pub fn $name(&mut self, flexible: bool) -> Result<Vec<$type>, DecodeError> {
             self.$nullable(flexible)?.ok_or(DecodeError::UnexpectedNull)
         }
@@ -19,8 +20,9 @@ macro_rules! arrays {
         ///
         /// # Errors
         /// See [`Reader::array`].
+        #[inline(never)]
         pub fn $nullable(&mut self, flexible: bool) -> Result<Option<Vec<$type>>, DecodeError> {
-            self.elements(flexible, |r| $element(r, flexible))
+            self.elements(flexible, |r, value| $element(r, flexible).map(|read| *value = read))
         }
     )*};
 }
@@ -35,49 +37,54 @@ impl Reader {
         string_array, nullable_string_array: StrBytes = Self::string;
     }
 
-    /// Reads a non-null array of structs.
+    /// Reads a non-null array of structs. `element` fills in a struct that has its default values.
     ///
     /// # Errors
     /// The array is null, its count or an element is invalid, or a budget is exceeded.
-    pub fn array<T>(
+    pub fn array<T: Default>(
         &mut self,
         flexible: bool,
         version: i16,
-        element: fn(&mut Self, i16) -> Result<T, DecodeError>,
+        element: fn(&mut T, &mut Self, i16) -> Result<(), DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
         self.nullable_array(flexible, version, element)?.ok_or(DecodeError::UnexpectedNull)
     }
 
-    /// Reads a nullable array of structs.
+    /// Reads a nullable array of structs. `element` fills in a struct that has its default values.
     ///
     /// # Errors
     /// The count or an element is invalid, or a budget is exceeded.
-    pub fn nullable_array<T>(
+    pub fn nullable_array<T: Default>(
         &mut self,
         flexible: bool,
         version: i16,
-        element: fn(&mut Self, i16) -> Result<T, DecodeError>,
+        element: fn(&mut T, &mut Self, i16) -> Result<(), DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        self.elements(flexible, |r| element(r, version))
+        self.elements(flexible, |r, value| element(value, r, version))
     }
 
-    fn elements<T>(
+    fn elements<T: Default>(
         &mut self,
         flexible: bool,
-        mut element: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+        mut element: impl FnMut(&mut Self, &mut T) -> Result<(), DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
         let Some(count) = self.count(flexible)? else { return Ok(None) };
         let mut elements = Vec::new();
         for _ in 0..count {
             if elements.len() == elements.capacity() {
-                self.grow(&mut elements, count)?;
+                elements.reserve_exact(self.charge_growth(
+                    elements.len(),
+                    count,
+                    size_of::<T>(),
+                )?);
             }
-            elements.push(element(self)?);
+            element(self, elements.push_mut(T::default()))?;
         }
         Ok(Some(elements))
     }
 
     /// Reads an array's count and charges it to the element budget. Every element takes at least one byte.
+    #[inline(never)]
     fn count(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         let Some(count) = self.length(flexible)? else { return Ok(None) };
         let remaining = self.remaining();
@@ -91,12 +98,17 @@ impl Reader {
         Ok(Some(count))
     }
 
-    fn grow<T>(&mut self, elements: &mut Vec<T>, count: usize) -> Result<(), DecodeError> {
-        let held = elements.len();
+    /// Returns the number of elements by which a full array of `held` elements grows, and charges their memory.
+    #[inline(never)]
+    fn charge_growth(
+        &mut self,
+        held: usize,
+        count: usize,
+        element_bytes: usize,
+    ) -> Result<usize, DecodeError> {
         let wanted = if held == 0 { MAX_PREALLOCATED } else { held.saturating_mul(2) }.min(count);
         let more = wanted.saturating_sub(held);
-        self.charge(more.saturating_mul(size_of::<T>()))?;
-        elements.reserve_exact(more);
-        Ok(())
+        self.charge(more.saturating_mul(element_bytes))?;
+        Ok(more)
     }
 }

@@ -16,6 +16,7 @@ impl Reader {
     ///
     /// # Errors
     /// [`DecodeError::TooManyTags`], or the varint is invalid.
+    #[inline(never)]
     pub fn tag_count(&mut self) -> Result<u32, DecodeError> {
         let count = self.unsigned_varint()?;
         self.tags_left =
@@ -28,6 +29,7 @@ impl Reader {
     ///
     /// # Errors
     /// A varint is invalid.
+    #[inline(never)]
     pub fn tag(&mut self) -> Result<Tag, DecodeError> {
         let number = self.unsigned_varint()?;
         Ok(Tag { number, size: self.unsigned_varint()? })
@@ -37,6 +39,7 @@ impl Reader {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`].
+    #[inline(never)]
     pub fn skip_tag(&mut self, tag: Tag) -> Result<(), DecodeError> {
         self.take(tag.size as usize).map(drop)
     }
@@ -45,6 +48,7 @@ impl Reader {
     ///
     /// # Errors
     /// See [`Reader::tag_count`], [`Reader::tag`] and [`Reader::skip_tag`].
+    #[inline(never)]
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         for _ in 0..self.tag_count()? {
             let tag = self.tag()?;
