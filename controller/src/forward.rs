@@ -209,13 +209,13 @@ impl ControllerHandle {
     /// # Errors
     /// [`ForwardDecodeError`] if the command cannot be decoded.
     pub async fn execute_forwarded(&self, command: Bytes) -> Result<Bytes, ForwardDecodeError> {
-        let command = serde_json::from_slice(&command)?;
+        let command = decode_command(&command)?;
         let result =
             self.execute_locally(command).await.map(|outcome| self.with_observers(outcome));
         let usage_request = Some(self.balancer().usage_request().unwrap_or_default());
         let applied = self.image().last_applied.index;
         let response = ForwardResponse { applied, result, usage_request };
-        Ok(serde_json::to_vec(&response)?.into())
+        Ok(encode_response(&response)?.into())
     }
 
     async fn forward(
@@ -231,7 +231,7 @@ impl ControllerHandle {
             self.peers().forward(leader, encoded)
         };
         match tokio::time::timeout_at(deadline, response).await {
-            Ok(Ok(bytes)) => serde_json::from_slice(&bytes)
+            Ok(Ok(bytes)) => decode_response(&bytes)
                 .map_err(|error| ControllerError::Internal(error.to_string())),
             Ok(Err(ForwardError::NotSent)) => {
                 let result = Err(ControllerError::NotController { leader: None });
@@ -250,6 +250,20 @@ impl ControllerHandle {
         drop(tokio::time::timeout(RETRY_BACKOFF, changed).await);
         self.leader()
     }
+}
+
+// The body of an `async fn` is compiled in each crate that awaits it. These functions keep the derived code in this one.
+
+fn decode_command(bytes: &[u8]) -> serde_json::Result<Command> {
+    serde_json::from_slice(bytes)
+}
+
+fn decode_response(bytes: &[u8]) -> serde_json::Result<ForwardResponse> {
+    serde_json::from_slice(bytes)
+}
+
+fn encode_response(response: &ForwardResponse) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(response)
 }
 
 fn encode(command: &Command) -> Result<Vec<u8>, ControllerError> {
