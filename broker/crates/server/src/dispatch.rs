@@ -7,6 +7,7 @@
 //! Handlers authorize the individual topics of a request themselves ([`Broker::allows`]), and their table row declares
 //! these checks.
 
+use std::any::Any;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use protocol_codec::ApiKey;
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{self, Request};
-use protocol_codec::wire::Reader;
+use protocol_codec::wire::{DecodeError, Reader};
 
 use crate::api::api_table;
 use crate::api::{Api, Serves, Waits, find};
@@ -53,8 +54,8 @@ macro_rules! handlers {
             let handler: Handler = match key {
                 $(ApiKey::$key => |broker, context, reader, request_bytes| Box::pin(async move {
                     let cost = &handlers!(@cost $($cost)?);
-                    let (request, mut admission) =
-                        cost::admit::<messages::$module::Request>(broker, &context, cost, reader).await?;
+                    let mut request = messages::$module::Request::default();
+                    let mut admission = cost::admit(broker, &context, cost, reader, &mut request).await?;
                     handlers!(@authorize $check $args $module (broker context request request_bytes));
                     let handler = pin!(handlers::$module::handle(broker, &context, request));
                     let response = admission.run(broker, cost, handler).await;
@@ -216,6 +217,19 @@ fn complete(
     mut response: impl IntoReply,
     origin: Origin,
 ) -> Result<CompletedRequest, Fault> {
+    let throttle = record_usage(broker, context, request_bytes, &mut response, origin);
+    let is_for_node = origin == Origin::Broker;
+    Ok(CompletedRequest { reply: response.encode(context)?, throttle, charge: None, is_for_node })
+}
+
+/// Records the request's quota usage, and sets and returns the throttle time.
+fn record_usage(
+    broker: &Broker,
+    context: &RequestContext,
+    request_bytes: usize,
+    response: &mut dyn IntoReply,
+    origin: Origin,
+) -> Duration {
     let is_broker = has_broker_client_id(context);
     let is_handshake = matches!(
         context.api_key,
@@ -238,8 +252,7 @@ fn complete(
         throttle = throttle.max(Duration::from_millis(u64::try_from(*throttle_ms).unwrap_or(0)));
         *throttle_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
     }
-    let is_for_node = origin == Origin::Broker;
-    Ok(CompletedRequest { reply: response.encode(context)?, throttle, charge: None, is_for_node })
+    throttle
 }
 
 /// Returns whether the client ID is one that brokers use, such as `broker-1-fetcher`. Any client can claim such an ID.
@@ -261,16 +274,39 @@ pub(crate) fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
 }
 
-fn decode<R: Request>(context: &RequestContext, reader: &mut Reader) -> Result<R, Fault> {
-    let version = context.api_version;
-    let fault = |error| Fault::Decode { api: R::KEY, version, error };
-    let request = R::decode(reader, version).map_err(fault)?;
+/// The body of a request of any API. As a trait object, it lets all APIs share one copy of the admission code.
+trait RequestBody: Any + Send {
+    /// Replaces the body with the one in `reader`.
+    fn read(&mut self, reader: &mut Reader, version: i16) -> Result<(), DecodeError>;
+
+    /// Frees the decoded fields.
+    fn clear(&mut self);
+}
+
+impl<R: Request + Default + Send + 'static> RequestBody for R {
+    fn read(&mut self, reader: &mut Reader, version: i16) -> Result<(), DecodeError> {
+        *self = R::decode(reader, version)?;
+        Ok(())
+    }
+
+    fn clear(&mut self) {
+        *self = R::default();
+    }
+}
+
+fn decode(
+    context: &RequestContext,
+    reader: &mut Reader,
+    request: &mut dyn RequestBody,
+) -> Result<(), Fault> {
+    let (api, version) = (context.api_key, context.api_version);
+    request.read(reader, version).map_err(|error| Fault::Decode { api, version, error })?;
     let surplus = reader.remaining();
     if surplus > 0 {
         // Kafka ignores them, and librdkafka sends three after a Metadata request for all topics.
-        tracing::debug!(api = %R::KEY, version, surplus, "Ignored trailing bytes after a request");
+        tracing::debug!(%api, version, surplus, "Ignored trailing bytes after a request");
     }
-    Ok(request)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -158,6 +158,16 @@ impl Response {
         response: &impl Message,
         regions: Vec<Vec<FileRegion>>,
     ) -> Result<Self, Fault> {
+        Self::frame(context, version, &|writer| response.encode(writer, version), regions)
+    }
+
+    /// Writes the length and the header around `body`. It is not generic, so that all APIs share one copy.
+    fn frame(
+        context: &RequestContext,
+        version: i16,
+        body: &dyn Fn(&mut Writer) -> Result<(), EncodeError>,
+        regions: Vec<Vec<FileRegion>>,
+    ) -> Result<Self, Fault> {
         let api = context.api_key;
         let fault = |error| Fault::Encode { api, version, error };
         let writer = Writer::new(BytesMut::with_capacity(RESPONSE_BYTES));
@@ -165,7 +175,7 @@ impl Response {
         writer.begin_frame();
         let header = ResponseHeader { correlation_id: context.correlation_id };
         header.encode(&mut writer, api, version);
-        response.encode(&mut writer, version).map_err(fault)?;
+        body(&mut writer).map_err(fault)?;
         writer.end_frame().map_err(fault)?;
         Ok(Self { encoded: writer.finish(), regions })
     }

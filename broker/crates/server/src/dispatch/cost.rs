@@ -15,10 +15,10 @@ use broker_security::context::{ListenerKind, RequestContext};
 use broker_security::{Operation, Resource};
 use broker_transport::budget::Reservation;
 use broker_transport::processing::{Charge, Demand};
-use protocol_codec::messages::{self, Request};
+use protocol_codec::messages;
 use protocol_codec::wire::{DecodeError, MAX_ELEMENTS, Reader, allocation_limit};
 
-use super::{decode, has_broker_client_id};
+use super::{RequestBody, decode, has_broker_client_id};
 use crate::broker::Broker;
 use crate::handlers::{metadata, offset_fetch};
 use crate::response::{CompletedRequest, Fault};
@@ -174,28 +174,30 @@ impl Admission {
     }
 }
 
-/// Decodes a request and charges its cost. Waits if the budget is exhausted.
+/// Decodes `body` into `request` and charges its cost. Waits if the budget is exhausted.
 ///
 /// # Errors
 /// Returns [`Fault::Decode`] for a malformed request, [`Fault::TooExpensive`] if the request exceeds the limit for one
 /// request, and [`Fault::Overloaded`] if it had to leave the queue.
-pub(super) async fn admit<R: Request + 'static>(
+pub(super) async fn admit(
     broker: &Broker,
     context: &RequestContext,
     cost: &Cost,
     body: Reader,
-) -> Result<(R, Admission), Fault> {
+    request: &mut dyn RequestBody,
+) -> Result<Admission, Fault> {
     let mut attempt = DecodeAttempt { elements: UNCHARGED_ELEMENTS, is_final: false, charge: None };
     loop {
         let mut reader = body.clone().with_element_limit(attempt.elements);
-        let demand = match decode::<R>(context, &mut reader) {
-            Ok(request) => match attempt.decoded(broker, context, cost, &request, &reader)? {
-                Ok(admission) => return Ok((request, admission)),
+        let demand = match decode(context, &mut reader, request) {
+            Ok(()) => match attempt.decoded(broker, context, cost, &*request, &reader)? {
+                Ok(admission) => return Ok(admission),
                 Err(demand) => demand,
             },
             Err(fault) => attempt.failed(fault, &body)?,
         };
-        // The decoded request has been dropped, so a queued request holds only its frame.
+        // A queued request must hold only its frame.
+        request.clear();
         attempt.charge = Box::pin(wait(broker, context, demand, body.remaining())).await?;
     }
 }
