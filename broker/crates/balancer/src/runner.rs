@@ -7,6 +7,7 @@ use std::time::Duration;
 use broker_client::admin::balancer::Alert;
 use broker_common::blocking;
 use broker_common::clock::Clock;
+use broker_common::task::spawn;
 use broker_config::LiveConfig;
 use controller::balancer_link::BalancerCall;
 use controller::command::{BalancerChange, MoveChange};
@@ -42,7 +43,7 @@ pub fn start(
     let (calls, metrics) = (controller.balancer().serve(), Arc::new(BalancerMetrics::default()));
     let runner =
         Runner { controller, config, clock, calls, metrics: metrics.clone(), alerts: Vec::new() };
-    tokio::spawn(runner.run());
+    spawn(runner.run());
     metrics
 }
 

@@ -25,5 +25,6 @@ pub mod sasl_mechanism;
 pub mod scram;
 pub mod simulation;
 pub mod systemd;
+pub mod task;
 pub mod units;
 pub mod watchdog;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use broker_client::{Client, ClientConfig, ConnectionState, Handshake, Security};
 use broker_common::address::Address;
+use broker_common::task::spawn;
 use broker_config::{PeerConfig, SecurityProtocol};
 use bytes::Bytes;
 use controller::image::brokers::BrokerEndpoint;
@@ -95,7 +96,7 @@ impl BrokerWatcher {
         let handshake = Some(Arc::new(BrokerIdHandshake(broker_id)) as Arc<dyn Handshake>);
         let client = Client::connect(address.clone(), ClientConfig { handshake, ..shared.clone() });
         let controller = controller.clone();
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let mut link = client.link();
             // Report a loss only after a successful connection. A broker that was never reachable may still be alive.
             while link.wait_for(|link| *link == ConnectionState::Connected).await.is_ok() {

@@ -15,6 +15,7 @@ use broker_common::principal::Principal;
 use broker_common::salt;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::ScramMechanism;
+use broker_common::task::spawn;
 use broker_config::{EnabledMechanism, SaslConfig, SaslIdentity};
 use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
@@ -285,7 +286,7 @@ impl Authenticator {
             Recorded::Uncounted => {}
             Recorded::First => {
                 let (failures, source) = (self.failures.clone(), source.clone());
-                tokio::spawn(async move {
+                spawn(async move {
                     tokio::time::sleep(failures::WINDOW).await;
                     log_repeats(&source, failures.end(&source), "");
                 });

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use broker_common::task::spawn;
 use broker_config::{BrokerConfig, LiveConfig};
 use controller::ControllerHandle;
 use controller::command::MutatingClient;
@@ -98,7 +99,7 @@ impl AutoTopicCreator {
             Some(client) => client.charge(command, &self.controller.image().client_quotas),
             None => command,
         };
-        tokio::spawn(submit(self.controller.clone(), command, pending));
+        spawn(submit(self.controller.clone(), command, pending));
     }
 }
 

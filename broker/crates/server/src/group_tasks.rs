@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_common::task::spawn;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::background_task::{
     BackgroundTask, Subscriber, TaskResult, TaskSpec,
@@ -35,7 +36,7 @@ pub(crate) async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authoriz
             if let TaskSpec::ShareState(update) = scheduled.task.spec {
                 let ShardTask { partition, shard, .. } = scheduled;
                 let BackgroundTask { group_id, epoch, .. } = scheduled.task;
-                tokio::spawn(async move {
+                spawn(async move {
                     let initialized = initialize_share_state(&context, &group_id, update).await;
                     let result = Some(TaskResult::Initialized(initialized));
                     let event = Event::TaskDone { group_id, epoch, result };

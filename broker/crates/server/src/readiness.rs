@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use broker_common::task::spawn;
 use controller::{ControllerState, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
@@ -139,7 +140,7 @@ impl Readiness {
             tracing::info!("The readiness probe fails for now, because {}", reason.with_example());
         }
         let (readiness, node, replicas) = (self.clone(), node.clone(), replicas.clone());
-        tokio::spawn(async move {
+        spawn(async move {
             while !readiness.update(&mut pending, &node, &replicas) {
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }

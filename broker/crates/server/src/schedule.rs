@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::blocking;
+use broker_common::task::spawn;
 use broker_schedule::{DeliveryError, Host, SchedulePartition, Scheduler, Target, deliver};
 use bytes::Bytes;
 use controller::BoxFuture;
@@ -74,7 +75,7 @@ pub(crate) async fn run(context: Arc<ScheduleContext>) {
                 log_changed: Arc::default(),
             };
             partition.register(&leader.log_changed);
-            let task = tokio::spawn(lead(leader, state));
+            let task = spawn(lead(leader, state));
             tasks.insert(name.clone(), (partition.clone(), leadership.epoch, task));
         }
     }

@@ -43,7 +43,7 @@ impl Tier {
 
     /// Runs `task` until it completes or [`Tier::stop`] is called.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.until_stopped(task));
+        tokio::spawn(self.until_stopped(task.boxed()));
     }
 
     /// Wraps `task` so that it returns `None` instead of being polled after [`Tier::stop`].

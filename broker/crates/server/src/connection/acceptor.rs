@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::rlimit::{self, FdHeadroom};
+use broker_common::task::spawn;
 use broker_config::SecurityProtocol;
 use broker_quota::{RateDecision, cpu_time};
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
@@ -29,7 +30,7 @@ pub(crate) fn spawn_acceptors(
     listener: Listener,
     broker: &Arc<Broker>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
-    let accept = |socket| tokio::spawn(accept(socket, listener.acceptor.clone(), broker.clone()));
+    let accept = |socket| spawn(accept(socket, listener.acceptor.clone(), broker.clone()));
     listener.sockets.into_iter().map(accept).collect()
 }
 
@@ -81,7 +82,7 @@ fn is_connection_error(error: &io::Error) -> bool {
 fn close_after(delay: Duration, stream: TcpStream, peer: SocketAddr, broker: &Broker) {
     broker.net().rejections.report(peer, &TooManyConnections::Rate);
     if rlimit::headroom_after(stream.as_raw_fd()) == FdHeadroom::Plenty {
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::time::sleep(delay).await;
             drop(stream);
         });
@@ -111,7 +112,7 @@ fn admit(stream: TcpStream, peer: SocketAddr, acceptor: &Arc<Acceptor>, broker: 
         tracing::debug!(%peer, %error, "Failed to set socket options");
     }
     let info = ConnectionInfo::new(net.next_connection_id(), &acceptor.info, peer);
-    tokio::spawn(run(stream, acceptor.clone(), broker.clone(), Arc::new(info), permit));
+    spawn(run(stream, acceptor.clone(), broker.clone(), Arc::new(info), permit));
 }
 
 /// Returns whether only other nodes use this listener.

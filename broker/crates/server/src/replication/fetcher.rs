@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker_common::task::spawn;
 use broker_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
@@ -178,7 +179,7 @@ impl ReplicaFetchers {
                         ReplicaFetcher::new(node.clone(), replicas.clone(), source, inbox.clone())
                             .run()
                     };
-                    tokio::spawn(supervise(source, fetch))
+                    spawn(supervise(source, fetch))
                 });
             }
             self.new_source.notified().await;

@@ -15,6 +15,7 @@ use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting, agree};
 use broker_common::clock::{Clock, boot_ms, system_ms};
+use broker_common::task::spawn;
 use broker_config::BrokerConfig;
 use protocol_codec::ApiKey;
 use tokio::sync::oneshot;
@@ -62,7 +63,7 @@ pub(super) fn start(node: &Arc<NodeContext>) -> oneshot::Receiver<()> {
     let (starting, checked) = oneshot::channel();
     // `open` has already reported an unreadable file.
     let waiting = load(&path(&node.config())).ok().and_then(|(_, waiting)| waiting);
-    tokio::spawn(run(node.clone(), Confirmation::resume(waiting, boot_ms()), Some(starting)));
+    spawn(run(node.clone(), Confirmation::resume(waiting, boot_ms()), Some(starting)));
     checked
 }
 

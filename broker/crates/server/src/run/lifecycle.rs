@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::task::spawn;
 use controller::command::{BrokerIntent, HeartbeatState};
 use controller::command::{Command, CommandOutcome, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
@@ -71,7 +72,7 @@ impl BrokerLifecycle {
         let (responses, state) = watch::channel(None);
         let controller = heartbeater.controller.clone();
         let broker_id = heartbeater.registration.broker_id;
-        let heartbeat_task = tokio::spawn(heartbeater.run(target_states, responses));
+        let heartbeat_task = spawn(heartbeater.run(target_states, responses));
         let mut lifecycle = Self { target_state, state, heartbeat_task, controller, broker_id };
         let unfenced = |state: &Option<HeartbeatState>| state.is_some_and(|state| !state.fenced);
         if lifecycle.state.wait_for(unfenced).await.is_err() {

@@ -26,6 +26,7 @@ use broker_common::internal_topics::replication_warnings;
 use broker_common::logging;
 use broker_common::logging::LogLevels;
 use broker_common::principal::Principal;
+use broker_common::task::spawn;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_import::format::{FormatError, FormatOptions};
@@ -303,7 +304,7 @@ impl Node {
         let deadline = RegistrationDeadline::start(&self.broker.config());
         self.respond_while(deadline.limit(self.wait_for_quorum())).await?;
         if self.broker.config().peers.auto_join && self.broker.config().roles.is_controller() {
-            tokio::spawn(joining::join_voters(self.broker.controller().clone()));
+            spawn(joining::join_voters(self.broker.controller().clone()));
         }
         self.log_config_warnings();
         if self.broker.config().roles.is_broker() {
@@ -376,17 +377,17 @@ impl Node {
         let opened = self.sockets.open()?;
         self.lifecycle = Some(BrokerLifecycle::start(heartbeater).await?);
         // Start these only now, because earlier metadata may still show this broker's previous leaderships.
-        tokio::spawn(self.broker.groups().clone().run());
-        tokio::spawn(self.broker.transactions().clone().run());
-        tokio::spawn(crate::transaction::markers::run(self.broker.transaction_context().clone()));
+        spawn(self.broker.groups().clone().run());
+        spawn(self.broker.transactions().clone().run());
+        spawn(crate::transaction::markers::run(self.broker.transaction_context().clone()));
         let shares = self.broker.share_context();
-        tokio::spawn(group_tasks::run(shares.clone(), self.broker.authorizer().clone()));
-        tokio::spawn(self.broker.shares().coordinator().clone().run());
-        tokio::spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
-        tokio::spawn(share::compaction::enable(shares.clone()));
+        spawn(group_tasks::run(shares.clone(), self.broker.authorizer().clone()));
+        spawn(self.broker.shares().coordinator().clone().run());
+        spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
+        spawn(share::compaction::enable(shares.clone()));
         background::start_delayed_delivery(&self.broker, clock_checked);
         background::report_directories(&self.broker, self.epoch.clone());
-        tokio::spawn(broker_balancer::report_usage(
+        spawn(broker_balancer::report_usage(
             self.broker.controller().clone(),
             self.logs.clone(),
             self.epoch.clone(),
@@ -405,9 +406,9 @@ impl Node {
         }
         initial_topics::start(&self.broker).await?;
         self.broker.readiness().track(self.broker.node(), self.broker.replicas());
-        tokio::spawn(connectivity_monitor::run(self.broker.node().clone()));
-        tokio::spawn(isolation::run(self.broker.clone()));
-        tokio::spawn(background::expire_delegation_tokens(self.broker.clone()));
+        spawn(connectivity_monitor::run(self.broker.node().clone()));
+        spawn(isolation::run(self.broker.clone()));
+        spawn(background::expire_delegation_tokens(self.broker.clone()));
         self.accepting
             .extend(opened.into_iter().flat_map(|item| spawn_acceptors(item, &self.broker)));
         logging::announce_unfenced(self.broker.node_id());

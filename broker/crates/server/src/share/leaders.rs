@@ -8,6 +8,7 @@ use std::time::Duration;
 use broker_common::clock::Clock;
 use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
+use broker_common::task::spawn;
 use broker_config::LiveConfig;
 use broker_coordinator::runtime::timer::Timers;
 use broker_coordinator::share::archive_metrics::ArchiveMetrics;
@@ -236,7 +237,7 @@ impl ShareManager {
             let shares = &context.shares;
             for leader in std::mem::take(&mut *shares.work.lock()) {
                 let context = Arc::clone(&context);
-                tokio::spawn(async move {
+                spawn(async move {
                     leader.work(&context).await;
                     context.shares.follow_up(&leader);
                     context.shares.retire(&leader);
@@ -244,7 +245,7 @@ impl ShareManager {
             }
             for (leader, range) in std::mem::take(&mut *shares.dlq_queue.lock()) {
                 let (context, local) = (Arc::clone(&context), Arc::clone(&local));
-                tokio::spawn(async move {
+                spawn(async move {
                     dead_letters::write_range(&context, &local, &leader, &range).await;
                     context.shares.follow_up(&leader);
                 });

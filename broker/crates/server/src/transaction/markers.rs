@@ -20,6 +20,7 @@ use std::time::Duration;
 use broker_common::backoff::Backoff;
 use broker_common::callback::always_called;
 use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::task::spawn;
 use broker_common::watchdog;
 use broker_coordinator::group::event::GroupResponse;
 use broker_coordinator::runtime::{Reply, ShardTask, await_reply};
@@ -72,7 +73,7 @@ pub(crate) async fn run(context: Arc<TransactionContext>) {
         for scheduled in tasks {
             let first = queue.lock().submit(scheduled);
             if let Some(first) = first {
-                tokio::spawn(run_sequentially(context.clone(), queue.clone(), first));
+                spawn(run_sequentially(context.clone(), queue.clone(), first));
             }
         }
     }

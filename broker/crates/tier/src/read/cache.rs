@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use broker_bucket::Bucket;
 use broker_common::blocking;
+use broker_common::task::spawn;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
@@ -125,7 +126,7 @@ impl Cache {
         let key = Key { partition, object, index: 0 };
         let download = |ticket: Ticket<Arc<Manifest>>| {
             let cache = self.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 if cache.admit(&ticket, MANIFEST_BYTES_ESTIMATE, false).await {
                     let outcome = cache
                         .limited(cache.parts.manifests.get(partition, object, end_offset))
@@ -150,7 +151,7 @@ impl Cache {
         let key = key_of(&location, 0);
         let download = |ticket: Ticket<Footer>| {
             let cache = self.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 if cache.admit(&ticket, location.segment.index_size.into(), false).await {
                     cache.download_footer(location, ticket).await;
                 }
@@ -172,7 +173,7 @@ impl Cache {
         let location = segment.location;
         let download = |ticket: Ticket<BlockData>| {
             let cache = self.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 if cache.admit(&ticket, block.size.into(), purpose == Purpose::Fetch).await {
                     cache.download_blocks(location, vec![block], vec![ticket]).await;
                 }
@@ -191,7 +192,7 @@ impl Cache {
         let parents: Parents = Arc::new(manifest.clone());
         for ticket in self.footers.reserve_ahead(&[item], &parents, |_| true).unwrap_or_default() {
             let cache = self.clone();
-            tokio::spawn(async move { cache.download_footer(location, ticket).await });
+            spawn(async move { cache.download_footer(location, ticket).await });
         }
     }
 
@@ -212,7 +213,7 @@ impl Cache {
             return false;
         };
         let (cache, blocks) = (self.clone(), run.iter().map(|(_, block)| *block).collect());
-        tokio::spawn(async move { cache.download_blocks(location, blocks, tickets).await });
+        spawn(async move { cache.download_blocks(location, blocks, tickets).await });
         true
     }
 

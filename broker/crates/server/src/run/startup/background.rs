@@ -9,6 +9,7 @@ use broker_common::clock::Clock;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use broker_common::task::spawn;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::{GroupConfig, GroupCoordinator};
 use broker_coordinator::runtime::{CoordinatorClock, Now};
@@ -83,7 +84,7 @@ pub(super) fn coordinators(
 /// Starts the task that reports the log directory of each replica to the controller.
 pub(super) fn report_directories(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     let (broker, controller) = (broker.clone(), broker.controller().clone());
-    tokio::spawn(async move {
+    spawn(async move {
         broker.replicas().assignments().run(controller, broker.node_id(), epoch).await;
     });
 }
@@ -91,7 +92,7 @@ pub(super) fn report_directories(broker: &Arc<Broker>, epoch: BrokerEpoch) {
 /// Starts the task that reports the logs of leaderless partitions to the controller.
 pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     let broker = broker.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         let (replicas, controller) = (broker.replicas(), broker.controller());
         replicas.log_reporter().run(replicas, controller, broker.node_id(), epoch).await;
     });
@@ -108,26 +109,26 @@ pub(super) fn start_balancer(broker: &Broker) {
 /// Starts the task that prefetches blocks of producer IDs.
 pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
     let broker = broker.clone();
-    tokio::spawn(async move { broker.producer_ids().keep_reserve().await });
+    spawn(async move { broker.producer_ids().keep_reserve().await });
 }
 
 /// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
 pub(super) fn start_replication(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
     let (isr_broker, controller, own) =
         (broker.clone(), broker.controller().clone(), epoch.clone());
-    tokio::spawn(async move {
+    spawn(async move {
         isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
     });
     let (replicas, controller) = (broker.replicas().clone(), broker.controller().clone());
-    tokio::spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
+    spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
     let lag_broker = broker.clone();
-    tokio::spawn(async move { lag_broker.replicas().isr_checks().run().await });
+    spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     if node.tier.is_some() {
         let (node, replicas) = (node.clone(), replicas.clone());
-        tokio::spawn(async move { replicas.retry_resets(&node).await });
+        spawn(async move { replicas.retry_resets(&node).await });
     }
-    tokio::spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
+    spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
 }
 
 /// Reloads the listeners' keys and certificates: immediately on a config change, and periodically from their files.
@@ -139,7 +140,7 @@ pub(super) fn watch_certificates(broker: &Arc<Broker>) {
             tls.renew(new);
         }
     }));
-    tokio::spawn(NodeTls::watch(Arc::downgrade(tls), Arc::downgrade(config), broker.clock()));
+    spawn(NodeTls::watch(Arc::downgrade(tls), Arc::downgrade(config), broker.clock()));
 }
 
 /// Periodically removes expired delegation tokens.
@@ -310,7 +311,7 @@ pub(super) fn start_delayed_delivery(broker: &Arc<Broker>, clock_checked: onesho
             Box::pin(async move { next_producer_id(&broker).await })
         }),
     });
-    tokio::spawn(async move {
+    spawn(async move {
         let _closed = clock_checked.await;
         schedule::run(context).await;
     });

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_common::task::spawn;
 use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_restore::RestorePending;
 use controller::ControllerError;
@@ -30,7 +31,7 @@ pub(super) async fn start(broker: &Arc<Broker>) -> Result<(), StartError> {
         return create_all(broker).await;
     }
     let broker = broker.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         // The backup probably has the same topics.
         while let Some(reason) = broker.pending_restore() {
             if reason != RestorePending::Unchecked {

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_common::task::spawn;
 use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::quorum::ConfiguredController;
 use broker_config::{BrokerConfig, LiveConfig};
@@ -171,7 +172,7 @@ impl StartupQuorum {
                 security: broker.inter_broker_security().clone(),
                 listener,
             };
-            tokio::spawn(brokers::watch(controller.clone(), to_brokers, config.peers.clone()));
+            spawn(brokers::watch(controller.clone(), to_brokers, config.peers.clone()));
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::time::{Duration, Instant};
 
+use broker_common::task::spawn;
 use broker_coordinator::runtime::owned::owned_str;
 use parking_lot::Mutex;
 use protocol_codec::StrBytes;
@@ -71,7 +72,7 @@ pub(crate) fn report(
         (context.node.clock.wall_ms(), context.node.config().transactions.abort_grace_ms);
     let report =
         BlockedGroupReport { group: owned_str(group), offset, producer_id, now_ms, grace_ms };
-    tokio::spawn(report.log(coordinators(context)));
+    spawn(report.log(coordinators(context)));
 }
 
 /// The details for logging a blocked group.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_common::prometheus::exposition::Exposition;
+use broker_common::task::spawn;
 use broker_coordinator::runtime::owned::owned_str;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_transactions::TransactionState;
@@ -165,7 +166,7 @@ pub(crate) fn report<'a>(
         tracker: tracker.clone(),
         coordinators: coordinators(context),
     };
-    tokio::spawn(async move {
+    spawn(async move {
         for (producer_id, partitions) in by_producer {
             report.log(producer_id, partitions).await;
         }
