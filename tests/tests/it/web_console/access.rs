@@ -75,3 +75,26 @@ fn secured_node_requires_authentication() {
     log_in("admin", &password("admin"), "await having('td a', 'secret');");
     broker.stop();
 }
+
+#[test]
+#[ignore = "needs Chromium; run ./test full"]
+fn navigation_waits_for_the_session() {
+    let url = format!("http://127.0.0.1:{}", free_port());
+    let node = Node::new().with("barnabas.http.listeners", &url);
+    let broker = node.start();
+    // The console is started from another page of its origin, so that the test can hold its first request.
+    let mut browser = Browser::open(&format!("{url}/healthz"));
+    let errors = browser.run(
+        "document.body.innerHTML = await (await fetch('/')).text();
+         const [errors, send, released] = [[], fetch, Promise.withResolvers()];
+         addEventListener('unhandledrejection', (event) => errors.push(event.reason.message));
+         window.fetch = (...request) => released.promise.then(() => send(...request));
+         await import(`${origin}/main.js`);
+         addEventListener('hashchange', released.resolve);
+         location.hash = '#/topics';
+         await having('.empty', 'No topics');
+         return errors;",
+    );
+    assert_eq!(errors, serde_json::json!([]));
+    broker.stop();
+}

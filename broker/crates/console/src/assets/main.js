@@ -89,6 +89,8 @@ function renderLoginForm() {
  * `context.signal` is aborted when the user leaves the view.
  */
 async function renderRoute() {
+  // The URL can change while the session is loading. `useSession` then renders the current route.
+  if (session === null) return;
   viewController.abort();
   viewController = new AbortController();
   renderConnectionStatus();
