@@ -8,7 +8,10 @@ import { formatCount } from "./format.js";
 import { paginatedList } from "./list.js";
 import { dataTable } from "./table.js";
 
-// The label, CLI option and operations of each resource type (KIP-11, KIP-98, KIP-373).
+/**
+ * The label, CLI option and operations of each resource type (KIP-11, KIP-98, KIP-373).
+ * @type {Record<string, [string, string, string[]]>}
+ */
 const RESOURCES = {
   topic: ["Topic", "--topic", ["Read", "Write", "Create", "Delete", "Alter", "Describe", "DescribeConfigs", "AlterConfigs"]],
   group: ["Group", "--group", ["Read", "Delete", "Describe", "DescribeConfigs", "AlterConfigs"]],
@@ -18,20 +21,33 @@ const RESOURCES = {
   user: ["Token owner", "--user-principal", ["CreateTokens", "DescribeTokens"]],
 };
 const CHECKED_RESOURCES = ["topic", "group", "transactional_id", "cluster"];
+
+/** @type {Choice[]} */
 const ROLES = [["consume", "Consumer"], ["produce", "Producer"], ["both", "Producer and consumer"], ["custom", "One operation"]];
 
+/** @type {(types: string[]) => Choice[]} */
 const resourceOptions = (types) => types.map((type) => [type, RESOURCES[type][0]]);
+
+/** @param {{resource: string, name: string}} resource */
 const resourceArguments = ({ resource, name }) => (resource === "cluster" ? "--cluster" : `${RESOURCES[resource][1]} ${shellQuote(name || "NAME")}`);
+
+/** @param {...(string | string[] | Falsy)} words */
 const commandLine = (...words) => words.flat().filter(Boolean).join(" ");
 
+/** @type {Column<Api.Acl>[]} */
 const COLUMNS = [
   { label: "Principal", wrap: true, cell: ({ principal, host }) => [principal, host !== "*" && h("span", { class: "muted" }, ` from ${host}`)] },
   { label: "Operation", cell: ({ allow, operation }) => [allow ? badge("allow", "ok") : badge("deny", "critical"), ` ${operation}`] },
   { label: "Resource", wrap: true, cell: ({ resource, name, prefixed }) => [h("span", { class: "muted" }, RESOURCES[resource]?.[0] ?? resource), resource !== "cluster" && ` ${name} `, prefixed && badge("prefix", "info")] },
 ];
+
+/** @param {Api.Acl[]} rows */
 const aclTable = (rows) => dataTable({ columns: COLUMNS, rows }).element;
 
-/** Converts the values of the dialog to the request of POST /api/acls. */
+/**
+ * Converts the values of the dialog to the request of POST /api/acls.
+ * @param {FormValues} values
+ */
 function createRequest(values) {
   const isCustom = values.role === "custom";
   const named = ["topic", "group", "transactional_id"].map((resource) => ({ resource, name: values[resource].trim() })).filter(({ name }) => name);
@@ -47,17 +63,25 @@ function createRequest(values) {
   };
 }
 
+/** @param {FormValues} values */
 function createCommand(values) {
   const { user, resources, operations, produce, consume, prefixed, host, deny } = createRequest(values);
   return commandLine("barnabas acl add --user", shellQuote(user || "USER"), produce && "--produce", consume && "--consume", operations.map((name) => `--operation ${name}`),
     resources.map(resourceArguments), prefixed && "--prefixed", host && `--host ${shellQuote(host)}`, deny && "--deny");
 }
 
+/**
+ * @param {boolean | null} isOpenByDefault
+ * @param {() => void} onChange
+ */
 function openCreateDialog(isOpenByDefault, onChange) {
+  /** @type {(...roles: string[]) => Field["when"]} */
   const role = (...roles) => (values) => roles.includes(values.role);
+  /** @type {(entry: [string, [string, string, string[]]]) => Field} */
   const operationField = ([type, [, , operations]]) => ({
     name: `${type}_operation`, label: "Operation", type: "select", half: true, options: [...operations, "All"], when: (values) => values.resource === type,
   });
+  /** @param {FormValues} values */
   const hasName = (values) => values.resource !== "cluster";
   openFormDialog("Create ACLs", [
     { name: "user", label: "User", required: true, half: true, placeholder: "alice, User:CN=alice or *" },
@@ -87,6 +111,10 @@ function openCreateDialog(isOpenByDefault, onChange) {
   });
 }
 
+/**
+ * @param {Api.Acl} acl
+ * @param {() => void} onChange
+ */
 function openDeleteDialog(acl, onChange) {
   openFormDialog("Delete ACL", [], {
     submitLabel: "Delete ACL", danger: true, wide: true,
@@ -102,17 +130,21 @@ const noAuthorizer = () => emptyState(
   h("p", {}, h("strong", {}, "No authorizer is configured, so every client may perform every operation.")),
   h("p", {}, "To enforce ACLs, set ", h("code", {}, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"), " and ", h("code", {}, "super.users"), " on every node, and restart the nodes."));
 
+/** @param {Api.AclList} list */
 function describeExceptions({ super_users: superUsers, allow_everyone_if_no_acl_found: isOpenByDefault }) {
   if (superUsers === null) return "Super users bypass all ACLs. Listing them requires the DescribeConfigs permission on the cluster.";
   const users = superUsers.length > 0 ? `Super users bypass all ACLs: ${superUsers.join(", ")}.` : "There are no super users.";
   return `${users} A resource without ACLs is accessible to ${isOpenByDefault ? "every user" : "super users only"}.`;
 }
 
+/** @param {TabContext} context */
 export async function aclsTab(context) {
   const { body, session, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
   const exceptions = h("p", { class: "muted" });
+  /** @type {Column<Api.Acl>} */
   const deleteColumn = { label: "", number: true, cell: (acl) => h("button", { class: "link critical", onclick: () => openDeleteDialog(acl, reload) }, "Delete…") };
+  /** @param {Api.AclList} response */
   const onResponse = (response) => {
     if (!response.authorizer) return render(body, noAuthorizer());
     exceptions.textContent = describeExceptions(response);
@@ -125,8 +157,12 @@ export async function aclsTab(context) {
   await list.load();
 }
 
-/** Displays the output of `barnabas acl check`. Its indented lines are ACLs or commands. */
+/**
+ * Displays the output of `barnabas acl check`. Its indented lines are ACLs or commands.
+ * @param {Api.Get["acls/check"]} result
+ */
 function checkResult({ allowed, explanation }) {
+  /** @param {string} text */
   const line = (text) => {
     if (text.startsWith("  barnabas ")) return h("p", {}, commandButton(text.trim()));
     return h("p", { class: text.startsWith("  ") ? "mono" : null }, text.trim());
@@ -134,6 +170,7 @@ function checkResult({ allowed, explanation }) {
   return notice(allowed ? "ok" : "critical", h("strong", {}, allowed ? "Allowed" : "Denied"), explanation.trimEnd().split("\n").map(line));
 }
 
+/** @param {TabContext} context */
 export async function permissionCheckTab({ body, signal, onError }) {
   const inputs = {
     user: h("input", { name: "user", required: true, placeholder: "alice or User:CN=alice" }),
@@ -142,6 +179,7 @@ export async function permissionCheckTab({ body, signal, onError }) {
     operation: h("select", { name: "operation" }),
     host: h("input", { name: "host", placeholder: "Optional" }),
   };
+  /** @type {Record<string, string>} */
   const labels = { user: "User", resource: "Resource type", name: "Resource name", operation: "Operation", host: "Client IP address" };
   const [command, result] = [h("span", {}), h("div", {})];
   const readValues = () => Object.fromEntries(Object.entries(inputs).map(([name, input]) => [name, input.value.trim()]));
@@ -153,8 +191,9 @@ export async function permissionCheckTab({ body, signal, onError }) {
   const onInput = () => {
     const values = readValues();
     render(result);
-    render(command, commandButton(commandLine("barnabas acl check --user", shellQuote(values.user || "USER"), "--operation", values.operation, resourceArguments(values), values.host && `--host ${shellQuote(values.host)}`)));
+    render(command, commandButton(commandLine("barnabas acl check --user", shellQuote(values.user || "USER"), "--operation", values.operation, resourceArguments({ resource: values.resource, name: values.name }), values.host && `--host ${shellQuote(values.host)}`)));
   };
+  /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault();
     get("acls/check", readValues(), signal).then((response) => render(result, checkResult(response)),

@@ -11,25 +11,40 @@ const REFRESH_LATE_MS = 6000;
 // These statuses are transient, for example during a restart. Status 0 stands for a network error.
 const RETRIABLE_STATUSES = [0, 429, 502, 503];
 
-// The requests that are being retried or are late.
+/**
+ * The requests that are being retried or are late.
+ * @type {Map<symbol, {reason: string, loadedAt?: number, signal?: AbortSignal}>}
+ */
 const delayed = new Map();
 
-// The URL and time of the last response for each path, by the abort signal of the view that displays it.
+/**
+ * The URL and time of the last response for each path, by the abort signal of the view that displays it.
+ * @type {WeakMap<AbortSignal, Map<string, {url: string, time: number}>>}
+ */
 const lastLoaded = new WeakMap();
 
 export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {string} message
+   */
   constructor(status, message) {
     super(message);
     this.status = status;
   }
 }
 
+/** @param {Response} response */
 async function parseResponse(response) {
   if (response.ok) return response.json();
   const body = await response.json().catch(() => ({}));
   throw new ApiError(response.status, body.error ?? `the node returned HTTP status ${response.status}`);
 }
 
+/**
+ * @param {string} path
+ * @param {RequestInit} options
+ */
 async function send(path, options) {
   try {
     return await fetch(`api/${path}`, options);
@@ -48,6 +63,10 @@ export function connectionStatus() {
   return requests.length ? { reason: requests[0].reason, loadedAt: Math.min(...requests.map(({ loadedAt }) => loadedAt ?? Infinity)) } : null;
 }
 
+/**
+ * @param {string} url
+ * @param {AbortSignal} [signal]
+ */
 async function getOnce(url, signal) {
   const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   try {
@@ -63,14 +82,21 @@ async function getOnce(url, signal) {
  * Returns the parsed response. `path` has no leading slash, so that a reverse proxy can add a path prefix.
  * While the request is retried, or a refresh is late, it counts in `connectionStatus` and `onDelay` gets the reason.
  * Every change of that status dispatches the event "connectionstatus".
+ * @template {keyof Api.Get} Path
+ * @param {Path} path
+ * @param {Record<string, Scalar>} query
+ * @param {AbortSignal} [signal]
+ * @param {(reason: string) => void} [onDelay]
+ * @returns {Promise<Api.Get[Path]>}
  */
 export async function get(path, query = {}, signal = undefined, onDelay = undefined) {
-  const params = Object.entries(query).filter(([, value]) => value !== undefined && value !== "" && value !== false);
+  const params = Object.entries(query).filter(([, value]) => value !== undefined && value !== "" && value !== false).map(([name, value]) => [name, String(value)]);
   const url = params.length ? `${path}?${new URLSearchParams(params)}` : path;
-  const loaded = lastLoaded.get(signal) ?? new Map();
+  const loaded = (signal && lastLoaded.get(signal)) ?? new Map();
   if (signal) lastLoaded.set(signal, loaded);
   const previous = loaded.get(path);
   const requestId = Symbol(path);
+  /** @param {string} reason */
   const reportDelay = (reason) => {
     delayed.set(requestId, { reason, loadedAt: previous?.time, signal });
     onDelay?.(reason);
@@ -97,11 +123,21 @@ export async function get(path, query = {}, signal = undefined, onDelay = undefi
   }
 }
 
+/**
+ * @template {keyof Api.Post} Path
+ * @param {Path} path
+ * @param {object | null} body
+ * @returns {Promise<Api.Post[Path]>}
+ */
 export async function post(path, body = null) {
   const headers = { "Content-Type": "application/json" };
   return parseResponse(await send(path, { method: "POST", headers, body: JSON.stringify(body) }));
 }
 
+/**
+ * @param {string} path
+ * @returns {Promise<Uint8Array>}
+ */
 export async function getBytes(path) {
   const response = await send(path, {});
   return response.ok ? new Uint8Array(await response.arrayBuffer()) : parseResponse(response);

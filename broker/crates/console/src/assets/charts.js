@@ -9,9 +9,13 @@ const TIME_STEPS_MS = [15, 30, 60, 120, 300, 600, 900, 1800, 3600].map((seconds)
 // Byte axes use powers of two, so that their labels are round in binary units.
 const BYTE_STEPS = Array.from({ length: 60 }, (_, exponent) => 2 ** exponent);
 
+/** @param {number} milliseconds */
 const timeOfDay = (milliseconds) => formatTime(milliseconds).slice(11, 19);
 
-/** Returns the colour of a CSS variable in the current theme as "rgb(…)". A canvas cannot resolve variables. */
+/**
+ * Returns the colour of a CSS variable in the current theme as "rgb(…)". A canvas cannot resolve variables.
+ * @param {string} variable
+ */
 function resolveColor(variable) {
   const probe = document.body.appendChild(h("span", { hidden: true }));
   probe.style.color = `var(${variable})`;
@@ -20,16 +24,27 @@ function resolveColor(variable) {
   return color;
 }
 
-/** Returns the indexes of the values between two gaps, which a line cannot show. */
+/**
+ * Returns the indexes of the values between two gaps, which a line cannot show.
+ * @param {uPlot} plot
+ * @param {number} seriesIndex
+ */
 function isolatedPoints(plot, seriesIndex) {
   const values = plot.data[seriesIndex];
+  /** @param {number} index */
   const isGap = (index) => (values[index] ?? null) === null;
   return [...values.keys()].filter((index) => !isGap(index) && isGap(index - 1) && isGap(index + 1));
 }
 
+/**
+ * @param {{series: string[], format: Formatter, max?: number}} options
+ * @param {(index?: number | null) => void} onCursor
+ * @returns {Omit<uPlot.Options, "width" | "height">}
+ */
 function plotOptions({ series, format, max }, onCursor) {
   const [text, grid] = [resolveColor("--muted"), resolveColor("--border")];
   const axis = { stroke: text, font: AXIS_FONT, ticks: { show: false }, gap: 4 };
+  /** @type {(label: string, index: number) => uPlot.Series} */
   const line = (label, index) => {
     const color = resolveColor(`--series-${index + 1}`);
     return { label, stroke: color, width: 1.5, fill: color.replace("rgb(", "rgba(").replace(")", ", 0.09)"), points: { show: false, filter: isolatedPoints, size: 4, fill: color } };
@@ -59,6 +74,8 @@ function plotOptions({ series, format, max }, onCursor) {
  * Returns a chart as `{element, setData}`. `series` holds one or two labels, and `max` fixes the top of the value axis.
  * `setData` takes the times in milliseconds and one array of values per series, in which null is a gap. It shows
  * `emptyText` if there are no values. The chart is released when `signal` is aborted.
+ * @param {{title: string, series: string[], format?: Formatter, max?: number, hint?: string}} options
+ * @param {AbortSignal} signal
  */
 export function timeChart({ title, series, format = formatCompact, max, hint }, signal) {
   const cursorTime = h("span", { class: "muted" });
@@ -70,14 +87,17 @@ export function timeChart({ title, series, format = formatCompact, max, hint }, 
       h("div", { class: "title", title: hint }, title, cursorTime),
       series.map((label, index) => h("span", { class: "series" }, h("span", { class: "muted" }, `${label} `), values[index]))),
     area);
+  /** @type {[number[], ...(number | null)[][]]} */
   let data = [[], ...series.map(() => [])];
+  /** @type {uPlot | null} */
   let plot = null;
 
   // The legend shows the values under the cursor, or else the latest ones.
+  /** @param {number | null} [cursorIndex] */
   const updateLegend = (cursorIndex) => {
     const index = cursorIndex ?? data[0].length - 1;
-    cursorTime.textContent = data[0][cursorIndex] ? timeOfDay(data[0][cursorIndex]) : "";
-    values.forEach((value, seriesIndex) => value.replaceChildren(format(data[seriesIndex + 1][index] ?? null)));
+    cursorTime.textContent = index === cursorIndex && data[0][index] ? timeOfDay(data[0][index]) : "";
+    for (const [seriesIndex, value] of values.entries()) value.replaceChildren(format(data[seriesIndex + 1][index]));
   };
   const release = () => {
     plot?.destroy();
@@ -89,6 +109,10 @@ export function timeChart({ title, series, format = formatCompact, max, hint }, 
     if (plot === null) plot = new uPlot({ ...size, ...plotOptions({ series, format, max }, updateLegend) }, data, area);
     else if (plot.width !== size.width) plot.setSize(size);
   };
+  /**
+   * @param {number[]} times
+   * @param {(number | null)[][]} columns
+   */
   const setData = (times, columns, emptyText = "No samples yet") => {
     data = [times, ...columns];
     message.textContent = emptyText;
@@ -100,7 +124,7 @@ export function timeChart({ title, series, format = formatCompact, max, hint }, 
 
   const observer = new ResizeObserver(draw);
   observer.observe(area);
-  addEventListener("themechange", () => (release(), draw()), { signal });
-  signal.addEventListener("abort", () => (observer.disconnect(), release()));
+  addEventListener("themechange", () => { release(); draw(); }, { signal });
+  signal.addEventListener("abort", () => { observer.disconnect(); release(); });
   return { element, setData };
 }

@@ -13,6 +13,9 @@ import { dataTable } from "./table.js";
 import { tieredStorageTab } from "./tiered-storage.js";
 import { transactionsTab } from "./transactions.js";
 
+/** @typedef {Api.Broker & {draining: boolean}} BrokerRow */
+/** @typedef {Api.QuorumMember & {role: string, leader: number | null}} ControllerRow */
+
 const REFRESH_INTERVAL_MS = 2000;
 
 // A healthy controller contacts the leader several times within this period.
@@ -20,6 +23,7 @@ const LAST_CONTACT_MAX_MS = 1000;
 // A lag up to this number of entries is normal, because entries are in flight.
 const QUORUM_LAG_MAX = 100;
 
+/** @type {Column<BrokerRow>[]} */
 const BROKER_COLUMNS = [
   { key: "id", label: "Broker", cell: ({ id }) => h("a", { href: brokerUrl(id), title: "Show the configs" }, `Broker ${id}`) },
   { key: "state", label: "State", cell: ({ state, draining }) => [brokerStateBadge(state), draining && [" ", badge("draining", "warning")]] },
@@ -30,23 +34,27 @@ const BROKER_COLUMNS = [
   { key: "in_sync", label: "In sync", number: true, optional: true, cell: (broker) => ifReachable(broker, h("span", { class: broker.in_sync < broker.replicas ? "critical" : null }, formatNumber(broker.in_sync))) },
 ];
 
+/** @param {Api.Disk} disk */
 function directoryState({ offline, hung, cordoned }) {
   if (offline) return badge("failed", "critical", "The replicas in this directory are offline.");
   if (hung) return badge("hung", "critical", "The disk does not respond. The directory returns to service when it does.");
   return cordoned ? badge("cordoned", "warning", "The directory receives no new replicas.") : badge("online", "ok");
 }
 
-const usedFraction = (disk) => (disk.offline || !disk.total_bytes ? null : 1 - disk.usable_bytes / disk.total_bytes);
+/** @param {Api.Disk} disk */
+const usedFraction = (disk) => (disk.offline || !disk.total_bytes || disk.usable_bytes === null ? null : 1 - disk.usable_bytes / disk.total_bytes);
 
+/** @type {Column<Api.Disk & {broker: number}>[]} */
 const DIRECTORY_COLUMNS = [
   { key: "broker", label: "Broker" },
   { key: "directory", label: "Directory", wrap: true, cell: ({ directory }) => h("span", { class: "mono" }, directory) },
   { label: "State", cell: directoryState },
-  { key: "used", label: "Used", number: true, value: usedFraction, cell: (disk) => (usedFraction(disk) === null ? NO_VALUE : `${Math.round(100 * usedFraction(disk))} %`) },
+  { key: "used", label: "Used", number: true, value: usedFraction, cell: (disk) => { const used = usedFraction(disk); return used === null ? NO_VALUE : `${Math.round(100 * used)} %`; } },
   { key: "usable_bytes", label: "Free space", optional: true, cell: (disk) => (usedFraction(disk) === null ? NO_VALUE : diskUsage(disk)) },
   { key: "total_bytes", label: "Capacity", number: true, optional: true, cell: (disk) => formatSize(disk.total_bytes) },
 ];
 
+/** @param {ControllerRow} row */
 function controllerState({ id, leader, last_contact_ms: lastContact }) {
   if (id === leader) return badge("active", "ok");
   if (leader === null) return badge("unknown", "warning");
@@ -54,6 +62,7 @@ function controllerState({ id, leader, last_contact_ms: lastContact }) {
   return lastContact > LAST_CONTACT_MAX_MS ? badge(`no contact for ${formatDuration(lastContact / 1000)}`, "critical") : badge("following");
 }
 
+/** @type {Column<ControllerRow>[]} */
 const CONTROLLER_COLUMNS = [
   { key: "id", label: "Node" },
   { key: "role", label: "Role" },
@@ -61,19 +70,25 @@ const CONTROLLER_COLUMNS = [
   { key: "lag", label: "Lag (entries)", number: true, cell: ({ lag, leader }) => (leader === null ? NO_VALUE : h("span", { class: lag > QUORUM_LAG_MAX ? "critical" : null }, formatNumber(lag))) },
 ];
 
+/** @type {Column<Api.LaggingReplica>[]} */
 const LAGGING_COLUMNS = [
   { label: "Partition", wrap: true, cell: ({ topic, partition }) => h("a", { href: topicUrl(topic, "partitions") }, `${topic}-${partition}`) },
   { label: "Broker", value: ({ broker }) => broker },
-  { label: "Progress", cell: ({ bytes, leader_bytes: total }) => (total > 0 && bytes !== null ? [usageBar(bytes / total), ` ${formatSize(bytes)} of ${formatSize(total)}`] : NO_VALUE) },
+  { label: "Progress", cell: ({ bytes, leader_bytes: total }) => (total !== null && total > 0 && bytes !== null ? [usageBar(bytes / total), ` ${formatSize(bytes)} of ${formatSize(total)}`] : NO_VALUE) },
 ];
 
+/** @param {Api.Quorum | null} quorum */
 function quorumRows(quorum) {
+  if (!quorum) return [];
+  /** @type {(members: Api.QuorumMember[], role: string) => ControllerRow[]} */
   const rows = (members, role) => members.map((member) => ({ ...member, role, leader: quorum.leader }));
-  return quorum ? [...rows(quorum.voters, "voter"), ...rows(quorum.observers, "observer")] : [];
+  return [...rows(quorum.voters, "voter"), ...rows(quorum.observers, "observer")];
 }
 
+/** @param {TabContext} context */
 async function nodesTab({ body, session, setHeader, signal, onError }) {
-  const showReassignments = () => void (location.hash = "#/cluster/reassignments");
+  const showReassignments = () => { location.hash = "#/cluster/reassignments"; };
+  /** @param {BrokerRow} row */
   const drainButton = ({ id, draining }) => session.writable && (draining
     ? h("button", { class: "link", onclick: () => openCancelDrainDialog(id, () => void refresh().catch(onError)) }, "Cancel drain…")
     : h("button", { class: "link", "aria-label": `Drain broker ${id}`, onclick: () => openDrainDialog(id, showReassignments) }, "Drain…"));
@@ -104,6 +119,11 @@ async function nodesTab({ body, session, setHeader, signal, onError }) {
   await poll(REFRESH_INTERVAL_MS, signal, onError, refresh);
 }
 
+/** @type {Tab[]} */
 const TABS = [["nodes", "Nodes", nodesTab], ["reassignments", "Reassignments", reassignmentsTab], ["transactions", "Transactions", transactionsTab], ["tiered-storage", "Tiered storage", tieredStorageTab]];
 
+/**
+ * @param {ViewContext} context
+ * @param {string} [tab]
+ */
 export const clusterView = (context, tab) => tabbedView(context, "Cluster", "#/cluster", TABS, tab);

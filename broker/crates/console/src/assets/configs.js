@@ -6,23 +6,32 @@ import { openFormDialog } from "./dialog.js";
 import { commandButton, h, render, shellQuote } from "./dom.js";
 import { dataTable } from "./table.js";
 
-// The names of the sources from which a resource inherits a value.
+/**
+ * The names of the sources from which a resource inherits a value.
+ * @type {Partial<Record<Api.Config["source"], string>>}
+ */
 const SOURCES = { all_brokers: "cluster-wide", file: "static" };
 
 // A change of these configs can delete records, so it needs a confirmation.
 const RETENTION_CONFIGS = /^(log\.)?(retention\.(ms|bytes)|cleanup\.policy)$/;
 
+/**
+ * @param {ViewContext} context
+ * @param {string} id
+ */
 export async function brokerView(context, id) {
   const container = h("div", {});
   render(context.main, pageHeader(`Broker ${id}`, { parent: ["Cluster", "#/cluster"] }), container);
   await configsTable({ ...context, container }, `brokers/${id}`, `--broker ${id}`, "broker");
 }
 
+/** @param {Api.Config} config */
 function valueCell({ value, readable, sensitive }) {
   if (value === null) return h("span", { class: "muted" }, sensitive ? "hidden" : "not set");
   return readable ? [readable, h("div", { class: "muted mono optional" }, value)] : h("span", { class: "mono" }, value);
 }
 
+/** @param {string} name */
 function unitHint(name) {
   if (/\.(ms|seconds|minutes|hours)$/.test(name)) return "A plain number, or a duration such as 7 days, 12h or 30 min";
   return /\.bytes(\.per\.second)?$/.test(name) ? "A number of bytes, or a size such as 256 MiB" : null;
@@ -31,21 +40,38 @@ function unitHint(name) {
 /**
  * Renders the configs of the resource at the API path `path`. `cliSelector` names the resource in CLI commands.
  * `overrideSource` is the `source` of a config that is set on the resource itself. `onChange` runs after a change.
+ * @param {ViewContext & {container: HTMLElement, onChange?: () => void}} context
+ * @param {`${"topics" | "brokers"}/${string}`} path
+ * @param {string} cliSelector
+ * @param {"topic" | "broker"} overrideSource
  */
 export async function configsTable({ container, session, signal, query, onChange }, path, cliSelector, overrideSource) {
+  /** @param {Api.Config} config */
   const isOverride = (config) => config.source === overrideSource;
   const load = async () => table.setRows(await get(`${path}/configs`, {}, signal));
+  /**
+   * @param {string} name
+   * @param {string | null} value
+   */
   const alter = async (name, value) => {
     await post(`${path}/configs`, { [name]: value });
     onChange?.();
     await load();
   };
+  /** @param {Api.Config} config */
   const current = (config) => config.readable ?? config.value ?? (config.sensitive ? "hidden" : "not set");
   // Only an exact readable value starts with a digit.
+  /** @param {Api.Config} config */
   const editable = (config) => (/^\d/.test(config.readable ?? "") ? config.readable : config.value ?? "");
+  /**
+   * @param {Api.Config} config
+   * @param {(values: FormValues) => string} describeTarget
+   * @returns {DialogOptions<void>["preview"]}
+   */
   const preview = (config, describeTarget) => RETENTION_CONFIGS.test(config.name) && ((values) => h("div", {},
     h("p", {}, `The value changes from ${current(config)} to ${describeTarget(values)}.`),
     notice("warning", "The change also applies to existing records. Those that the new value does not retain are deleted permanently.")));
+  /** @param {Api.Config} config */
   const edit = (config) => openFormDialog(config.name, [{ name: "value", label: "Value", value: editable(config), hint: unitHint(config.name), autofocus: true }], {
     description: config.documentation,
     submitLabel: "Save",
@@ -54,6 +80,7 @@ export async function configsTable({ container, session, signal, query, onChange
     onSubmit: ({ value }) => alter(config.name, value),
     success: `Changed ${config.name}.`,
   });
+  /** @param {Api.Config} config */
   const reset = (config) => openFormDialog(`Reset ${config.name}?`, [], {
     description: `This removes the override (${current(config)}), so that the ${overrideSource} inherits the value from the cluster's configuration or the default.`,
     submitLabel: "Reset",
@@ -62,17 +89,19 @@ export async function configsTable({ container, session, signal, query, onChange
     onSubmit: () => alter(config.name, null),
     success: `Reset ${config.name}.`,
   });
+  /** @param {Api.Config} config */
   const actions = (config) => (config.read_only ? null
     : [isOverride(config) ? [h("button", { onclick: () => reset(config) }, "Reset"), " "] : null, h("button", { onclick: () => edit(config) }, "Edit")]);
+  /** @type {Table<Api.Config>} */
   const table = dataTable({
     columns: [
       { key: "name", label: "Config", wrap: true, cell: (config) => [h("strong", {}, config.name), h("div", { class: "muted documentation" }, config.documentation)] },
       { key: "value", label: "Value", wrap: true, sortable: false, cell: valueCell },
       // Overrides come first and defaults last, because users usually look for the values that were changed.
-      { key: "source", label: "Source", optional: true, value: (config) => (config.source === "default") - isOverride(config),
+      { key: "source", label: "Source", optional: true, value: (config) => Number(config.source === "default") - Number(isOverride(config)),
         cell: (config) => (isOverride(config) ? badge("override", "info") : h("span", { class: "muted nowrap" }, SOURCES[config.source] ?? config.source)) },
-      session.writable && { number: true, cell: actions },
-    ].filter(Boolean),
+      ...(session.writable ? [{ number: true, cell: actions }] : []),
+    ],
     sort: "source",
     search: "Search configs",
     searchText: (config) => `${config.name} ${config.documentation ?? ""}`,

@@ -1,30 +1,23 @@
 // Modal forms with an optional preview step and the equivalent CLI command.
-//
-// A field is an object with these properties. All other properties become attributes of the input element.
-//   name, label  the key in the form values, and the visible label.
-//   type         an input type, "select" or "textarea". A checkbox has a boolean value, and all others a string.
-//   value        the initial value.
-//   options      the choices of a select field: [value, label] pairs or plain values.
-//   suggestions  values that a text field offers for completion.
-//   hint         a line of help below the field.
-//   half         places two fields side by side.
-//   when         receives the form values and returns whether the field applies. A hidden field is empty.
 
 import { notify, selectOptions } from "./components.js";
 import { commandButton, h, render } from "./dom.js";
 
-function createField({ name, label, type = "text", value, options, suggestions, hint, half, when, ...attributes }) {
+/** @param {Field} field */
+function createField({ name, label, type = "text", value, options = [], suggestions, hint, half, when, ...attributes }) {
   const listId = suggestions && `suggestions-${name}`;
   const isCheckbox = type === "checkbox";
+  /** @type {HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement} */
   let input;
   if (type === "select") input = h("select", { name, ...attributes }, selectOptions(options, value));
-  else if (type === "textarea") input = h("textarea", { name, rows: 4, spellcheck: "false", ...attributes }, value);
+  else if (type === "textarea") input = h("textarea", { name, rows: 4, spellcheck: "false", ...attributes }, String(value ?? ""));
   else input = h("input", { name, type, autocomplete: "off", list: listId, [isCheckbox ? "checked" : "value"]: value, ...attributes });
   const element = h("label", { class: isCheckbox ? "check" : half ? "half" : null },
     isCheckbox ? [input, label] : [label, input],
     suggestions ? h("datalist", { id: listId }, selectOptions(suggestions)) : null,
     hint ? h("small", {}, hint) : null);
-  const read = () => (isCheckbox ? input.checked && !element.hidden : element.hidden ? "" : input.value);
+  const read = () => (isCheckbox ? input.matches(":checked") && !element.hidden : element.hidden ? "" : input.value);
+  /** @param {FormValues} values */
   const applyCondition = (values) => {
     // A disabled input is exempt from validation.
     if (when) input.disabled = element.hidden = !when(values);
@@ -32,7 +25,10 @@ function createField({ name, label, type = "text", value, options, suggestions, 
   return { name, element, read, applyCondition };
 }
 
-/** Returns a field that is valid only if it contains `text`. */
+/**
+ * Returns a field that is valid only if it contains `text`.
+ * @param {string} text
+ */
 function confirmationField(text) {
   const validate = () => input.setCustomValidity(input.value === text ? "" : `Type ${text} to confirm.`);
   const input = h("input", { name: "confirmation", autocomplete: "off", required: true, oninput: validate });
@@ -41,22 +37,22 @@ function confirmationField(text) {
 
 /**
  * Opens a modal form. The callbacks receive the form values, and the dialog displays the errors that they throw.
- *   toCommand    returns the equivalent CLI command.
- *   preview      returns a node that shows the effect of the action. The user must see it before submitting.
- *   confirmText  is a text, such as the name of the resource, that the user must type before submitting.
- *   onSubmit     performs the action.
- *   success      is the notification text, or a function of the values and the result of `onSubmit` that returns it.
+ * @template Result
+ * @param {string} title
+ * @param {Field[]} fieldOptions
+ * @param {DialogOptions<Result>} options
  */
 export function openFormDialog(title, fieldOptions, { description, submitLabel, danger, wide, toCommand, preview, confirmText, onSubmit, success }) {
   const fields = fieldOptions.filter(Boolean).map(createField);
-  const readValues = () => Object.fromEntries(fields.map((field) => [field.name, field.read()]));
+  const readValues = () => /** @type {FormValues} */ (Object.fromEntries(fields.map((field) => [field.name, field.read()])));
   const fieldSet = h("fieldset", { class: "fields" }, fields.map((field) => field.element));
   const [effect, confirmation, command] = [h("div", { class: "preview" }), h("div", {}), h("div", {})];
   const errorMessage = h("p", { class: "error", role: "alert" });
   const backButton = h("button", { type: "button", onclick: () => showStep(null) }, "Back");
   const submitButton = h("button", {});
-  let needsPreview;
+  let needsPreview = false;
 
+  /** @param {Child} previewContent */
   const showStep = (previewContent) => {
     const isPreviewShown = previewContent !== null;
     needsPreview = Boolean(preview) && !isPreviewShown;
@@ -73,6 +69,7 @@ export function openFormDialog(title, fieldOptions, { description, submitLabel, 
     const text = toCommand?.(readValues());
     render(command, text && commandButton(text));
   };
+  /** @param {Event} [event] */
   const submit = async (event) => {
     event?.preventDefault();
     const values = readValues();
@@ -80,7 +77,7 @@ export function openFormDialog(title, fieldOptions, { description, submitLabel, 
     // The fields are locked, so that the submitted values are the ones that were previewed.
     submitButton.disabled = fieldSet.disabled = true;
     try {
-      if (needsPreview) return showStep(await preview(values) ?? "");
+      if (preview && needsPreview) return showStep(await preview(values) ?? "");
       const result = await onSubmit(values);
       dialog.close();
       if (success) notify(typeof success === "function" ? success(values, result) : success);

@@ -1,30 +1,60 @@
 // DOM helpers. Strings are always inserted as text nodes, so record contents and names are never parsed as HTML.
 
-/** Creates an element: h("a", {href: "#/"}, "Home"). A function attribute is an event listener: {onclick: () => ...}. */
+/**
+ * @param {Child} child
+ * @returns {(Node | string)[]}
+ */
+function toNodes(child) {
+  if (Array.isArray(child)) return child.flatMap(toNodes);
+  if (child === null || child === undefined || child === false) return [];
+  return [typeof child === "number" ? String(child) : child];
+}
+
+/**
+ * Returns an element of index.html.
+ * @param {"header" | "connection-status" | "alerts" | "main" | "notifications"} id
+ */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/**
+ * Creates an element: h("a", {href: "#/"}, "Home"). A function attribute is an event listener: {onclick: () => ...}.
+ * @template {keyof HTMLElementTagNameMap} Name
+ * @param {Name} name
+ * @param {Attributes<HTMLElementTagNameMap[Name]>} attributes
+ * @param {...Child} children
+ */
 export function h(name, attributes = {}, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) {
-    if (typeof value === "function") element.addEventListener(key.slice(2), value);
+    if (typeof value === "function") element.addEventListener(key.slice(2), /** @type {EventListener} */ (value));
     else if (value === true) element.setAttribute(key, "");
-    else if (value !== false && value !== null && value !== undefined) element.setAttribute(key, value);
+    else if (value !== false && value !== null && value !== undefined) element.setAttribute(key, String(value));
   }
-  element.append(...children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false));
+  element.append(...toNodes(children));
   return element;
 }
 
-/** Replaces the children of `parent`. Falsy children are skipped. */
+/**
+ * Replaces the children of `parent`.
+ * @param {Element} parent
+ * @param {...Child} children
+ */
 export function render(parent, ...children) {
-  parent.replaceChildren(...children.flat(Infinity).filter(Boolean));
+  parent.replaceChildren(...toNodes(children).filter(Boolean));
 }
 
-/** Returns a button that shows the equivalent CLI command and copies it to the clipboard when clicked. */
+/**
+ * Returns a button that shows the equivalent CLI command and copies it to the clipboard when clicked.
+ * @param {string} text
+ */
 export function commandButton(text) {
+  /** @param {{currentTarget: HTMLElement}} event */
   const copy = async (event) => {
     const button = event.currentTarget;
     // The clipboard API is available only over HTTPS and on localhost.
     if (navigator.clipboard) await navigator.clipboard.writeText(text);
     else {
-      getSelection().selectAllChildren(button);
+      getSelection()?.selectAllChildren(button);
       document.execCommand("copy");
     }
     button.classList.add("copied");
@@ -33,13 +63,20 @@ export function commandButton(text) {
   return h("button", { class: "command", type: "button", title: "Equivalent CLI command. Click to copy.", onclick: copy }, text);
 }
 
-/** Quotes a command-line argument for a POSIX shell if necessary. */
+/**
+ * Quotes a command-line argument for a POSIX shell if necessary.
+ * @param {string} text
+ */
 export function shellQuote(text) {
   // A terminal can interpret pasted control characters. Ctrl-U, for example, would erase the opening quote.
+  /** @param {string} char */
   const toOctal = (char) => `\\${char.charCodeAt(0).toString(8).padStart(3, "0")}`;
   if (/[\0-\x08\x0b-\x1f\x7f]/.test(text)) return `$'${text.replace(/[\0-\x1f\x7f\\']/g, toOctal)}'`;
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
-/** Quotes the last argument of a command. Clients choose names, and a group named -bHOST must not act as an option. */
+/**
+ * Quotes the last argument of a command. Clients choose names, and a group named -bHOST must not act as an option.
+ * @param {string} text
+ */
 export const shellOperand = (text) => `${text.startsWith("-") ? "-- " : ""}${shellQuote(text)}`;

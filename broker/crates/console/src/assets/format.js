@@ -5,10 +5,13 @@ import { h } from "./dom.js";
 /** The text that stands for an unknown value. The number formatters return it for null and undefined. */
 export const NO_VALUE = "–";
 
+/** @type {(format: (value: number) => string) => Formatter} */
 const orNoValue = (format) => (value) => (value === null || value === undefined ? NO_VALUE : format(value));
 
 const integerFormat = new Intl.NumberFormat("en-US");
 const compactFormat = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+
+/** @param {number} value */
 const threeDigits = (value) => String(value >= 100 ? Math.round(value) : Number(value.toPrecision(3)));
 
 export const formatNumber = orNoValue((value) => integerFormat.format(value));
@@ -30,11 +33,22 @@ export const formatSize = orNoValue((bytes) => {
 export const formatRate = orNoValue((perSecond) => `${formatCompact(perSecond)}/s`);
 export const formatByteRate = orNoValue((bytesPerSecond) => `${formatSize(bytesPerSecond)}/s`);
 
+/** @param {Api.PartitionName} name */
 export const partitionName = ({ topic, partition }) => `${topic}-${partition}`;
 
+/**
+ * @param {number} count
+ * @param {string} singular
+ */
 export const formatCount = (count, singular, plural = `${singular}s`) => `${formatNumber(count)} ${count === 1 ? singular : plural}`;
 
+/** @type {[string, number][]} */
 const TIME_UNITS = [["day", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1000], ["ms", 1]];
+
+/**
+ * @param {number} count
+ * @param {string} unit
+ */
 const withUnit = (count, unit) => (unit === "day" ? formatCount(count, unit) : `${count} ${unit}`);
 
 /** Formats milliseconds in at most two adjacent units, such as "7 days", "1 h 30 min" or "2.5 s". */
@@ -56,9 +70,12 @@ export const formatDuration = orNoValue((seconds) => {
 // One time zone, UTC or local, applies to all displayed and entered times.
 const TIME_ZONE_KEY = "zone";
 export const isLocalTime = () => localStorage.getItem(TIME_ZONE_KEY) === "local";
+
+/** @param {boolean} enabled */
 export const setLocalTime = (enabled) => localStorage.setItem(TIME_ZONE_KEY, enabled ? "local" : "utc");
 export const timeZoneName = () => (isLocalTime() ? Intl.DateTimeFormat().resolvedOptions().timeZone : "UTC");
 
+/** @param {number} milliseconds */
 export function formatTime(milliseconds) {
   if (milliseconds < 0) return "no timestamp";
   const date = new Date(milliseconds);
@@ -67,7 +84,10 @@ export function formatTime(milliseconds) {
   return shifted.toISOString().replace("T", " ").replace("Z", "");
 }
 
-/** Converts the value of a datetime-local input, in the selected time zone, to milliseconds since the Unix epoch. */
+/**
+ * Converts the value of a datetime-local input, in the selected time zone, to milliseconds since the Unix epoch.
+ * @param {string} text
+ */
 export const parseTimeInput = (text) => Date.parse(isLocalTime() ? text : `${text}Z`);
 
 const JSON_TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s"{}[\],:]+/g;
@@ -75,6 +95,7 @@ const JSON_TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s"{}[\],:]+/g;
 /**
  * Returns indented and highlighted JSON, or null if `text` is not a JSON object or array.
  * Tokens are copied verbatim, because JavaScript numbers would round large integers.
+ * @param {string} text
  */
 export function formatJson(text) {
   if (!/^\s*[{[]/.test(text)) return null;
@@ -84,7 +105,7 @@ export function formatJson(text) {
     return null;
   }
   const out = document.createDocumentFragment();
-  const tokens = text.match(JSON_TOKENS);
+  const tokens = text.match(JSON_TOKENS) ?? [];
   let depth = 0;
   const newline = () => `\n${"  ".repeat(depth)}`;
   tokens.forEach((token, index) => {
@@ -102,7 +123,10 @@ export function formatJson(text) {
   return out;
 }
 
-/** Returns a hex dump with an offset, 16 bytes and their printable ASCII characters on each line. */
+/**
+ * Returns a hex dump with an offset, 16 bytes and their printable ASCII characters on each line.
+ * @param {Uint8Array} bytes
+ */
 export function hexDump(bytes) {
   const lines = [];
   for (let offset = 0; offset < bytes.length; offset += 16) {
@@ -114,4 +138,5 @@ export function hexDump(bytes) {
   return lines.join("\n");
 }
 
+/** @param {string} text */
 export const fromBase64 = (text) => Uint8Array.from(atob(text), (char) => char.charCodeAt(0));

@@ -12,16 +12,25 @@ import { poll } from "./polling.js";
 import { openResetOffsetsDialog } from "./reset-offsets.js";
 import { dataTable } from "./table.js";
 
+/** @typedef {{time: number, lag: number | null}} Sample */
+/** @typedef {Api.PartitionLag & {topic: string, consumer: string | null}} PartitionRow */
+
 const REFRESH_INTERVAL_MS = 3000;
 const LAG_SAMPLES_MAX = 200;
 const TREND_WINDOW_MS = 30_000;
+
+/** @type {[string, string]} */
 const PARENT = ["Groups", "#/groups"];
 
-/** Describes how the lag changed recently. A sample without a lag was taken during an outage. */
+/**
+ * Describes how the lag changed recently. A sample without a lag was taken during an outage.
+ * @param {Sample[]} samples
+ */
 function lagTrend(samples) {
   const last = samples.at(-1);
-  if (!last.lag) return null;
+  if (!last?.lag) return null;
   const first = samples.find(({ time, lag }) => lag !== null && time >= last.time - TREND_WINDOW_MS);
+  if (!first || first.lag === null) return null;
   const seconds = (last.time - first.time) / 1000;
   if (seconds < 2) return null;
   const catchUpRate = (first.lag - last.lag) / seconds;
@@ -29,26 +38,38 @@ function lagTrend(samples) {
   return catchUpRate < 0 ? `Increasing by ${formatNumber(Math.ceil(-catchUpRate))}/s` : "Steady";
 }
 
-/** Returns one row per partition, with its topic and a description of its consumer. */
+/**
+ * Returns one row per partition, with its topic and a description of its consumer.
+ * @param {Api.Group} group
+ */
 function partitionRows(group) {
+  /** @type {Map<string | null, string>} */
   const members = new Map(group.members.map((member) => [member.member, `${member.client_id} at ${member.host}`]));
+  /** @param {Api.PartitionLag} partition */
   const consumer = (partition) => members.get(partition.member) ?? (partition.members > 0 ? formatCount(partition.members, "member") : null);
   return group.lag.topics.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ ...partition, topic, consumer: consumer(partition) })));
 }
 
+/** @param {PartitionRow} row */
 const recordsUrl = (row) => `${topicUrl(row.topic, "records")}?partition=${row.partition}${row.committed_offset === null ? "" : `&from=${row.committed_offset}`}`;
 
+/**
+ * @param {false | ((row: PartitionRow) => void)} onReset
+ * @returns {Column<PartitionRow>[]}
+ */
 const partitionColumns = (onReset) => [
   { key: "name", label: "Partition", wrap: true, value: partitionName, cell: (row) => h("a", { href: recordsUrl(row), title: "Show the next records of this group" }, partitionName(row)) },
   { key: "committed_offset", label: "Committed", number: true },
   { key: "end_offset", label: "End offset", number: true, optional: true },
   { key: "lag", label: "Lag", number: true, cell: (row) => (row.leaderless ? badge("offline", "critical", "The partition's leader is unavailable.") : formatNumber(row.lag)) },
   { key: "consumer", label: "Consumer", optional: true, wrap: true },
-  onReset && { label: "", number: true, cell: (row) => h("button", { class: "link", "aria-label": `Reset ${partitionName(row)}`, onclick: () => onReset(row) }, "Reset…") },
-].filter(Boolean);
+  ...(onReset ? [{ label: "", number: true, cell: (/** @type {PartitionRow} */ row) => h("button", { class: "link", "aria-label": `Reset ${partitionName(row)}`, onclick: () => onReset(row) }, "Reset…") }] : []),
+];
 
+/** @param {Api.Member} member */
 const assignmentLines = ({ assigned }) => Object.entries(assigned).map(([topic, numbers]) => `${topic}: ${numbers.toSorted((a, b) => a - b).join(", ")}`);
 
+/** @type {Column<Api.Member & {lag: number | null}>[]} */
 const MEMBER_COLUMNS = [
   { key: "client_id", label: "Client ID", wrap: true },
   { key: "host", label: "Host" },
@@ -57,22 +78,30 @@ const MEMBER_COLUMNS = [
   { key: "lag", label: "Lag", number: true, optional: true },
 ];
 
+/**
+ * @param {Api.Group} group
+ * @param {PartitionRow[]} partitions
+ */
 function memberRows(group, partitions) {
   const lags = new Map();
   for (const { member, lag } of partitions) if (lag !== null) lags.set(member, (lags.get(member) ?? 0) + lag);
   return group.members.map((member) => ({ ...member, lag: lags.get(member.member) ?? null }));
 }
 
+/** @param {Api.Config[] | null} configs */
 function configTable(configs) {
   if (configs === null) return emptyState("The configs are unavailable. They require the DescribeConfigs permission on this group.");
+  /** @type {Column<Api.Config>[]} */
   const columns = [{ label: "Config", wrap: true, value: ({ name }) => name }, { label: "Value", wrap: true, value: ({ readable, value }) => readable ?? value }];
   return dataTable({ columns, rows: configs, empty: "This group has no config overrides." }).element;
 }
 
+/** @param {Api.Group} group */
 function openDeleteDialog(group) {
   const name = group.group;
   const preview = () => {
     if (group.members.length > 0) throw new Error(`The group has ${formatCount(group.members.length, "active member")}. Stop all consumers of the group first.`);
+    /** @type {Column<Api.TopicLag>[]} */
     const columns = [{ label: "Topic", wrap: true, value: ({ topic }) => topic }, { label: "Partitions", number: true, value: ({ partitions }) => partitions.length }, { label: "Lag", number: true, value: ({ lag }) => lag }];
     return [h("p", {}, "The group's offsets for these topics are deleted. A consumer that uses this group ID again starts at the position that its offset reset policy selects."),
       dataTable({ columns, rows: group.lag.topics, pageSize: 10, empty: "The group has no offsets." }).element];
@@ -87,17 +116,24 @@ function openDeleteDialog(group) {
   });
 }
 
+/**
+ * @param {ViewContext} context
+ * @param {string} name
+ */
 export async function groupView({ main, session, signal, onError }, name) {
+  /** @type {Api.Group | null} */
   let group = null;
+  /** @type {Sample[]} */
   const samples = [];
-  const reset = (partition) => openResetOffsetsDialog(group, partition, () => refresh().catch(onError));
+  /** @param {PartitionRow | null} partition */
+  const reset = (partition) => group && openResetOffsetsDialog(group, partition, () => refresh().catch(onError));
   const [state, summary, configs] = [h("span", {}), h("div", {}), h("div", {})];
   const body = h("div", {}, h("div", { class: "panel loading" }, "Loading…"));
   const chart = timeChart({ title: "Since this view was opened", series: ["Lag"], format: formatCompact }, signal);
   const partitionTable = dataTable({ columns: partitionColumns(session.writable && reset), sort: "name", search: "Search partitions", noun: "partition", empty: "The group has no committed offsets or assigned partitions." });
   const memberTable = dataTable({ columns: MEMBER_COLUMNS, sort: "client_id", empty: "The group has no active members." });
   const resetButton = h("button", { disabled: true, onclick: () => reset(null) }, "Reset offsets…");
-  const deleteButton = h("button", { class: "danger", disabled: true, onclick: () => openDeleteDialog(group) }, "Delete…");
+  const deleteButton = h("button", { class: "danger", disabled: true, onclick: () => group && openDeleteDialog(group) }, "Delete…");
   const refresh = async () => {
     const isFirst = group === null;
     group = await get("group", { group: name }, signal);

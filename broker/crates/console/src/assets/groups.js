@@ -10,22 +10,32 @@ import { poll } from "./polling.js";
 const REFRESH_INTERVAL_MS = 5000;
 const LISTED_TOPICS_MAX = 3;
 
+/** @type {Record<string, Tone>} */
 const STATE_TONES = { Stable: "ok", Empty: "neutral", Dead: "neutral" };
 
-/** Returns the state of a group. All states without a tone of their own are phases of a rebalance. */
+/**
+ * Returns the state of a group. All states without a tone of their own are phases of a rebalance.
+ * @param {string} state
+ */
 export const groupStateBadge = (state) => badge(state, STATE_TONES[state] ?? "warning");
 
-/** Formats a total lag, which is only a lower bound if the end offset of a partition is unavailable. */
+/**
+ * Formats a total lag, which is only a lower bound if the end offset of a partition is unavailable.
+ * @param {number | null} lag
+ * @param {boolean} isPartial
+ */
 export function formatLag(lag, isPartial) {
   if (!isPartial) return formatNumber(lag);
   return lag === null ? "unknown" : `at least ${formatNumber(lag)}`;
 }
 
+/** @param {Api.GroupRow} row */
 function topicLinks({ topics }) {
   const links = topics.slice(0, LISTED_TOPICS_MAX).map((topic, index) => [index > 0 && ", ", h("a", { href: topicUrl(topic) }, topic)]);
   return [links, topics.length > LISTED_TOPICS_MAX && ` and ${topics.length - LISTED_TOPICS_MAX} more`];
 }
 
+/** @type {Column<Api.GroupRow>[]} */
 const COLUMNS = [
   { label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
   { label: "State", cell: ({ state }) => (state ? groupStateBadge(state) : NO_VALUE) },
@@ -35,10 +45,12 @@ const COLUMNS = [
   { label: "Lag", number: true, cell: ({ lag, leaderless, error }) => (error ? badge("unknown", "warning", error) : formatLag(lag, leaderless)) },
 ];
 
+/** @param {ViewContext} context */
 export async function groupListView(context) {
   const { main, signal, onError } = context;
   const warnings = h("div", {});
   const empty = h("span", {});
+  /** @param {Api.Get["groups"]} response */
   const onResponse = (response) => {
     const isIncomplete = response.warnings.length > 0;
     render(warnings, isIncomplete && notice("warning", h("strong", {}, "This list is incomplete."), response.warnings.map((text) => h("div", {}, text))));

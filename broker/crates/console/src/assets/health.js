@@ -2,9 +2,11 @@
 
 import { get } from "./api.js";
 import { notice } from "./components.js";
-import { h, render } from "./dom.js";
+import { byId, h, render } from "./dom.js";
 import { formatCount } from "./format.js";
 import { poll, sleep } from "./polling.js";
+
+/** @typedef {[tone: Tone, summary: string, explanation: string]} Problem */
 
 const REFRESH_INTERVAL_MS = 2000;
 const RETRY_BACKOFF_MS = 10_000;
@@ -13,23 +15,39 @@ const PARTITIONS_LISTED_MAX = 3;
 export const healthIndicator = h("a", { id: "health", href: "#/" });
 
 const updates = new EventTarget();
+
+/** @type {Api.Overview | null} */
 let latest = null;
 let alertText = "";
 
+/**
+ * @param {string} noun
+ * @param {number[]} ids
+ */
 const listIds = (noun, ids) => `${noun}${ids.length === 1 ? "" : "s"} ${ids.join(", ")} ${ids.length === 1 ? "is" : "are"}`;
 
+/**
+ * @param {string[]} names
+ * @param {number} total
+ */
 function listPartitions(names, total) {
   const listed = names.slice(0, PARTITIONS_LISTED_MAX);
   return `${listed.join(", ")}${total > listed.length ? ", …" : "."}`;
 }
 
-/** Returns the problems in a response of /api/overview as [tone, summary, explanation], the most severe first. */
+/**
+ * Returns the problems in a response of /api/overview as [tone, summary, explanation], the most severe first.
+ * @param {Api.Overview} cluster
+ */
 export function findProblems(cluster) {
+  /** @param {Api.Broker["state"]} state */
   const brokersIn = (state) => cluster.brokers.filter((broker) => broker.state === state).map(({ id }) => id);
+  /** @param {"offline" | "hung"} flag */
   const disks = (flag) => cluster.brokers.flatMap((broker) => broker.disks.filter((disk) => disk[flag]).map((disk) => `${disk.directory} on broker ${broker.id}`));
   const [unreachable, fenced, failed, hung] = [brokersIn("unreachable"), brokersIn("fenced"), disks("offline"), disks("hung")];
   const controllers = cluster.offline_controllers.filter((id) => !unreachable.includes(id) && !fenced.includes(id));
-  return [
+  /** @type {(Problem | Falsy)[]} */
+  const problems = [
     !cluster.has_active_controller && ["critical", "No active controller.", "Leaders cannot be elected and topics cannot change until a majority of the controllers is online. Other views may show outdated leaders and replicas."],
     cluster.offline_count && ["critical", `${formatCount(cluster.offline_count, "offline partition")}.`, `Clients cannot produce to or consume from ${listPartitions(cluster.offline, cluster.offline_count)}`],
     failed.length && ["critical", `${formatCount(failed.length, "failed disk")}.`, `Check the broker log for the cause: ${failed.join(", ")}.`],
@@ -38,21 +56,30 @@ export function findProblems(cluster) {
     controllers.length && ["warning", `${listIds("Controller", controllers)} offline.`, "The metadata quorum tolerates fewer further failures."],
     hung.length && ["warning", `${formatCount(hung.length, "unresponsive disk")}.`, `I/O calls are blocked in ${hung.join(", ")}.`],
     cluster.under_replicated_count && ["warning", `${formatCount(cluster.under_replicated_count, "under-replicated partition")}.`, `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`],
-  ].filter(Boolean);
+  ];
+  return problems.filter(Boolean);
 }
 
+/**
+ * @param {Tone} tone
+ * @param {string} text
+ * @param {string} title
+ */
 function showIndicator(tone, text, title) {
   Object.assign(healthIndicator, { className: tone, textContent: text, title });
 }
 
+/** @param {Problem[]} problems */
 function showProblems(problems) {
   // A screen reader announces every change of the alert, so an unchanged one is left alone.
   if (alertText === String(problems)) return;
   alertText = String(problems);
+  /** @param {Problem} problem */
   const item = ([tone, summary, explanation]) => h("li", {}, h("strong", { class: tone }, summary), " ", explanation);
-  render(document.getElementById("alerts"), problems.length > 0 && notice(problems[0][0], h("ul", {}, problems.map(item))));
+  render(byId("alerts"), problems.length > 0 && notice(problems[0][0], h("ul", {}, problems.map(item))));
 }
 
+/** @param {Api.Overview} cluster */
 function showHealth(cluster) {
   const problems = findProblems(cluster);
   const summary = problems.map(([, text]) => text).join(" ");
@@ -61,14 +88,23 @@ function showHealth(cluster) {
   showProblems(problems);
 }
 
-/** Calls `listener` with the latest response of /api/overview and with each later one, until `signal` is aborted. */
+/**
+ * Calls `listener` with the latest response of /api/overview and with each later one, until `signal` is aborted.
+ * @param {AbortSignal} signal
+ * @param {(cluster: Api.Overview) => void} listener
+ */
 export function onHealth(signal, listener) {
-  updates.addEventListener("update", () => listener(latest), { signal });
+  updates.addEventListener("update", () => latest && listener(latest), { signal });
   if (latest) listener(latest);
 }
 
-/** Keeps the indicator and the alert current until `signal` is aborted. `onSessionExpired` handles status 401. */
+/**
+ * Keeps the indicator and the alert current until `signal` is aborted. `onSessionExpired` handles status 401.
+ * @param {AbortSignal} signal
+ * @param {() => void} onSessionExpired
+ */
 export function monitorHealth(signal, onSessionExpired) {
+  /** @param {string} reason */
   const showUnknown = (reason) => showIndicator("neutral", "Health unknown", reason);
   const refresh = async () => {
     try {

@@ -13,7 +13,12 @@ const PATHS = {
   logout: "M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3",
 };
 
-/** Returns a decorative icon in the current text colour. */
+/** @typedef {keyof typeof PATHS} IconName */
+
+/**
+ * Returns a decorative icon in the current text colour.
+ * @param {IconName} name
+ */
 export function icon(name) {
   const [svg, path] = ["svg", "path"].map((tag) => document.createElementNS("http://www.w3.org/2000/svg", tag));
   for (const [key, value] of Object.entries({ class: "icon", viewBox: "0 0 16 16", "aria-hidden": "true" })) svg.setAttribute(key, value);

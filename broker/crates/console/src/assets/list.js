@@ -3,10 +3,15 @@
 import { get } from "./api.js";
 import { mirrorInUrl, tableFrame } from "./table.js";
 
+/** @typedef {{groups: Api.GroupRow, users: Api.User, acls: Api.Acl, quotas: Api.Quota}} Rows */
+
 /**
  * Returns `{element, load}`. `path` is the API path and the response field that holds the rows; the response also has
  * the fields `matching` and `total`. The query parameters are `search` and `from`. `onResponse` receives each response.
  * For the other options, see `dataTable`.
+ * @template {keyof Rows} Path
+ * @param {ViewContext} context
+ * @param {FrameOptions<Rows[Path]> & {path: Path, onResponse?: (response: Api.Get[Path]) => void}} options
  */
 export function paginatedList({ signal, onError, query }, options) {
   const { path, onResponse } = options;
@@ -17,12 +22,14 @@ export function paginatedList({ signal, onError, query }, options) {
     const requestId = ++latestRequestId;
     const response = await get(path, state, signal);
     if (requestId !== latestRequestId) return;
+    const rows = /** @type {Api.Get[Path] & Record<Path, Rows[Path][]>} */ (response)[path];
     // The list has shrunk, and the current page no longer exists.
-    if (state.from > 0 && response[path].length === 0) return update({});
-    pageSize = Math.max(pageSize, response[path].length);
+    if (state.from > 0 && rows.length === 0) return update({});
+    pageSize = Math.max(pageSize, rows.length);
     onResponse?.(response);
-    frame.show(response[path], { matching: response.matching, total: response.total, pageSize });
+    frame.show(rows, { matching: response.matching, total: response.total, pageSize });
   };
+  /** @param {Partial<TableState>} changes */
   const update = (changes) => {
     Object.assign(state, { from: 0 }, changes);
     mirrorInUrl({ search: state.search });

@@ -2,7 +2,7 @@
 
 import { connectionStatus, get, post } from "./api.js";
 import { notice } from "./components.js";
-import { h, render } from "./dom.js";
+import { byId, h, render } from "./dom.js";
 import { formatDuration, isLocalTime, setLocalTime, timeZoneName } from "./format.js";
 import { healthIndicator, monitorHealth } from "./health.js";
 import { icon } from "./icons.js";
@@ -10,8 +10,15 @@ import { overviewView } from "./overview.js";
 import { openSearchDialog } from "./search.js";
 import { currentTheme, toggleTheme } from "./theme.js";
 
-// A route with a `name` appears in the navigation bar. The other routes highlight their `parent` there.
-// `load` returns the view. The first view does not wait for the modules of the others.
+/** @import { IconName } from "./icons.js" */
+/** @typedef {(context: ViewContext, ...params: string[]) => Promise<void>} View */
+/** @typedef {{name: string, icon: IconName, link: string, parent?: undefined}} Page */
+
+/**
+ * A route with a `name` appears in the navigation bar. The other routes highlight their `parent` there.
+ * `load` returns the view. The first view does not wait for the modules of the others.
+ * @type {({path: RegExp, load: () => Promise<View>} & (Page | {name?: undefined, parent: string}))[]}
+ */
 const ROUTES = [
   { name: "Overview", icon: "overview", path: /^$/, link: "#/", load: async () => overviewView },
   { name: "Topics", icon: "topics", path: /^topics$/, link: "#/topics", load: async () => (await import("./topics.js")).topicListView },
@@ -22,21 +29,33 @@ const ROUTES = [
   { path: /^groups\/([^/]+)$/, parent: "Groups", load: async () => (await import("./group.js")).groupView },
   { path: /^topics\/([^/]+)(?:\/(\w+))?$/, parent: "Topics", load: async () => (await import("./topic.js")).topicView },
 ];
+const PAGES = ROUTES.filter((route) => route.name !== undefined);
 
 const PRELOAD_DELAY_MS = 1500;
 
-const main = document.getElementById("main");
+const main = byId("main");
+
+/** @type {Api.Session | null} */
 let session = null;
 let viewController = new AbortController();
 let healthController = new AbortController();
+
+/** @type {number | undefined} */
 let staleTimer;
 
+/** @param {string} text */
 const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 const hasAccess = () => session !== null && (session.login !== "required" || session.user !== null);
-const openSearch = () => hasAccess() && openSearchDialog(ROUTES.filter(({ name }) => name).map(({ name, link }) => [name, link]));
+const openSearch = () => hasAccess() && openSearchDialog(PAGES.map(({ name, link }) => [name, link]));
 
-function renderHeader(activeName) {
+/**
+ * @param {Api.Session} session
+ * @param {string} [activeName]
+ */
+function renderHeader(session, activeName) {
+  /** @param {Page} route */
   const navLink = (route) => h("a", { href: route.link, "aria-current": route.name === activeName ? "page" : null }, icon(route.icon), route.name);
+  /** @type {(iconName: IconName, label: string, title: string | null, onclick: () => void, shortcut?: string) => Child} */
   const button = (iconName, label, title, onclick, shortcut) => h("button", { title, "aria-label": label, onclick }, icon(iconName), h("span", {}, label), shortcut && h("kbd", {}, shortcut));
   const toggleTimeZone = () => {
     setLocalTime(!isLocalTime());
@@ -44,13 +63,13 @@ function renderHeader(activeName) {
   };
   const switchTheme = () => {
     toggleTheme();
-    renderHeader(activeName);
+    renderHeader(session, activeName);
   };
   const logOut = () => post("logout").then(start, onError);
-  render(document.getElementById("header"),
+  render(byId("header"),
     h("a", { class: "logo", href: "#/", "aria-label": "Barnabas", title: `Barnabas ${session.version}, node ${session.node_id}` }, h("img", { src: "icon.svg", alt: "" }), h("span", {}, "Barnabas")),
     hasAccess() && healthIndicator,
-    h("nav", {}, hasAccess() ? ROUTES.filter(({ name }) => name).map(navLink) : []),
+    h("nav", {}, hasAccess() ? PAGES.map(navLink) : []),
     h("div", { class: "preferences" },
       hasAccess() && button("search", "Search", "Search topics, groups and pages", openSearch, "Ctrl K"),
       button("clock", timeZoneName(), "Switch between UTC and local time", toggleTimeZone),
@@ -59,13 +78,15 @@ function renderHeader(activeName) {
       session.user && button("logout", `Log out ${session.user}`, null, logOut)));
 }
 
-function renderLoginForm() {
+/** @param {Api.Session} session */
+function renderLoginForm(session) {
   const errorMessage = h("p", { class: "error", role: "alert" });
+  /** @param {Event & {currentTarget: HTMLFormElement}} event */
   const submit = async (event) => {
     event.preventDefault();
     errorMessage.textContent = "";
     try {
-      await post("login", Object.fromEntries(new FormData(event.target)));
+      await post("login", Object.fromEntries(new FormData(event.currentTarget)));
       start();
     } catch (error) {
       errorMessage.textContent = error.message;
@@ -96,13 +117,13 @@ async function renderRoute() {
   renderConnectionStatus();
   const [path, queryString] = location.hash.replace(/^#\/?/, "").split("?");
   const route = ROUTES.find((candidate) => candidate.path.test(path));
-  renderHeader(route?.name ?? route?.parent);
-  if (!hasAccess()) return renderLoginForm();
+  renderHeader(session, route?.name ?? route?.parent);
+  if (!hasAccess()) return renderLoginForm(session);
   if (!route) return render(main, h("p", { class: "empty" }, "Page not found. ", h("a", { href: "#/" }, "Go to the overview")));
   const context = { main, session, signal: viewController.signal, query: new URLSearchParams(queryString), onError };
   render(main, h("div", { class: "loading" }, "Loading…"));
   try {
-    const params = path.match(route.path).slice(1).map((param) => param && decodeURIComponent(param));
+    const params = (path.match(route.path) ?? []).slice(1).map((param) => param && decodeURIComponent(param));
     // A browser does not retry a module that failed to load.
     const view = await route.load().catch((cause) => Promise.reject(new Error("Cannot load this view. Reload the browser tab.", { cause })));
     if (!context.signal.aborted) await view(context, ...params);
@@ -111,6 +132,7 @@ async function renderRoute() {
   }
 }
 
+/** @param {Failure} error */
 function onError(error) {
   if (error.name === "AbortError") return;
   // The session has expired. Reloading it shows the login form.
@@ -120,6 +142,7 @@ function onError(error) {
   render(main, notice("critical", h("p", {}, error.message), h("p", {}, h("button", { onclick: start }, "Retry"))));
 }
 
+/** @param {Api.Session} latest */
 async function useSession(latest) {
   session = latest;
   document.title = `Barnabas ${session.node_id}`;
@@ -150,7 +173,7 @@ async function refreshSession() {
 function renderConnectionStatus() {
   const status = connectionStatus();
   const isStale = status !== null && Number.isFinite(status.loadedAt);
-  const banner = document.getElementById("connection-status");
+  const banner = byId("connection-status");
   banner.hidden = status === null;
   document.body.classList.toggle("stale", isStale);
   render(banner,
@@ -167,12 +190,12 @@ addEventListener("connectionstatus", () => {
 addEventListener("hashchange", renderRoute);
 // "/" focuses the search field of the current view, if it has one. Ctrl+K opens the global search.
 addEventListener("keydown", (event) => {
-  const isTyping = /^(INPUT|SELECT|TEXTAREA)$/.test(document.activeElement.tagName);
+  const isTyping = /^(INPUT|SELECT|TEXTAREA)$/.test(document.activeElement?.tagName ?? "");
   const isGlobalSearch = event.key === "k" && (event.ctrlKey || event.metaKey);
   if (!isGlobalSearch && (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey)) return;
   event.preventDefault();
   const field = document.querySelector("input[type=search]");
-  if (field && !isGlobalSearch) field.focus();
+  if (field instanceof HTMLElement && !isGlobalSearch) field.focus();
   else openSearch();
 });
 start();

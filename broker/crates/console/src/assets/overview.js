@@ -13,11 +13,17 @@ import { dataTable, mirrorInUrl } from "./table.js";
 // The brokers take a sample at this interval.
 const LOAD_INTERVAL_MS = 5000;
 const DOCTOR_INTERVAL_MS = 60_000;
+
+/** @type {Choice[]} */
 const RANGES = [[5, "5 min"], [15, "15 min"], [60, "1 hour"]];
 
-const formatPercent = (fraction) => (fraction === null ? formatNumber(null) : `${Math.round(fraction * 100)}%`);
+/** @type {Formatter} */
+const formatPercent = (fraction) => (typeof fraction !== "number" ? formatNumber(null) : `${Math.round(fraction * 100)}%`);
 
-// `series` maps the labels to the fields of the history.
+/**
+ * `series` maps the labels to the fields of the history.
+ * @type {{title: string, series: Record<string, Api.Series>, format: Formatter, hint?: string, empty?: string, max?: number}[]}
+ */
 const CHARTS = [
   { title: "Throughput", series: { In: "bytes_in", Out: "bytes_out" }, format: formatByteRate, hint: "Bytes from producers and to consumers, without replication" },
   { title: "Records", series: { In: "records_in" }, format: formatRate },
@@ -26,6 +32,7 @@ const CHARTS = [
   { title: "Disk usage", series: { Fullest: "disk_fullest", Average: "disk_average" }, format: formatPercent, max: 1 },
 ];
 
+/** @type {Column<Api.BusyTopic>[]} */
 const TOPIC_COLUMNS = [
   { label: "Topic", wrap: true, cell: ({ topic }) => h("a", { href: topicUrl(topic) }, topic) },
   { label: "Records in", number: true, optional: true, cell: (row) => formatRate(row.records_in) },
@@ -33,11 +40,13 @@ const TOPIC_COLUMNS = [
   { label: "Out", number: true, cell: (row) => formatByteRate(row.bytes_out) },
 ];
 
+/** @type {Column<Api.LaggingGroup>[]} */
 const GROUP_COLUMNS = [
   { label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
   { label: "Lag (records)", number: true, cell: ({ lag, partial }) => (partial ? h("span", { title: "The lag of a partition is unknown." }, `at least ${formatNumber(lag)}`) : formatNumber(lag)) },
 ];
 
+/** @type {Column<Api.Broker>[]} */
 const BROKER_COLUMNS = [
   { key: "id", label: "Broker", cell: ({ id }) => h("a", { href: brokerUrl(id) }, id) },
   { key: "state", label: "State", cell: ({ state }) => brokerStateBadge(state) },
@@ -48,8 +57,13 @@ const BROKER_COLUMNS = [
   { label: "Disks", cell: ({ disks }) => (disks.length ? disks.map(diskUsage) : formatNumber(null)) },
 ];
 
+/**
+ * @param {Api.Overview} cluster
+ * @param {Api.History | null} [history]
+ */
 function keyFigures(cluster, history) {
   const online = cluster.brokers.filter(({ state }) => state === "online").length;
+  /** @param {Api.Series} field */
   const latest = (field) => history?.[field].at(-1) ?? null;
   const [offline, underReplicated] = [cluster.offline_count, cluster.under_replicated_count];
   const partitionHealth = offline ? `${formatNumber(offline)} offline` : underReplicated ? `${formatNumber(underReplicated)} under-replicated` : "All in sync";
@@ -62,8 +76,12 @@ function keyFigures(cluster, history) {
     statTile("Consumer lag", formatCompact(latest("lag")), { href: "#/groups", detail: "In records" }));
 }
 
-/** Returns the notices about the brokers and charts that are missing from a response of /api/load. */
+/**
+ * Returns the notices about the brokers and charts that are missing from a response of /api/load.
+ * @param {Api.Load} load
+ */
 function coverageNotices({ history, unreachable_brokers: unreachable, brokers_without_history: withoutHistory }) {
+  /** @param {number[]} ids */
   const omitted = (ids) => `The load figures omit ${ids.length === 1 ? "broker" : "brokers"} ${ids.join(", ")}`;
   return [
     history === null && notice("neutral", "The charts require Describe permission on the cluster."),
@@ -72,23 +90,40 @@ function coverageNotices({ history, unreachable_brokers: unreachable, brokers_wi
   ];
 }
 
-/** Returns the charts as `{element, show}`. `show` displays the last `minutes` of a history. */
+/**
+ * Returns the charts as `{element, show}`. `show` displays the last `minutes` of a history.
+ * @param {AbortSignal} signal
+ */
 function loadCharts(signal) {
   const charts = CHARTS.map((chart) => timeChart({ ...chart, series: Object.keys(chart.series) }, signal));
   const element = h("div", { class: "charts" }, charts.map((chart) => chart.element));
+  /**
+   * @param {Api.History | null} history
+   * @param {number} minutes
+   */
   const show = (history, minutes) => {
     element.hidden = history === null;
     if (history === null) return;
-    const start = Math.max(0, history.time_ms.findIndex((time) => time >= history.time_ms.at(-1) - minutes * 60_000));
+    const start = Math.max(0, history.time_ms.findIndex((time) => time >= (history.time_ms.at(-1) ?? 0) - minutes * 60_000));
     const times = history.time_ms.slice(start);
-    CHARTS.forEach(({ series, empty }, index) =>
-      charts[index].setData(times, Object.values(series).map((field) => history[field].slice(start)), times.length ? empty : undefined));
+    for (const [index, { series, empty }] of CHARTS.entries()) {
+      charts[index].setData(times, Object.values(series).map((field) => history[field].slice(start)), times.length ? empty : undefined);
+    }
   };
   return { element, show };
 }
 
+/** @param {Api.Report} report */
 function findingList({ findings, not_checked: skipped }) {
+  /**
+   * @param {Child} label
+   * @param {string} text
+   */
   const item = (label, text) => h("li", {}, label, h("span", {}, text));
+  /**
+   * @param {"problem" | "advice"} level
+   * @param {Tone} tone
+   */
   const withLevel = (level, tone) => findings.filter((finding) => finding.level === level).map(({ message }) => item(badge(level, tone), message));
   return h("ul", { class: "panel findings" },
     findings.length === 0 && !skipped.some(({ check }) => check === "cluster") ? item(badge("passed", "ok"), skipped.length ? "The other checks found no problems." : "No problems found.") : null,
@@ -97,10 +132,14 @@ function findingList({ findings, not_checked: skipped }) {
     skipped.map(({ check, reason }) => item(badge("skipped"), `${check}: ${reason}`)));
 }
 
-/** Returns the findings of `barnabas doctor`. The checks run every minute, and whenever the health changes. */
+/**
+ * Returns the findings of `barnabas doctor`. The checks run every minute, and whenever the health changes.
+ * @param {ViewContext} context
+ */
 function doctorSection({ signal, onError }) {
   const body = h("div", {}, h("div", { class: "panel loading" }, "Running checks…"));
   const checkedAt = h("span", { class: "muted" });
+  /** @type {string | null} */
   let previousProblems = null;
   let run = new AbortController();
   onHealth(signal, (cluster) => {
@@ -122,16 +161,21 @@ function doctorSection({ signal, onError }) {
   return section("Doctor", { command: "barnabas doctor", actions: checkedAt }, body);
 }
 
+/** @param {ViewContext} context */
 export async function overviewView(context) {
   const { main, signal, onError, query } = context;
   let minutes = Number(query.get("minutes")) || 60;
-  let [cluster, load] = [null, null];
+  /** @type {Api.Overview | null} */
+  let cluster = null;
+  /** @type {Api.Load | null} */
+  let load = null;
   const [figures, status, coverage] = [h("div", {}, h("div", { class: "loading" }, "Loading…")), h("span", {}), h("div", {})];
   const charts = loadCharts(signal);
   const [noTopics, noGroups] = [h("span", {}), h("span", {})];
   const topics = dataTable({ columns: TOPIC_COLUMNS, empty: noTopics });
   const groups = dataTable({ columns: GROUP_COLUMNS, empty: noGroups });
   const brokers = dataTable({ columns: BROKER_COLUMNS, sort: "id" });
+  /** @param {string} value */
   const setRange = (value) => {
     minutes = Number(value);
     mirrorInUrl({ minutes });

@@ -1,8 +1,15 @@
 // Periodic refresh. Polling stops while the tab is hidden.
 
+/**
+ * @param {number} milliseconds
+ * @returns {Promise<void>}
+ */
 export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
-/** Resolves as soon as the tab is visible. */
+/**
+ * Resolves as soon as the tab is visible.
+ * @returns {Promise<void>}
+ */
 export const whenVisible = () => new Promise((resolve) => {
   const check = () => {
     if (document.hidden) return;
@@ -18,13 +25,20 @@ const DELAY_FACTOR = 20;
 // A refresh is also slow during an outage, when the data must stay current.
 const EXTENDED_DELAY_MAX_MS = 8000;
 
-/** Runs and awaits `refresh` once, then repeats it in the background until `signal` is aborted or `refresh` throws. */
+/**
+ * Runs and awaits `refresh` once, then repeats it in the background until `signal` is aborted or `refresh` throws.
+ * @param {number} intervalMs
+ * @param {AbortSignal} signal
+ * @param {(error: Failure) => void} onError
+ * @param {() => Promise<void>} refresh
+ */
 export async function poll(intervalMs, signal, onError, refresh) {
   const refreshAndGetDelay = async () => {
     const start = performance.now();
     await refresh();
     return Math.max(intervalMs, Math.min(EXTENDED_DELAY_MAX_MS, DELAY_FACTOR * (performance.now() - start)));
   };
+  /** @param {number} delayMs */
   const repeat = async (delayMs) => {
     for (;;) {
       await sleep(delayMs);

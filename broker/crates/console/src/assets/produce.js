@@ -6,18 +6,29 @@ import { shellQuote } from "./dom.js";
 import { toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
+/** @typedef {ReturnType<typeof toJsonRecord>} JsonRecord */
+
 const COMMAND_LENGTH_MAX = 10_000;
 
 const BINARY_PLACEHOLDER = "(binary data)";
 
-/** Returns the text that a form field shows for a key or value. A textarea cannot hold binary data or \r. */
+/**
+ * Returns the text that a form field shows for a key or value. A textarea cannot hold binary data or \r.
+ * @param {Api.Bytes | null} content
+ */
 const fieldText = (content) => (content === null ? "" : typeof content === "string" ? content.replace(/\r\n?/g, "\n") : BINARY_PLACEHOLDER);
 
+/** @param {JsonRecord["headers"][number]} header */
 const headerLine = ({ key, value }) => (value === null ? fieldText(key) : `${fieldText(key)}=${fieldText(value)}`).replaceAll("\n", "\\n");
 
-/** Returns the record that the form describes. Unedited fields and header lines keep the exact bytes of `original`. */
+/**
+ * Returns the record that the form describes. Unedited fields and header lines keep the exact bytes of `original`.
+ * @param {FormValues} values
+ * @param {JsonRecord} original
+ */
 function readRecord(values, original) {
   const unused = [...original.headers];
+  /** @param {string} line */
   const header = (line) => {
     const index = unused.findIndex((candidate) => headerLine(candidate) === line);
     if (index >= 0) return unused.splice(index, 1)[0];
@@ -27,6 +38,7 @@ function readRecord(values, original) {
     const [key, value = null] = line.split(/=(.*)/s, 2);
     return { key, value };
   };
+  /** @param {"key" | "value"} name */
   const isUnedited = (name) => values[name] === fieldText(original[name]);
   return {
     key: isUnedited("key") ? original.key : values.key || null,
@@ -35,9 +47,18 @@ function readRecord(values, original) {
   };
 }
 
+/**
+ * @param {string} topic
+ * @param {JsonRecord} record
+ * @param {string} partition
+ */
 function produceCommand(topic, record, partition) {
   const command = `barnabas produce ${shellQuote(topic)}${partition && ` -p ${partition}`}`;
   // Shells differ in how echo treats backslashes, and a leading hyphen would start an option.
+  /**
+   * @param {unknown} text
+   * @returns {text is string}
+   */
   const isPlain = (text) => typeof text === "string" && /^[^-]/.test(text) && !/[\\\0-\x1f]/.test(text);
   const { key, value, headers } = record;
   const json = JSON.stringify(record);
@@ -48,7 +69,12 @@ function produceCommand(topic, record, partition) {
   return [`echo ${shellQuote(value)} | ${command}`, key !== null && `-k ${shellQuote(key)}`, ...headers.map((header) => `-H ${shellQuote(headerLine(header))}`)].filter(Boolean).join(" ");
 }
 
-/** `template` is null or a record whose key, value and headers are not truncated. */
+/**
+ * `template` is null or a record whose key, value and headers are not truncated.
+ * @param {string} topic
+ * @param {FullRecord | null} template
+ * @param {() => void} onProduced
+ */
 export function openProduceDialog(topic, template, onProduced) {
   const original = template ? toJsonRecord(template) : { key: null, value: "", headers: [] };
   openFormDialog(`Produce to ${topic}`, [

@@ -6,9 +6,14 @@ import { h, render, shellQuote } from "./dom.js";
 import { formatByteRate } from "./format.js";
 import { paginatedList } from "./list.js";
 
+/** @typedef {{key: string, label: string, unit: string, option: string, factor?: number, isForIp?: boolean}} Limit */
+
 const MIB = 1024 * 1024;
 
-// `factor` converts the unit of a form field to the unit of the quota. Byte rates must be whole numbers.
+/**
+ * `factor` converts the unit of a form field to the unit of the quota. Byte rates must be whole numbers.
+ * @type {(Limit & {format: (value: number) => string})[]}
+ */
 const LIMITS = [
   { key: "producer_byte_rate", label: "Produce", unit: "MiB/s", option: "--produce", factor: MIB, format: formatByteRate },
   { key: "consumer_byte_rate", label: "Consume", unit: "MiB/s", option: "--consume", factor: MIB, format: formatByteRate },
@@ -19,30 +24,49 @@ const LIMITS = [
 
 // The label and CLI option of each entity type.
 const ENTITY_TYPES = { user: ["user", "--user"], "client-id": ["client ID", "--client"], ip: ["IP address", "--ip"] };
+
+/** @type {Choice[]} */
 const SCOPES = [["user", "A user"], ["client-id", "A client ID"], ["user,client-id", "A client ID of one user"], ["ip", "An IP address"]];
 
+/** @param {Api.Entity} entity */
 const entityParts = (entity) => Object.entries(ENTITY_TYPES).filter(([type]) => type in entity).map(([type, [label, option]]) => ({ label, option, name: entity[type] }));
+
+/** @param {Api.Entity} entity */
 const describeEntity = (entity) => entityParts(entity).map(({ label, name }) => (name === null ? `each ${label} (default)` : `${label} ${name}`)).join(", ");
+
+/** @param {Api.Entity} entity */
 const entityArguments = (entity) => entityParts(entity).map(({ option, name }) => (name === null ? `${option}-defaults` : `${option} ${shellQuote(name)}`)).join(" ");
+
+/** @param {Record<string, number>} values */
 const limitLines = (values) => LIMITS.filter(({ key }) => key in values).map(({ key, label, format }) => h("div", {}, h("span", { class: "muted" }, label), " ", h("span", { class: "nowrap" }, format(values[key]))));
 
+/** @param {FormValues} values */
 function enteredLimits(values) {
   const entered = LIMITS.filter(({ key }) => values[key] !== "");
-  return Object.fromEntries(entered.map(({ key, factor }) => [key, factor ? Math.round(values[key] * factor) : Number(values[key])]));
+  return Object.fromEntries(entered.map(({ key, factor }) => [key, factor ? Math.round(Number(values[key]) * factor) : Number(values[key])]));
 }
 
-/** Opens the dialog that sets limits. `quota` is the quota to edit, or null for a new one. */
+/**
+ * Opens the dialog that sets limits. `quota` is the quota to edit, or null for a new one.
+ * @param {Api.Quota | null} quota
+ * @param {() => void} onChange
+ */
 function openSetDialog(quota, onChange) {
+  /** @param {FormValues} values */
   const entityOf = (values) => quota?.entity ?? Object.fromEntries(values.scope.split(",").map((type) => [type, values[type].trim() || null]));
+  /** @type {(entry: [string, string[]]) => Field} */
   const entityField = ([type, [label]]) => ({
     name: type, label: label[0].toUpperCase() + label.slice(1), placeholder: "Leave empty to set the default", when: ({ scope }) => scope.split(",").includes(type),
   });
+  /** @type {(limit: Limit) => Field} */
   const limitField = ({ key, label, unit, factor = 1, isForIp = false }) => ({
     name: key, label: `${label} (${unit})`, type: "number", min: 0, step: "any", half: !isForIp, placeholder: quota ? "No limit" : null,
     value: quota && key in quota.values ? quota.values[key] / factor : null,
     when: (values) => isForIp === "ip" in entityOf(values),
   });
+  /** @param {FormValues} values */
   const removedKeys = (values) => Object.keys(quota?.values ?? {}).filter((key) => values[key] === "");
+  /** @param {FormValues} values */
   const toCommand = (values) => {
     const [target, limits] = [entityArguments(entityOf(values)), enteredLimits(values)];
     const options = LIMITS.filter(({ key }) => key in limits).map(({ key, option }) => `${option} ${limits[key] > 0 && limits[key] % MIB === 0 ? `${limits[key] / MIB}M` : limits[key]}`);
@@ -64,6 +88,10 @@ function openSetDialog(quota, onChange) {
   });
 }
 
+/**
+ * @param {Api.Quota} quota
+ * @param {() => void} onChange
+ */
 function openDeleteDialog({ entity, values }, onChange) {
   openFormDialog(`Delete the quota of ${describeEntity(entity)}`, [], {
     submitLabel: "Delete quota", danger: true,
@@ -74,12 +102,15 @@ function openDeleteDialog({ entity, values }, onChange) {
   });
 }
 
+/** @param {TabContext} context */
 export async function quotasTab(context) {
   const { body, session, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
+  /** @param {Api.Quota} quota */
   const actions = (quota) => session.writable && h("span", { class: "row-actions" },
     h("button", { class: "link", onclick: () => openSetDialog(quota, reload) }, "Edit…"),
     h("button", { class: "link critical", onclick: () => openDeleteDialog(quota, reload) }, "Delete…"));
+  /** @type {Column<Api.Quota>[]} */
   const columns = [
     { label: "Applies to", wrap: true, value: ({ entity }) => describeEntity(entity) },
     { label: "Limits per broker", cell: ({ values }) => limitLines(values) },

@@ -13,15 +13,22 @@ import { dataTable } from "./table.js";
 const REFRESH_INTERVAL_MS = 1500;
 const CANCEL_EFFECT = "A partition keeps its current replicas, and the data that was copied to a new replica is deleted.";
 
+/** @param {string} text */
 const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
+
+/** @param {Api.Move | Api.Balancer} progress */
 const timeLeft = ({ remaining_ms: remaining }) => (remaining === null ? null : `about ${formatDuration(remaining / 1000)}`);
+
+/** @param {Api.Move} move */
 const isOfDrain = ({ reason }) => reason === "drain";
 
+/** @param {Api.Move} move */
 function moveState({ started, blocked_message: message }) {
   if (message) return [badge("blocked", "critical"), h("div", { class: "muted" }, sentence(message))];
   return started ? badge("copying", "info") : badge("queued");
 }
 
+/** @type {Column<Api.Move>[]} */
 const MOVE_COLUMNS = [
   { key: "name", label: "Partition", wrap: true, value: partitionName, cell: (move) => h("a", { href: topicUrl(move.topic, "partitions") }, partitionName(move)) },
   { label: "Replicas", optional: true, cell: (move) => h("span", { class: "nowrap" }, replicaChange(move)) },
@@ -30,12 +37,18 @@ const MOVE_COLUMNS = [
   { key: "remaining_bytes", label: "Remaining", number: true, cell: (move) => [formatSize(move.remaining_bytes), h("div", { class: "muted" }, timeLeft(move))] },
 ];
 
+/** @param {Api.Drain} drain */
 function drainState({ broker, replicas, blocked }) {
   if (replicas === 0) return [badge("drained", "ok"), ` To remove the node, run barnabas cluster drain ${broker}, which lists the remaining steps.`];
   return blocked > 0 ? badge(`${formatNumber(blocked)} blocked`, "critical") : badge("draining", "info");
 }
 
-/** Cancels the reassignment of one partition, or of all if `move` is null. */
+/**
+ * Cancels the reassignment of one partition, or of all if `move` is null.
+ * @param {Api.Move | null} move
+ * @param {Api.Balancer} status
+ * @param {() => void} onChange
+ */
 function openCancelDialog(move, status, onChange) {
   const cancellable = move ? [move] : status.moves.filter((entry) => !isOfDrain(entry));
   openFormDialog(move ? `Cancel the reassignment of ${partitionName(move)}` : "Cancel all reassignments", [], {
@@ -51,6 +64,10 @@ function openCancelDialog(move, status, onChange) {
   });
 }
 
+/**
+ * @param {number} broker
+ * @param {() => void} onChange
+ */
 export function openCancelDrainDialog(broker, onChange) {
   openFormDialog(`Cancel the drain of broker ${broker}`, [], {
     submitLabel: "Cancel drain", danger: true,
@@ -61,6 +78,10 @@ export function openCancelDrainDialog(broker, onChange) {
   });
 }
 
+/**
+ * @param {boolean} paused
+ * @param {() => void} onChange
+ */
 function openPauseDialog(paused, onChange) {
   const verb = paused ? "Pause" : "Resume";
   openFormDialog(`${verb} the balancer`, [], {
@@ -72,6 +93,7 @@ function openPauseDialog(paused, onChange) {
   });
 }
 
+/** @param {Api.Balancer} status */
 function statusSummary(status) {
   const { mode, paused, running, queued, blocked, alerts, notes } = status;
   return [
@@ -85,18 +107,23 @@ function statusSummary(status) {
   ];
 }
 
+/** @param {TabContext} context */
 export async function reassignmentsTab({ body, session, setHeader, signal, onError }) {
+  /** @type {Api.Balancer | null} */
   let status = null;
   const reload = () => void refresh().catch(onError);
+  /** @type {<Row>(applies: (row: Row) => boolean, onClick: (row: Row) => void) => Column<Row>} */
   const cancelColumn = (applies, onClick) => ({ label: "", number: true, cell: (row) => session.writable && applies(row) && h("button", { class: "link critical", onclick: () => onClick(row) }, "Cancel…") });
-  const moves = dataTable({ columns: [...MOVE_COLUMNS, cancelColumn((move) => !isOfDrain(move), (move) => openCancelDialog(move, status, reload))], empty: "No reassignments in progress." });
+  /** @type {Table<Api.Move>} */
+  const moves = dataTable({ columns: [...MOVE_COLUMNS, cancelColumn((move) => !isOfDrain(move), (move) => status && openCancelDialog(move, status, reload))], empty: "No reassignments in progress." });
   moves.element.classList.add("moves");
+  /** @type {Table<Api.Drain>} */
   const drains = dataTable({
     columns: [{ key: "broker", label: "Broker" }, { label: "State", cell: drainState }, { key: "replicas", label: "Replicas left", number: true }, cancelColumn(() => true, ({ broker }) => openCancelDrainDialog(broker, reload))],
     empty: ["No broker is draining. ", session.writable && ["Start a drain from the ", h("a", { href: "#/cluster" }, "list of brokers"), "."]],
   });
-  const pauseButton = h("button", { onclick: () => openPauseDialog(!status.paused, reload) });
-  const cancelButton = h("button", { onclick: () => openCancelDialog(null, status, reload) }, "Cancel all…");
+  const pauseButton = h("button", { onclick: () => status && openPauseDialog(!status.paused, reload) });
+  const cancelButton = h("button", { onclick: () => status && openCancelDialog(null, status, reload) }, "Cancel all…");
   const [summary, omitted] = [h("div", {}), h("p", { class: "muted" })];
   const refresh = async () => {
     const isFirst = status === null;

@@ -13,6 +13,7 @@ import { formatCount, formatSize, formatTime, isLocalTime, parseTimeInput, timeZ
 import { fetchFullRecord, isRetrievable, toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
+/** @type {(keyof RecordQuery)[]} */
 const FILTERS = ["search", "key", "header", "where"];
 
 // The browser holds an export in memory until it is complete.
@@ -20,14 +21,24 @@ const EXPORT_RECORDS_MAX = 100_000;
 const EXPORT_BYTES_MAX = 256 << 20;
 const EXPORT_PAGE_RECORDS = 500;
 
-export const readQuery = (params) => ({ ...Object.fromEntries(["partition", ...FILTERS].map((name) => [name, params.get(name) ?? ""])), from: params.get("from") ?? "end" });
+/** @param {URLSearchParams} params */
+export const readQuery = (params) => /** @type {RecordQuery} */ ({ ...Object.fromEntries(["partition", ...FILTERS].map((name) => [name, params.get(name) ?? ""])), from: params.get("from") ?? "end" });
 
+/** @param {RecordQuery} query */
 export const hasFilter = (query) => FILTERS.some((name) => query[name]);
 
-/** Returns the API parameters that every page of a query needs. */
+/**
+ * Returns the API parameters that every page of a query needs.
+ * @param {RecordQuery} query
+ */
 export const filterParams = (query) => Object.fromEntries(FILTERS.map((name) => [name, query[name]]));
 
-/** Returns the command that reads the records of a query. Without a filter, "end" stands for the last `count` records. */
+/**
+ * Returns the command that reads the records of a query. Without a filter, "end" stands for the last `count` records.
+ * @param {string} topic
+ * @param {RecordQuery} query
+ * @param {number | string} count
+ */
 export function consumeCommand(topic, query, count = 50) {
   const { from, partition } = query;
   const isTime = from.startsWith("@");
@@ -38,13 +49,18 @@ export function consumeCommand(topic, query, count = 50) {
     ...FILTERS.map((name) => query[name] && `--${name} ${shellQuote(query[name])}`)].filter(Boolean).join(" ");
 }
 
-/** Returns the controls for the start position and for the filters. `showPosition` updates them from `query`. */
+/**
+ * Returns the controls for the start position and for the filters. `showPosition` updates them from `query`.
+ * @param {RecordQuery} query
+ * @param {(changes: Partial<RecordQuery>) => void} onChange
+ */
 export function queryControls(query, onChange) {
   const positionInput = h("input", { "aria-label": "Offset or timestamp", step: 1, min: 0 });
   const showPositionInput = () => {
     positionInput.hidden = !["offset", "time"].includes(fromSelect.value);
     positionInput.type = fromSelect.value === "time" ? "datetime-local" : "number";
   };
+  /** @type {Choice[]} */
   const positions = [["end", "Newest"], ["start", "Oldest"], ["offset", "From offset…"], ["time", `From time (${timeZoneName()})…`]];
   const fromSelect = select("Start from", positions, "end", (from) => {
     showPositionInput();
@@ -59,10 +75,12 @@ export function queryControls(query, onChange) {
     if (!positionInput.hidden) positionInput.value = isTime ? formatTime(Number(query.from.slice(1))).slice(0, 19).replace(" ", "T") : query.from;
   };
   showPosition();
+  /** @type {(name: keyof RecordQuery, label: string, placeholder: string, attributes?: object) => Child} */
   const input = (name, label, placeholder, attributes = { type: "search" }) => {
-    const apply = ({ target }) => target.value !== query[name] && onChange({ [name]: target.value });
+    /** @param {{currentTarget: HTMLInputElement}} event */
+    const apply = ({ currentTarget: target }) => target.value !== query[name] && onChange({ [name]: target.value });
     // The button that clears a search field fires "input" but not "change".
-    return h("input", { ...attributes, "aria-label": label, title: label, placeholder, value: query[name], onchange: apply, oninput: (event) => event.target.value || apply(event) });
+    return h("input", { ...attributes, "aria-label": label, title: label, placeholder, value: query[name], onchange: apply, oninput: (event) => event.currentTarget.value || apply(event) });
   };
   return {
     position: [fromSelect, positionInput, input("partition", "Partition", "All partitions", { type: "number", min: 0 })],
@@ -76,12 +94,23 @@ export function queryControls(query, onChange) {
   };
 }
 
-/** Returns up to `count` records of a query as JSON `lines`, oldest first, and any `filterWarning` of the pages. */
+/**
+ * Returns up to `count` records of a query as JSON `lines`, oldest first, and any `filterWarning` of the pages.
+ * @param {string} topic
+ * @param {RecordQuery} query
+ * @param {number} count
+ * @param {AbortSignal} signal
+ * @param {(text: string) => void} onProgress
+ */
 async function exportLines(topic, query, count, signal, onProgress) {
   const isBackward = query.from === "end";
+  /** @type {string[]} */
   const lines = [];
+  /** @type {string | undefined} */
   let filterWarning;
-  let [params, bytes, scanned] = [{ from: query.from, partition: query.partition }, 0, 0];
+  /** @type {Record<string, string>} */
+  let params = { from: query.from, partition: query.partition };
+  let [bytes, scanned] = [0, 0];
   for (let isLast = false; !isLast && lines.length < count;) {
     const limit = Math.min(EXPORT_PAGE_RECORDS, count - lines.length);
     const page = await get(`${topicPath(topic)}/records`, { ...params, ...filterParams(query), limit }, signal);
@@ -103,6 +132,11 @@ async function exportLines(topic, query, count, signal, onProgress) {
   return { lines: isBackward ? lines.reverse() : lines, filterWarning };
 }
 
+/**
+ * @param {string} topic
+ * @param {RecordQuery} query
+ * @param {AbortSignal} viewSignal
+ */
 export function openExportDialog(topic, query, viewSignal) {
   const fileName = `${topic}.jsonl`;
   const isBackward = query.from === "end";
@@ -126,5 +160,5 @@ export function openExportDialog(topic, query, viewSignal) {
     },
     success: (_, message) => message,
   });
-  progress.closest("dialog").addEventListener("close", () => closed.abort());
+  progress.closest("dialog")?.addEventListener("close", () => closed.abort());
 }

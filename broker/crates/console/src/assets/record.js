@@ -18,12 +18,23 @@ const PREVIEW_MATCH_INDEX_MAX = 36;
 const PREVIEW_CONTEXT_LENGTH = 16;
 const HIGHLIGHTS_MAX = 1000;
 
+/**
+ * @param {string} topic
+ * @param {Api.TopicRecord} record
+ */
 const recordPath = (topic, record) => `${topicPath(topic)}/records/${record.partition}/${record.offset}`;
 
-/** Returns the expression that finds the search text like the node does, or null if there is no search. */
+/**
+ * Returns the expression that finds the search text like the node does, or null if there is no search.
+ * @param {string} text
+ */
 export const searchPattern = (text) => (text ? new RegExp(text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), "giu") : null);
 
-/** Wraps the matches in the text of `element` in mark elements. A match may span several text nodes. */
+/**
+ * Wraps the matches in the text of `element` in mark elements. A match may span several text nodes.
+ * @param {HTMLElement} element
+ * @param {RegExp | null} pattern
+ */
 function highlight(element, pattern) {
   if (!pattern) return element;
   const matches = [];
@@ -32,7 +43,7 @@ function highlight(element, pattern) {
   }
   const walker = document.createTreeWalker(element, NodeFilter.SHOW_TEXT);
   const nodes = [];
-  while (walker.nextNode()) nodes.push(walker.currentNode);
+  while (walker.nextNode()) nodes.push(/** @type {Text} */ (walker.currentNode));
   let offset = 0;
   for (const node of nodes) {
     const { data } = node;
@@ -51,7 +62,12 @@ function highlight(element, pattern) {
   return element;
 }
 
-/** Returns a one-line preview of a payload. */
+/**
+ * Returns a one-line preview of a payload.
+ * @param {(Api.Content & Partial<Api.Payload>) | null} payload
+ * @param {RegExp | null} pattern
+ * @returns {Child}
+ */
 function payloadPreview(payload, pattern) {
   if (payload === null) return h("span", { class: "muted" }, "null");
   if (payload.size === 0) return h("span", { class: "muted" }, "empty");
@@ -62,6 +78,7 @@ function payloadPreview(payload, pattern) {
   return [start ? [payload.text.slice(0, PREVIEW_CONTEXT_LENGTH), h("span", { class: "muted" }, " … ")] : null, highlight(h("span", {}, payload.text.slice(start, start + PREVIEW_LENGTH)), pattern)];
 }
 
+/** @param {Uint8Array} raw */
 function formatBytes(raw) {
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(raw);
@@ -71,19 +88,28 @@ function formatBytes(raw) {
   }
 }
 
-/** `path` is the API path of the complete payload. Headers have none. */
+/**
+ * `path` is the API path of the complete payload. Headers have none.
+ * @param {Child} label
+ * @param {Api.Payload | null} payload
+ * @param {RegExp | null} pattern
+ * @param {string} [path]
+ * @returns {Child}
+ */
 function payloadDetails(label, payload, pattern, path) {
   if (payload === null) return h("p", {}, label, " ", h("span", { class: "muted" }, "null"));
   if (payload.decoded) return payloadDetails(`${label} (decoded with its schema)`, payload.decoded, pattern, path && `${path}.json`);
   const content = h("pre", {});
+  /** @param {Uint8Array} raw */
   const show = (raw) => {
     content.replaceChildren(formatBytes(raw));
     highlight(content, pattern);
   };
   show(payload.text === undefined ? fromBase64(payload.base64) : new TextEncoder().encode(payload.text));
+  /** @param {{currentTarget: HTMLButtonElement}} [event] */
   const showAll = (event) => {
-    if (event) event.target.disabled = true;
-    getBytes(path).then(show, (error) => content.append(`\n${error.message}`));
+    if (event) event.currentTarget.disabled = true;
+    if (path) getBytes(path).then(show, (error) => content.append(`\n${error.message}`));
   };
   if (payload.truncated && path && payload.size <= AUTO_FETCH_BYTES_MAX) showAll();
   return [
@@ -95,17 +121,27 @@ function payloadDetails(label, payload, pattern, path) {
   ];
 }
 
-/** Returns whether `fetchFullRecord` can complete the record. The API cannot return the rest of a truncated header. */
+/**
+ * Returns whether `fetchFullRecord` can complete the record. The API cannot return the rest of a truncated header.
+ * @param {Api.TopicRecord} record
+ */
 export const isRetrievable = (record) => !record.note && !record.headers.some(([, value]) => value?.truncated);
 
+/** @param {Uint8Array} bytes */
 function toBase64(bytes) {
   let binary = "";
   for (let offset = 0; offset < bytes.length; offset += 8192) binary += String.fromCharCode(...bytes.subarray(offset, offset + 8192));
   return btoa(binary);
 }
 
-/** Returns the record with its complete key and value. */
+/**
+ * Returns the record with its complete key and value.
+ * @param {string} topic
+ * @param {Api.TopicRecord} record
+ * @returns {Promise<FullRecord>}
+ */
 export async function fetchFullRecord(topic, record) {
+  /** @param {"key" | "value"} name */
   const fullPayload = async (name) => {
     const payload = record[name];
     if (!payload?.truncated) return payload;
@@ -119,15 +155,29 @@ export async function fetchFullRecord(topic, record) {
   return { ...record, key: await fullPayload("key"), value: await fullPayload("value") };
 }
 
-/** Returns the key, value and headers of a complete record in the format of `barnabas consume -o json`. */
+/**
+ * Returns the key, value and headers of a complete record in the format of `barnabas consume -o json`.
+ * @param {FullRecord} record
+ */
 export function toJsonRecord({ key, value, headers }) {
+  /** @type {(payload: Api.Content | null) => Api.Bytes | null} */
   const content = (payload) => payload && (payload.text ?? { base64: payload.base64 });
   return { key: content(key), value: content(value), headers: headers.map(([name, payload]) => ({ key: name, value: content(payload) })) };
 }
 
-/** Returns a table row that spans all columns. */
+/**
+ * Returns a table row that spans all columns.
+ * @param {string} className
+ * @param {...Child} children
+ */
 export const wideRow = (className, ...children) => h("tr", { class: className }, h("td", { colspan: 5 }, children));
 
+/**
+ * @param {string} topic
+ * @param {Api.TopicRecord} record
+ * @param {RegExp | null} pattern
+ * @param {ProduceCopy} produceCopy
+ */
 function detailsRow(topic, record, pattern, produceCopy) {
   const path = recordPath(topic, record);
   const errorMessage = h("p", { class: "error", role: "alert" });
@@ -141,13 +191,23 @@ function detailsRow(topic, record, pattern, produceCopy) {
     errorMessage);
 }
 
-/** Returns the first header that contains the search text, so that a row shows why it matches. */
+/**
+ * Returns the first header that contains the search text, so that a row shows why it matches.
+ * @param {Api.TopicRecord} record
+ * @param {RegExp | null} pattern
+ */
 function matchingHeader(record, pattern) {
   const text = pattern && record.headers.map(([name, value]) => `${name}=${value?.text ?? ""}`).find((line) => line.search(pattern) >= 0);
   return text ? h("span", { class: "header-match", title: "Matching header" }, payloadPreview({ text }, pattern)) : null;
 }
 
-/** Returns the row of a record. `pattern` is a result of `searchPattern`, and `produceCopy` is null in read-only mode. */
+/**
+ * Returns the row of a record. `pattern` is a result of `searchPattern`, and `produceCopy` is null in read-only mode.
+ * @param {string} topic
+ * @param {Api.TopicRecord} record
+ * @param {RegExp | null} pattern
+ * @param {ProduceCopy} produceCopy
+ */
 export function recordRow(topic, record, pattern, produceCopy) {
   const element = h("tr", { class: "record", tabindex: 0, "data-position": `${record.partition}:${record.offset}` },
     h("td", { class: "mono" }, formatTime(record.timestamp)),

@@ -26,8 +26,12 @@ const columns = () => [[`Timestamp (${timeZoneName()})`], ["Partition", "number"
 /** The results of one query. Changing the query stops this object and creates another. */
 class RecordList {
   element = h("tbody", {});
-  /** The cursors of the previous and the next page. They are null until the first page has arrived. */
+  /**
+   * The cursors of the previous and the next page. They are null until the first page has arrived.
+   * @type {string | null}
+   */
   before = null;
+  /** @type {string | null} */
   after = null;
   found = 0;
   scanned = 0;
@@ -37,21 +41,42 @@ class RecordList {
   isTrimmed = false;
   hasOlder = true;
   hasNewer = true;
+  /** @type {number[]} */
   leaderless = [];
+  /** @type {string | null | undefined} */
   filterWarning = null;
+  /** @type {Failure | null} */
   error = null;
-  /** The controllers of the running load and of live mode, or null. */
+  /**
+   * The controllers of the running load and of live mode, or null.
+   * @type {AbortController | null}
+   */
   loading = null;
+  /** @type {AbortController | null} */
   tailing = null;
 
-  /** `onUpdate` runs after each change of the properties. */
+  /**
+   * `onUpdate` runs after each change of the properties.
+   * @param {string} topic
+   * @param {RecordQuery} query
+   * @param {{signal: AbortSignal, produceCopy: ProduceCopy, onUpdate: () => void}} options
+   */
   constructor(topic, query, { signal, produceCopy, onUpdate }) {
     const pattern = searchPattern(query.search);
-    Object.assign(this, { topic, query, signal, onUpdate, isNewestFirst: query.from === "end" });
+    this.topic = topic;
+    this.query = query;
+    this.signal = signal;
+    this.onUpdate = onUpdate;
+    this.isNewestFirst = query.from === "end";
+    /** @param {Api.TopicRecord} record */
     this.toRow = (record) => recordRow(topic, record, pattern, produceCopy);
   }
 
-  /** Runs `work` as the only task of its kind, which is "loading" or "tailing". */
+  /**
+   * Runs `work` as the only task of its kind.
+   * @param {"loading" | "tailing"} kind
+   * @param {(signal: AbortSignal) => Promise<void>} work
+   */
   async #run(kind, work) {
     this.stop(kind);
     const controller = new AbortController();
@@ -68,11 +93,16 @@ class RecordList {
     this.onUpdate();
   }
 
+  /** @param {"loading" | "tailing"} kind */
   stop(kind) {
     this[kind]?.abort();
     this[kind] = null;
   }
 
+  /**
+   * @param {Record<string, Scalar>} params
+   * @param {AbortSignal} signal
+   */
   async #fetchPage(params, signal) {
     const page = await get(`${topicPath(this.topic)}/records`, { ...params, ...filterParams(this.query) }, signal);
     signal.throwIfAborted();
@@ -83,6 +113,10 @@ class RecordList {
     return page;
   }
 
+  /**
+   * @param {Api.RecordPage} page
+   * @param {boolean} isOlder
+   */
   #insert(page, isOlder) {
     const rows = page.records.map(this.toRow);
     if (this.isNewestFirst) rows.reverse();
@@ -90,7 +124,11 @@ class RecordList {
     else this.element.prepend(...rows);
   }
 
-  /** Adds older or newer records. `onFirstPage` runs as soon as the cursors exist, because a search can take long. */
+  /**
+   * Adds older or newer records. `onFirstPage` runs as soon as the cursors exist, because a search can take long.
+   * @param {boolean} isOlder
+   * @param {() => void} [onFirstPage]
+   */
   load(isOlder, onFirstPage) {
     return this.#run("loading", async (signal) => {
       const [startTime, foundBefore] = [performance.now(), this.found];
@@ -123,7 +161,7 @@ class RecordList {
         if (page.skipped > 0) this.element.prepend(wideRow("gap", `${formatCount(page.skipped, "record")} skipped`));
         this.#insert(page, false);
         while (this.element.childElementCount > LIVE_ROWS_MAX) {
-          this.element.lastElementChild.remove();
+          this.element.lastElementChild?.remove();
           this.isTrimmed = true;
         }
         this.onUpdate();
@@ -147,19 +185,26 @@ class RecordList {
 
   /** Returns the [tone, text] pairs that explain why records may be missing. */
   get warnings() {
-    return [
+    /** @type {([Tone, string] | Falsy)[]} */
+    const warnings = [
       this.error && ["critical", this.error.message],
       this.leaderless.length > 0 && ["warning", `Records from partitions without a leader are not shown: ${this.leaderless.join(", ")}`],
       this.skipped > 0 && hasFilter(this.query) && ["warning", `The live search fell behind and skipped ${formatCount(this.skipped, "record")}, so matches may be missing. The command below reads every record.`],
       this.filterWarning && ["warning", `Some records could not be decoded and were searched as raw bytes, so matches may be missing: ${this.filterWarning}`],
-    ].filter(Boolean);
+    ];
+    return warnings.filter(Boolean);
   }
 }
 
+/**
+ * @param {TopicContext} context
+ * @param {string} topic
+ */
 export async function recordsTab({ container, session, signal, query: params, onError, onChange }, topic) {
   const query = readQuery(params);
   let isLive = params.get("live") === "true" && query.from === "end";
-  let list = null;
+  /** @type {RecordList} */
+  let list;
   let shownWarnings = "[]";
 
   const showState = () => {
@@ -180,8 +225,9 @@ export async function recordsTab({ container, session, signal, query: params, on
     // The URL mirrors the query, so that it survives a reload and can be shared.
     mirrorInUrl({ ...query, from: query.from === "end" ? "" : query.from, live: isLive });
     render(command, commandButton(`${consumeCommand(topic, query)}${isLive ? " --follow" : ""}`));
-    liveButton.setAttribute("aria-pressed", isLive);
+    liveButton.setAttribute("aria-pressed", String(isLive));
   };
+  /** @param {Partial<RecordQuery>} changes */
   const applyQuery = (changes) => {
     Object.assign(query, changes);
     isLive &&= query.from === "end";
@@ -209,6 +255,7 @@ export async function recordsTab({ container, session, signal, query: params, on
     list.stop("loading");
     showState();
   };
+  /** @param {FullRecord | null} template */
   const produce = (template) => openProduceDialog(topic, template, () => {
     onChange();
     if (!isLive && list.after !== null) list.load(false);

@@ -7,13 +7,22 @@ import { formatCount, formatNumber, isLocalTime, parseTimeInput, timeZoneName, p
 import { selectionArgument, selectionFields, selectionRequest } from "./selection.js";
 import { dataTable } from "./table.js";
 
+/** @type {Choice[]} */
 const TARGETS = [["start", "Earliest offset"], ["end", "Latest offset"], ["time", "Timestamp"], ["offset", "Specific offset"], ["shift", "Relative to the committed offset"]];
 
+/** @param {string} text */
 const signed = (text) => (text.startsWith("-") ? text : `+${text}`);
+
+/** @param {FormValues} values */
 const position = ({ to, offset, shift }) => ({ offset, shift: signed(shift) })[to] ?? to;
+
+/** @param {FormValues} values */
 const apiPosition = (values) => (values.to === "time" ? `@${parseTimeInput(values.time)}` : position(values));
+
+/** @param {FormValues} values */
 const cliPosition = (values) => (values.to === "time" ? `${values.time || "TIME"}${isLocalTime() ? " --zone local" : ""}` : position(values) || "OFFSET");
 
+/** @type {Column<Api.OffsetChange>[]} */
 const COLUMNS = [
   { label: "Partition", wrap: true, value: partitionName },
   { label: "Committed", number: true, value: (change) => change.committed_offset },
@@ -21,8 +30,10 @@ const COLUMNS = [
   { label: "New lag", number: true, optional: true, value: (change) => (change.end_offset === null ? null : change.end_offset - change.new_offset) },
 ];
 
+/** @param {Api.OffsetChange[]} changes */
 function describeEffect(changes) {
-  const distances = changes.filter((change) => change.committed_offset !== null).map((change) => change.new_offset - change.committed_offset);
+  const distances = changes.flatMap(({ committed_offset: from, new_offset: to }) => (from === null ? [] : [to - from]));
+  /** @param {number} sign */
   const total = (sign) => distances.reduce((sum, distance) => sum + Math.max(0, sign * distance), 0);
   const added = changes.length - distances.length;
   const sentences = [
@@ -33,10 +44,17 @@ function describeEffect(changes) {
   return sentences.join(" ") || "No offset changes.";
 }
 
-/** `group` is the response of /api/group. `partition` preselects a partition, or is null. */
+/**
+ * `group` is the response of /api/group. `partition` preselects a partition, or is null.
+ * @param {Api.Group} group
+ * @param {Api.PartitionName | null} partition
+ * @param {() => void} onReset
+ */
 export function openResetOffsetsDialog(group, partition, onReset) {
   const { group: name, lag: { topics } } = group;
+  /** @param {FormValues} values */
   const request = (values) => ({ group: name, to: apiPosition(values), ...selectionRequest(values) });
+  /** @type {(target: string) => Pick<Field, "name" | "required" | "when">} */
   const when = (target) => ({ name: target, required: true, when: ({ to }) => to === target });
   const topic = { value: partition?.topic, suggestions: topics.map((entry) => entry.topic), required: topics.length === 0, placeholder: topics.length > 0 && "All topics of the group" };
   openFormDialog(`Reset offsets of ${name}`, [

@@ -11,15 +11,22 @@ import { topicPath } from "./topic-actions.js";
 
 const REFRESH_INTERVAL_MS = 3000;
 
+/** @param {Api.Backlog} backlog */
 const pendingCount = ({ pending, is_upper_bound }) => `${is_upper_bound ? "≤ " : ""}${formatNumber(pending)}`;
+
+/** @param {Api.Backlog} backlog */
 const nextDelivery = ({ next_delivery_ms: time }) => (time === null ? NO_VALUE : formatTime(time));
+
+/** @param {Api.Backlog} backlog */
 const lateness = ({ lateness_ms: ms }) => (ms > 0 ? formatMillis(ms) : "on time");
 
+/** @param {Api.PendingRecord} record */
 function keyCell({ key, is_key_truncated }) {
   if (key === null) return h("span", { class: "muted" }, "no key");
   return `${typeof key === "string" ? key : `base64:${key.base64}`}${is_key_truncated ? "…" : ""}`;
 }
 
+/** @type {Column<Api.Backlog & {partition: number}>[]} */
 const PARTITION_COLUMNS = [
   { key: "partition", label: "Partition" },
   { key: "error", label: "Delivery", cell: ({ error }) => (error ? badge("blocked", "critical", error) : badge("ok", "ok")) },
@@ -27,13 +34,16 @@ const PARTITION_COLUMNS = [
   { key: "next_delivery_ms", label: "Next delivery", optional: true, cell: nextDelivery },
   { key: "lateness_ms", label: "Lateness", number: true, cell: lateness },
 ];
+
+/** @type {Column<Api.PendingRecord>[]} */
 const RECORD_COLUMNS = [
   { key: "delivery_ms", label: "Delivery time", cell: (record) => formatTime(record.delivery_ms) },
   { key: "partition", label: "Partition" },
   { key: "offset", label: "Offset", number: true },
-  { key: "key", label: "Key", wrap: true, value: ({ key }) => key?.base64 ?? key, cell: keyCell },
+  { key: "key", label: "Key", wrap: true, value: ({ key }) => (key === null || typeof key === "string" ? key : key.base64), cell: keyCell },
 ];
 
+/** @param {Api.Schedule} status */
 function summary(status) {
   const { target, error, partition_count: count, target_partition_count: targetCount, unavailable_partitions: unavailable } = status;
   const [date, time] = nextDelivery(status).split(" ");
@@ -51,6 +61,10 @@ function summary(status) {
   ];
 }
 
+/**
+ * @param {TopicContext} context
+ * @param {string} name
+ */
 export async function scheduleTab({ container, signal, onError }, name) {
   const [top, next] = [h("div", {}), h("div", {})];
   const partitions = dataTable({ columns: PARTITION_COLUMNS, sort: "partition", empty: "No leader has reported a partition." });

@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { h, render } from "./dom.js";
 import { groupUrl, topicUrl } from "./links.js";
 
-/** Each entry of `pages` is [name, link]. */
+/** @param {[name: string, link: string][]} pages */
 export function openSearchDialog(pages) {
   if (document.querySelector("dialog")) return;
   const list = h("ul", { class: "results" });
@@ -14,6 +14,7 @@ export function openSearchDialog(pages) {
     const requestId = ++latestRequestId;
     const text = field.value.trim();
     const matchingPages = pages.filter(([name]) => name.toLowerCase().includes(text.toLowerCase())).map(([name, link]) => [name, "", link]);
+    /** @param {Api.Get["search"]} response */
     const renderResults = (response) => {
       const resources = [
         ...response.topics.map((name) => [name, "topic", topicUrl(name, "records")]),
@@ -29,9 +30,10 @@ export function openSearchDialog(pages) {
     if (requestId === latestRequestId && !controller.signal.aborted) renderResults(response);
   };
   const field = h("input", { type: "text", placeholder: "Topic, group or page", "aria-label": "Search", autocomplete: "off", autofocus: true, oninput: search });
+  /** @param {KeyboardEvent} event */
   const onKeyDown = (event) => {
     const links = [...list.querySelectorAll("a")];
-    const index = links.indexOf(document.activeElement);
+    const index = links.indexOf(/** @type {HTMLAnchorElement} */ (document.activeElement));
     const nextIndex = { ArrowDown: index + 1, ArrowUp: index - 1 }[event.key];
     if (nextIndex !== undefined) {
       event.preventDefault();

@@ -3,7 +3,10 @@
 import { notice, pageHeader, tabs } from "./components.js";
 import { commandButton, h, render } from "./dom.js";
 
-/** Shows the reason for a status 403 response. The command that grants the permission becomes a button. */
+/**
+ * Shows the reason for a status 403 response. The command that grants the permission becomes a button.
+ * @param {Failure} failure
+ */
 function permissionNotice({ message }) {
   const [, reason, command] = message.match(/^(.*?:) (barnabas acl add .*)$/s) ?? [null, message, null];
   return notice("warning", h("p", {}, reason), command && commandButton(command));
@@ -12,13 +15,20 @@ function permissionNotice({ message }) {
 /**
  * Renders the tab `activeId`, or the first one. Each entry of `entries` is [ID, label, view]. A view receives the
  * context with two additions: `body` is its element, and `setHeader` takes the options of `pageHeader`.
+ * @param {ViewContext} context
+ * @param {string} title
+ * @param {string} baseUrl
+ * @param {Tab[]} entries
+ * @param {string} activeId
  */
 export async function tabbedView(context, title, baseUrl, entries, activeId = entries[0][0]) {
   const entry = entries.find(([id]) => id === activeId);
   if (!entry) throw new Error(`The tab ${activeId} does not exist.`);
   const [header, body] = [h("div", {}), h("div", {}, h("div", { class: "panel loading" }, "Loading…"))];
+  /** @param {HeaderOptions} options */
   const setHeader = (options) => render(header, pageHeader(title, options));
   // The other tabs stay reachable if the user lacks the permission for this one.
+  /** @param {Failure} error */
   const onError = (error) => {
     if (error.status !== 403) return context.onError(error);
     setHeader({});

@@ -10,26 +10,34 @@ import { dataTable } from "./table.js";
 
 const REFRESH_INTERVAL_MS = 3000;
 
+/** @param {Api.TierUsage & {suspended?: string | null}} usage */
 function uploadState({ suspended, failing_partitions: failing }) {
   if (suspended) return badge("suspended", "critical");
   return failing > 0 ? badge(`${formatNumber(failing)} failing`, "critical") : badge("ok", "ok");
 }
 
+/** @type {Column<Api.TierUsage>[]} */
 const USAGE_COLUMNS = [
   { key: "failing_partitions", label: "Uploads", cell: uploadState },
   { key: "partitions", label: "Partitions", number: true, optional: true },
   { key: "remote_bytes", label: "In bucket", number: true, cell: (row) => formatSize(row.remote_bytes) },
   { key: "lag_bytes", label: "Upload lag", number: true, cell: (row) => formatSize(row.lag_bytes) },
 ];
+
+/** @type {Column<Api.TierBroker>[]} */
 const BROKER_COLUMNS = [{ key: "id", label: "Broker" }, ...USAGE_COLUMNS];
+
+/** @type {Column<Api.TierUsage & {name: string}>[]} */
 const TOPIC_COLUMNS = [{ key: "name", label: "Topic", wrap: true, cell: ({ name }) => h("a", { href: topicUrl(name) }, name) }, ...USAGE_COLUMNS];
 
+/** @param {Api.TierBroker} broker */
 function brokerNotice({ id, suspended, overdue_backup: overdue, failing_partitions: failing, last_error: error }) {
   if (suspended) return notice("critical", `Broker ${id} does not upload: ${suspended}`);
   if (overdue) return notice("critical", `A restore may lack recent changes: on broker ${id}, ${overdue}`);
   return error && notice(failing > 0 ? "critical" : "warning", `Last error on broker ${id}, at ${formatTime(error.time_ms)}: ${error.message}`);
 }
 
+/** @param {Api.TierStatus} status */
 function summary(status) {
   const { disabled_brokers: disabled, unreachable_brokers: unreachable } = status;
   return [
@@ -44,6 +52,7 @@ function summary(status) {
   ];
 }
 
+/** @param {TabContext} context */
 export async function tieredStorageTab({ body, setHeader, signal, onError }) {
   const top = h("div", {});
   const brokers = dataTable({ columns: BROKER_COLUMNS, sort: "id" });

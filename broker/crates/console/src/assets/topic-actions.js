@@ -7,11 +7,20 @@ import { h, shellOperand, shellQuote } from "./dom.js";
 import { formatCount, formatNumber, formatSize, isLocalTime, parseTimeInput, timeZoneName } from "./format.js";
 import { dataTable } from "./table.js";
 
-/** Returns the API path of a topic. */
+/**
+ * Returns the API path of a topic.
+ * @param {string} name
+ * @returns {`topics/${string}`}
+ */
 export const topicPath = (name) => `topics/${encodeURIComponent(name)}`;
 
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @param {() => void} onDone
+ */
 export async function openAddPartitionsDialog(name, signal, onDone) {
-  const path = `${topicPath(name)}/partitions`;
+  const path = /** @type {const} */ (`${topicPath(name)}/partitions`);
   const current = (await get(path, {}, signal)).length;
   openFormDialog(`Add partitions to ${name}`, [
     { name: "count", label: "New number of partitions", type: "number", min: current + 1, value: current + 1, required: true, autofocus: true, hint: `The topic has ${formatCount(current, "partition")}.` },
@@ -29,10 +38,17 @@ export async function openAddPartitionsDialog(name, signal, onDone) {
   });
 }
 
+/** @param {Api.PlannedDeletion} entry */
 const deletedOffsets = (entry) => entry.new_start_offset - entry.start_offset;
 
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @param {() => void} onDone
+ */
 export function openDeleteRecordsDialog(name, signal, onDone) {
-  const path = `${topicPath(name)}/delete-records`;
+  const path = /** @type {const} */ (`${topicPath(name)}/delete-records`);
+  /** @type {Api.PlannedDeletion[]} */
   let plan = [];
   const total = () => plan.reduce((sum, entry) => sum + deletedOffsets(entry), 0);
   openFormDialog(`Delete records from ${name}`, [
@@ -51,6 +67,7 @@ export function openDeleteRecordsDialog(name, signal, onDone) {
       const before = { end: "end", time: `@${parseTimeInput(time)}`, offset }[mode];
       plan = (await get(path, { before, partition }, signal)).filter((entry) => deletedOffsets(entry) > 0);
       if (plan.length === 0) throw new Error("There are no records to delete before this position.");
+      /** @type {Column<Api.PlannedDeletion>[]} */
       const columns = [
         { key: "partition", label: "Partition" },
         { key: "start_offset", label: "Start offset", number: true, optional: true },
@@ -67,6 +84,10 @@ export function openDeleteRecordsDialog(name, signal, onDone) {
   });
 }
 
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
 export function openDeleteTopicDialog(name, signal) {
   openFormDialog(`Delete topic ${name}?`, [], {
     submitLabel: "Delete topic",
@@ -74,7 +95,7 @@ export function openDeleteTopicDialog(name, signal) {
     confirmText: name,
     toCommand: () => `barnabas topic delete ${shellOperand(name)}`,
     preview: async () => {
-      const [topic, consumers] = await Promise.all(["summary", "consumers"].map((part) => get(`${topicPath(name)}/${part}`, {}, signal)));
+      const [topic, consumers] = await Promise.all([get(`${topicPath(name)}/summary`, {}, signal), get(`${topicPath(name)}/consumers`, {}, signal)]);
       const records = topic.records === null ? "all of its records" : `${topic.partial ? "at least " : ""}${formatCount(topic.records, "record")}`;
       const groups = consumers.groups.map(({ group }) => group);
       const named = groups.length > 10 ? `${groups.slice(0, 10).join(", ")} and ${groups.length - 10} more` : groups.join(", ");

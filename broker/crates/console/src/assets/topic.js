@@ -15,6 +15,7 @@ import { formatTotal, healthBadge } from "./topics.js";
 
 const REFRESH_INTERVAL_MS = 5000;
 
+/** @type {Record<string, [string, (context: TopicContext, name: string) => Promise<void>]>} */
 const TABS = {
   records: ["Records", recordsTab],
   partitions: ["Partitions", partitionsTab],
@@ -23,40 +24,59 @@ const TABS = {
   schedule: ["Schedule", scheduleTab],
 };
 
-/** Describes the retention limits, such as "7 days or 1 GiB per partition". */
+/**
+ * Describes the retention limits, such as "7 days or 1 GiB per partition".
+ * @param {Api.Topic} topic
+ * @param {Api.Config[]} configs
+ */
 function retention(topic, configs) {
   const [time, size] = ["retention.ms", "retention.bytes"].map((key) => configs.find(({ name }) => name === key));
   if (!time || !size) return NO_VALUE;
   if (!topic.cleanup_policy?.includes("delete")) return "unlimited";
-  const limits = [[time, `${time.value} ms`, ""], [size, `${size.value} bytes`, " per partition"]]
-    .filter(([config]) => config.readable !== "unlimited").map(([config, plain, suffix]) => `${config.readable ?? plain}${suffix}`);
+  const limits = [time.readable !== "unlimited" && (time.readable ?? `${time.value} ms`),
+    size.readable !== "unlimited" && `${size.readable ?? `${size.value} bytes`} per partition`].filter(Boolean);
   return limits.join(" or ") || "unlimited";
 }
 
-/** `topic` is null while it is loading. The labels already take their space, so that the tabs do not move later. */
+/**
+ * `topic` is null while it is loading. The labels already take their space, so that the tabs do not move later.
+ * @param {Api.DetailedTopic | null} topic
+ * @param {Api.Config[]} configs
+ */
 function summaryProperties(topic, configs) {
-  return properties([
-    ["Size", () => formatTotal(topic, topic.size_bytes, formatSize)],
-    ["Records", () => formatTotal(topic, topic.records, formatNumber)],
-    ["In", () => `${formatRate(topic.rate.records_in)}, ${formatByteRate(topic.rate.bytes_in)}`],
-    ["Out", () => formatByteRate(topic.rate.bytes_out)],
-    ["Partitions", () => formatNumber(topic.partitions)],
-    ["Replicas", () => topic.replication_factor],
-    ["Cleanup policy", () => topic.cleanup_policy ?? NO_VALUE],
-    ["Retention", () => retention(topic, configs)],
-  ].map(([label, value]) => [label, topic ? value() : "…"]));
+  /** @type {[string, (topic: Api.DetailedTopic) => Child][]} */
+  const entries = [
+    ["Size", (topic) => formatTotal(topic, topic.size_bytes, formatSize)],
+    ["Records", (topic) => formatTotal(topic, topic.records, formatNumber)],
+    ["In", (topic) => `${formatRate(topic.rate.records_in)}, ${formatByteRate(topic.rate.bytes_in)}`],
+    ["Out", (topic) => formatByteRate(topic.rate.bytes_out)],
+    ["Partitions", (topic) => formatNumber(topic.partitions)],
+    ["Replicas", (topic) => topic.replication_factor],
+    ["Cleanup policy", (topic) => topic.cleanup_policy ?? NO_VALUE],
+    ["Retention", (topic) => retention(topic, configs)],
+  ];
+  return properties(entries.map(([label, value]) => [label, topic ? value(topic) : "…"]));
 }
 
+/**
+ * @param {string} name
+ * @param {string} activeTab
+ * @param {boolean} isScheduleTopic
+ */
 function topicTabs(name, activeTab, isScheduleTopic) {
   const shown = Object.entries(TABS).filter(([id]) => isScheduleTopic || id !== "schedule");
   return tabs(shown.map(([id, [label]]) => [id, label, topicUrl(name, id)]), activeTab);
 }
 
+/**
+ * @param {ViewContext} context
+ * @param {string} name
+ */
 export async function topicView(context, name, tabId = "records") {
   const { main, session, signal, onError } = context;
   const activeTab = tabId in TABS ? tabId : "records";
   const [health, container] = [h("span", {}), h("div", {})];
-  const summary = h("div", { class: "topic-summary" }, summaryProperties(null));
+  const summary = h("div", { class: "topic-summary" }, summaryProperties(null, []));
   const tabBar = topicTabs(name, activeTab, activeTab === "schedule");
   // One request is enough, because a topic is a schedule topic from its creation or never.
   const addScheduleTab = async () => {
@@ -87,17 +107,24 @@ export async function topicView(context, name, tabId = "records") {
   await Promise.all([poll(REFRESH_INTERVAL_MS, signal, onError, refreshSummary), addScheduleTab().catch(onError), TABS[activeTab][1](tabContext, name)]);
 }
 
+/** @param {Api.Partition} partition */
 function leaderCell({ leader, end_offset }) {
   if (leader === null) return badge("offline", "critical", "The partition has no leader.");
   return [h("a", { href: brokerUrl(leader) }, leader), end_offset === null ? [" ", badge("unavailable", "critical", "The leader did not return the offsets of this partition.")] : null];
 }
 
+/** @param {Api.Partition} partition */
 function replicasCell({ replicas, in_sync }) {
   const outOfSync = replicas.filter((id) => !in_sync.includes(id));
   return [replicas.join(", "), outOfSync.length ? [" ", badge(`not in ISR: ${outOfSync.join(", ")}`, "warning")] : null];
 }
 
+/**
+ * @param {TopicContext} context
+ * @param {string} name
+ */
 async function partitionsTab({ container, signal, query, onError }, name) {
+  /** @type {Table<Api.Partition>} */
   const table = dataTable({
     columns: [
       { key: "partition", label: "Partition", cell: ({ partition }) => h("a", { href: `${topicUrl(name, "records")}?partition=${partition}` }, partition) },
@@ -117,8 +144,13 @@ async function partitionsTab({ container, signal, query, onError }, name) {
   await poll(REFRESH_INTERVAL_MS, signal, onError, async () => table.setRows(await get(`${topicPath(name)}/partitions`, {}, signal)));
 }
 
+/**
+ * @param {TopicContext} context
+ * @param {string} name
+ */
 async function consumersTab({ container, signal, query, onError }, name) {
   const warning = h("div", {});
+  /** @type {Table<Api.Consumer>} */
   const table = dataTable({
     columns: [
       { key: "group", label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },

@@ -11,7 +11,10 @@ import { mirrorInUrl, tableFrame } from "./table.js";
 
 const REFRESH_INTERVAL_MS = 5000;
 
-// The tone, label and explanation of each health state.
+/**
+ * The tone, label and explanation of each health state.
+ * @type {Record<Api.Topic["health"], [Tone, string, string]>}
+ */
 const HEALTH = {
   healthy: ["ok", "healthy", "Every replica is in sync."],
   under_replicated: ["warning", "under-replicated", "A replica is not in sync."],
@@ -19,18 +22,27 @@ const HEALTH = {
   offline: ["critical", "offline", "A partition has no reachable leader, so it cannot be read or written."],
 };
 
+/** @param {Api.Topic} topic */
 export function healthBadge({ health, affected_partitions: affected, partitions }) {
   const [tone, label, explanation] = HEALTH[health];
   return badge(affected ? `${affected} of ${partitions} ${label}` : label, tone, explanation);
 }
 
-/** Formats a total of a topic, and marks it as a lower bound if a partition is missing from it. */
+/**
+ * Formats a total of a topic, and marks it as a lower bound if a partition is missing from it.
+ * @param {{partial: boolean}} topic
+ * @param {number | null} value
+ * @param {Formatter} format
+ */
 export function formatTotal(topic, value, format) {
   if (value === null || !topic.partial) return format(value);
   return h("span", { title: "Partitions without a reachable leader are not included." }, `≥ ${format(value)}`);
 }
 
-/** Returns the [key, value] pairs that the form of a new topic sets. The value is undefined in a line without "=". */
+/**
+ * Returns the [key, value] pairs that the form of a new topic sets. The value is undefined in a line without "=".
+ * @param {FormValues} values
+ */
 function enteredConfigs(values) {
   const common = ["cleanup.policy", "retention.ms", "retention.bytes"].map((key) => [key, values[key].trim()]).filter(([, value]) => value);
   const lines = values.configs.split("\n").filter((line) => line.trim());
@@ -39,6 +51,7 @@ function enteredConfigs(values) {
 
 function openCreateTopicDialog() {
   const placeholder = "Cluster default";
+  /** @param {FormValues} values */
   const hasRetention = (values) => values["cleanup.policy"] !== "compact";
   openFormDialog("Create topic", [
     { name: "name", label: "Name", required: true, autofocus: true },
@@ -64,25 +77,30 @@ function openCreateTopicDialog() {
 }
 
 const pending = () => h("span", { class: "muted" }, "…");
-const detail = (cell) => (topic) => (topic.rate ? cell(topic) : pending());
 
+/** @type {(cell: (topic: Api.Topic, rate: Api.Traffic) => Child) => (topic: Api.Topic) => Child} */
+const detail = (cell) => (topic) => (topic.rate ? cell(topic, topic.rate) : pending());
+
+/** @type {Column<Api.Topic>[]} */
 const COLUMNS = [
   { key: "name", label: "Topic", wrap: true, cell: (topic) => h("a", { href: topicUrl(topic.name) }, topic.name) },
   // The metadata alone cannot show that a topic is healthy, because its brokers may be unreachable but not fenced.
   { key: "health", label: "Health", cell: (topic) => (topic.rate || topic.health !== "healthy" ? healthBadge(topic) : pending()) },
   { key: "size_bytes", label: "Size", number: true, cell: detail((topic) => formatTotal(topic, topic.size_bytes, formatSize)) },
   { key: "records", label: "Records", number: true, optional: true, cell: detail((topic) => formatTotal(topic, topic.records, formatNumber)) },
-  { key: "rate", label: "Records in", number: true, optional: true, cell: detail(({ rate }) => h("span", { class: rate.records_in ? null : "muted", title: formatByteRate(rate.bytes_in) }, formatRate(rate.records_in))) },
+  { key: "rate", label: "Records in", number: true, optional: true, cell: detail((_, rate) => h("span", { class: rate.records_in ? null : "muted", title: formatByteRate(rate.bytes_in) }, formatRate(rate.records_in))) },
   { key: "partitions", label: "Partitions", number: true, optional: true },
   { key: "replication_factor", label: "Replicas", number: true, optional: true },
   { key: "cleanup_policy", label: "Cleanup policy", optional: true, cell: detail((topic) => topic.cleanup_policy ?? NO_VALUE) },
 ];
 
+/** @param {ViewContext} context */
 export async function topicListView({ main, session, query, signal, onError }) {
   const state = { search: query.get("search") ?? "", sort: query.get("sort") ?? "name", internal: query.get("internal") === "true", unhealthy: query.get("unhealthy") === "true", from: 0 };
   let pageSize = 0;
   // A change of the search, order or page cancels the requests for the previous one.
   let requests = new AbortController();
+  /** @param {boolean} details */
   const load = async (details) => {
     const requestSignal = AbortSignal.any([signal, requests.signal]);
     let response;
@@ -91,13 +109,14 @@ export async function topicListView({ main, session, query, signal, onError }) {
     } catch (error) {
       if (!requestSignal.aborted) throw error;
     }
-    if (requestSignal.aborted) return;
+    if (!response || requestSignal.aborted) return;
     if (state.from > 0 && response.topics.length === 0) return update({});
     pageSize = Math.max(pageSize, response.topics.length);
     frame.show(response.topics, { ...response, pageSize });
     if (!response.details) await load(true);
   };
   // The names appear first, because the details need a request to every broker.
+  /** @param {Partial<typeof state>} changes */
   const update = (changes) => {
     requests.abort();
     requests = new AbortController();

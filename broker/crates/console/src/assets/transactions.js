@@ -8,11 +8,17 @@ import { NO_VALUE, formatCount, formatDuration, formatMillis, formatNumber, form
 import { poll } from "./polling.js";
 import { dataTable } from "./table.js";
 
+/** @typedef {Api.Transaction & {age_ms: number | null}} TransactionRow */
+
 const REFRESH_INTERVAL_MS = 3000;
 
+/** @param {Api.Transaction} transaction */
 const partitionLines = ({ partitions }) => Object.entries(partitions).map(([topic, numbers]) => h("div", {}, `${topic}: ${numbers.join(", ")}`));
+
+/** @type {<Row>(canAbort: (row: Row) => boolean, onClick: (row: Row) => void) => Column<Row>} */
 const abortColumn = (canAbort, onClick) => ({ label: "", number: true, cell: (row) => canAbort(row) && h("button", { class: "link critical", onclick: () => onClick(row) }, "Abort…") });
 
+/** @type {Column<TransactionRow>[]} */
 const OPEN_COLUMNS = [
   { key: "transactional_id", label: "Transactional ID", wrap: true },
   { key: "state", label: "State", optional: true, cell: ({ state }) => badge(state, state === "Ongoing" ? "info" : "warning") },
@@ -21,6 +27,7 @@ const OPEN_COLUMNS = [
   { label: "Partitions", optional: true, wrap: true, cell: partitionLines },
 ];
 
+/** @type {Column<Api.HangingTransaction>[]} */
 const HANGING_COLUMNS = [
   { key: "name", label: "Partition", wrap: true, value: partitionName },
   { key: "start_offset", label: "First offset", number: true },
@@ -28,13 +35,17 @@ const HANGING_COLUMNS = [
   { key: "last_written_ms", label: "Last write", optional: true, cell: ({ last_written_ms: time }) => (time === null ? NO_VALUE : formatTime(time)) },
 ];
 
+/**
+ * @param {Api.Transaction} transaction
+ * @param {() => void} onChange
+ */
 function openAbortDialog(transaction, onChange) {
   const { transactional_id: id, started_ms } = transaction;
   openFormDialog(`Abort the transaction of ${id}`, [], {
     submitLabel: "Abort transaction", danger: true,
     preview: () => [
       h("p", {}, "The transaction's records become invisible to read_committed consumers. The producer is fenced, so its application must create a new one."),
-      properties([["Started", formatTime(started_ms)], ["Partitions", partitionLines(transaction)]]),
+      properties([["Started", started_ms === null ? NO_VALUE : formatTime(started_ms)], ["Partitions", partitionLines(transaction)]]),
     ],
     toCommand: () => `barnabas txn abort ${shellOperand(id)}`,
     onSubmit: () => post("transactions/abort", { transactional_id: id, started_ms }).then(onChange),
@@ -42,6 +53,10 @@ function openAbortDialog(transaction, onChange) {
   });
 }
 
+/**
+ * @param {Api.HangingTransaction} transaction
+ * @param {() => void} onChange
+ */
 function openAbortHangingDialog(transaction, onChange) {
   const { topic, partition, producer_id, start_offset } = transaction;
   openFormDialog(`Abort the hanging transaction in ${partitionName(transaction)}`, [], {
@@ -56,12 +71,17 @@ function openAbortHangingDialog(transaction, onChange) {
   });
 }
 
-/** The search queries every partition, so it runs only on request. */
+/**
+ * The search queries every partition, so it runs only on request.
+ * @param {TabContext} context
+ */
 function hangingSection({ session, signal }) {
   const [result, command] = [h("div", {}), h("span", {})];
   const updateCommand = () => render(command, commandButton(`barnabas txn open ${topic.value.trim() && shellOperand(topic.value.trim())}`.trim()));
   const topic = h("input", { name: "topic", placeholder: "All topics", "aria-label": "Topic", oninput: updateCommand });
+  /** @type {Column<Api.HangingTransaction>[]} */
   const columns = [...HANGING_COLUMNS, abortColumn(() => session.writable, (row) => openAbortHangingDialog(row, () => void search()))];
+  /** @param {Event} [event] */
   const search = async (event) => {
     event?.preventDefault();
     render(result, h("div", { class: "panel loading" }, "Searching…"));
@@ -80,9 +100,11 @@ function hangingSection({ session, signal }) {
     h("form", { class: "toolbar", onsubmit: search }, topic, h("button", {}, "Find hanging transactions")), result);
 }
 
+/** @param {TabContext} context */
 export async function transactionsTab(context) {
   const { body, session, setHeader, signal, onError } = context;
   const [warnings, empty] = [h("div", {}), h("span", {})];
+  /** @type {Column<TransactionRow>} */
   const abort = abortColumn(({ state }) => session.writable && state === "Ongoing", (row) => openAbortDialog(row, () => void refresh().catch(onError)));
   const table = dataTable({ columns: [...OPEN_COLUMNS, abort], sort: "-age_ms", empty });
   const refresh = async () => {

@@ -11,11 +11,17 @@ const PASSWORD_FIELDS = [
   { name: "repeated", label: "Repeat the password", type: "password", autocomplete: "new-password", required: true },
 ];
 
+/**
+ * @param {"users" | "users/password"} path
+ * @param {string} name
+ * @param {FormValues} values
+ */
 async function postPassword(path, name, { password, repeated }) {
   if (password !== repeated) throw new Error("The passwords do not match.");
   await post(path, { name, password });
 }
 
+/** @param {() => void} onChange */
 function openCreateDialog(onChange) {
   openFormDialog("Create user", [{ name: "name", label: "Username", required: true }, ...PASSWORD_FIELDS], {
     description: "The user can authenticate with SCRAM-SHA-256 and SCRAM-SHA-512. With an authorizer, the user also needs ACLs.",
@@ -26,6 +32,7 @@ function openCreateDialog(onChange) {
   });
 }
 
+/** @param {Api.User} user */
 function openPasswordDialog({ name }) {
   openFormDialog(`Change the password of ${name}`, PASSWORD_FIELDS, {
     description: "Existing connections stay open. Clients that use the old password fail at their next authentication.",
@@ -36,8 +43,14 @@ function openPasswordDialog({ name }) {
   });
 }
 
+/** @param {Api.User} user */
 const mechanisms = ({ credentials }) => credentials.map(({ mechanism }) => mechanism).join(", ");
 
+/**
+ * @param {Api.User} user
+ * @param {Api.Session} session
+ * @param {() => void} onChange
+ */
 function openDeleteDialog(user, session, onChange) {
   const { name } = user;
   openFormDialog(`Delete user ${name}`, [], {
@@ -52,15 +65,18 @@ function openDeleteDialog(user, session, onChange) {
   });
 }
 
+/** @param {TabContext} context */
 export async function usersTab(context) {
   const { body, session, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
+  /** @param {Api.User} user */
   const actions = (user) => h("span", { class: "row-actions" },
     h("a", { href: `#/security/acls?search=${encodeURIComponent(`User:${user.name}`)}` }, "ACLs"),
     session.writable && [
       h("button", { class: "link", onclick: () => openPasswordDialog(user) }, "Change password…"),
       h("button", { class: "link critical", onclick: () => openDeleteDialog(user, session, reload) }, "Delete…"),
     ]);
+  /** @type {Column<Api.User>[]} */
   const columns = [{ label: "User", wrap: true, value: ({ name }) => name }, { label: "Mechanisms", optional: true, value: mechanisms }, { label: "", number: true, cell: actions }];
   const list = paginatedList(context, { path: "users", columns, search: "Search users", noun: "user", empty: "No SCRAM users yet." });
   setHeader({ command: "barnabas user list", actions: session.writable && h("button", { class: "primary", onclick: () => openCreateDialog(reload) }, "Create user…") });

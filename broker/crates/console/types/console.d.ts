@@ -1,0 +1,146 @@
+// The types that several modules of the web console use in their JSDoc comments.
+
+type Falsy = false | 0 | "" | null | undefined;
+
+interface Array<T> {
+  /** TypeScript's own declaration does not remove the falsy types in `filter(Boolean)`. */
+  filter(predicate: BooleanConstructor): Exclude<T, Falsy>[];
+}
+
+/** The content of an element. Arrays are flattened, and false, null and undefined are skipped. */
+type Child = Node | string | number | false | null | undefined | Child[];
+type Scalar = string | number | boolean | null | undefined;
+type Tone = "ok" | "warning" | "critical" | "info" | "neutral";
+type Formatter = (value: number | null | undefined) => string;
+
+/** An option of a select element. A plain value is its own label. */
+type Choice = string | [value: string | number, label: string];
+
+type Listeners<Target> = {
+  [Name in keyof HTMLElementEventMap as `on${Name}`]?: (
+    event: HTMLElementEventMap[Name] & { currentTarget: Target },
+  ) => void;
+};
+type Attributes<Target> = Listeners<Target> & Record<string, unknown>;
+
+/** An error, which has an HTTP status if it comes from the API. */
+type Failure = Error & { status?: number };
+
+interface ViewContext {
+  main: HTMLElement;
+  session: Api.Session;
+  /** It is aborted when the user leaves the view. */
+  signal: AbortSignal;
+  query: URLSearchParams;
+  onError: (error: Failure) => void;
+}
+
+interface HeaderOptions {
+  parent?: [label: string, url: string];
+  badges?: Child;
+  command?: string;
+  actions?: Child;
+}
+
+interface TabContext extends ViewContext {
+  body: HTMLElement;
+  setHeader: (options: HeaderOptions) => void;
+}
+
+type Tab = [id: string, label: string, view: (context: TabContext) => Promise<void>];
+
+interface TopicContext extends ViewContext {
+  container: HTMLElement;
+  onChange: () => void;
+}
+
+interface ColumnOptions<Row> {
+  /** Identifies the column in a sort order. "size" sorts ascending and "-size" descending. */
+  key?: string;
+  label?: string;
+  /** Returns the value to sort and search. The default is `row[key]`. */
+  value?: (row: Row) => string | number | null;
+  /** Returns the content to display. The default is the formatted value. */
+  cell?: (row: Row) => Child;
+  /** Aligns the column to the right and sorts it descending first. */
+  number?: boolean;
+  /** Hides the column at phone width. */
+  optional?: boolean;
+  /** Allows line breaks anywhere in a long value. */
+  wrap?: boolean;
+  sortable?: false;
+}
+
+/** A column of a table. Without `value`, its key must be a field of the row. */
+type Column<Row> = ColumnOptions<Row> & ({ key?: NoInfer<keyof Row> } | { value: unknown });
+
+interface FrameOptions<Row> {
+  columns: Column<Row>[];
+  /** The placeholder of the search field. */
+  search?: string;
+  toolbar?: Child;
+  empty?: Child;
+  noun?: string;
+}
+
+interface TableOptions<Row> extends FrameOptions<Row> {
+  rows?: Row[];
+  sort?: string;
+  pageSize?: number;
+  /** Returns the text of a row that is searched. */
+  searchText?: (row: Row) => string;
+  /** Supplies the initial search text and sort order. If it is set, changes are mirrored in the URL. */
+  query?: URLSearchParams;
+}
+
+type Table<Row> = { element: HTMLElement; setRows: (rows: Row[]) => void };
+type TableState = { search: string; sort?: string; from: number };
+
+/** The names of the checkboxes in all dialogs. */
+type CheckboxName = "prefixed" | "deny" | "tombstone" | "allow_fewer_racks" | "allow_fewer_replicas";
+type FormValues = Record<string, string> & Record<CheckboxName, boolean>;
+
+/** A field of a dialog. */
+interface Field {
+  /** The key in the form values. */
+  name: string;
+  label: string;
+  /** An input type, "select" or "textarea". */
+  type?: string;
+  /** The initial value. */
+  value?: Scalar;
+  options?: Choice[];
+  /** The values that a text field offers for completion. */
+  suggestions?: string[];
+  /** A line of help below the field. */
+  hint?: string | null;
+  /** Places two fields side by side. */
+  half?: boolean;
+  /** Returns whether the field applies. A hidden field is empty. */
+  when?: (values: FormValues) => boolean;
+  /** All other properties become attributes of the input element. */
+  [attribute: string]: unknown;
+}
+
+interface DialogOptions<Result> {
+  description?: Child;
+  submitLabel: string;
+  danger?: boolean;
+  wide?: boolean;
+  /** Returns the equivalent CLI command. */
+  toCommand?: (values: FormValues) => string | false;
+  /** Returns the effect of the action. The user must see it before submitting. */
+  preview?: false | ((values: FormValues) => Child | Promise<Child>);
+  /** A text, such as the name of the resource, that the user must type before submitting. */
+  confirmText?: string;
+  onSubmit: (values: FormValues) => Promise<Result>;
+  /** The text of the notification. */
+  success?: string | ((values: FormValues, result: Result) => string);
+}
+
+/** A record whose key, value and headers are not truncated. */
+type FullRecord = Api.TopicRecord<Api.Content>;
+type ProduceCopy = ((record: FullRecord) => void) | null;
+
+/** The query of the record browser, which record-query.js describes. */
+type RecordQuery = Record<"from" | "partition" | "search" | "key" | "header" | "where", string>;
