@@ -60,7 +60,9 @@ async function send(path, options) {
  */
 export function connectionStatus() {
   const requests = [...delayed.values()].filter(({ signal }) => !signal?.aborted);
-  return requests.length ? { reason: requests[0].reason, loadedAt: Math.min(...requests.map(({ loadedAt }) => loadedAt ?? Infinity)) } : null;
+  return requests.length
+    ? { reason: requests[0].reason, loadedAt: Math.min(...requests.map(({ loadedAt }) => loadedAt ?? Infinity)) }
+    : null;
 }
 
 /**
@@ -90,7 +92,9 @@ async function getOnce(url, signal) {
  * @returns {Promise<Api.Get[Path]>}
  */
 export async function get(path, query = {}, signal = undefined, onDelay = undefined) {
-  const params = Object.entries(query).filter(([, value]) => value !== undefined && value !== "" && value !== false).map(([name, value]) => [name, String(value)]);
+  const params = Object.entries(query)
+    .filter(([, value]) => value !== undefined && value !== "" && value !== false)
+    .map(([name, value]) => [name, String(value)]);
   const url = params.length ? `${path}?${new URLSearchParams(params)}` : path;
   const loaded = (signal && lastLoaded.get(signal)) ?? new Map();
   if (signal) lastLoaded.set(signal, loaded);
@@ -102,7 +106,8 @@ export async function get(path, query = {}, signal = undefined, onDelay = undefi
     onDelay?.(reason);
     dispatchEvent(new Event("connectionstatus"));
   };
-  const lateTimer = previous?.url === url ? setTimeout(reportDelay, REFRESH_LATE_MS, "the node is slow to respond") : undefined;
+  const lateTimer =
+    previous?.url === url ? setTimeout(reportDelay, REFRESH_LATE_MS, "the node is slow to respond") : undefined;
   try {
     for (;;) {
       try {

@@ -47,7 +47,13 @@ function plotOptions({ series, format, max }, onCursor) {
   /** @type {(label: string, index: number) => uPlot.Series} */
   const line = (label, index) => {
     const color = resolveColor(`--series-${index + 1}`);
-    return { label, stroke: color, width: 1.5, fill: color.replace("rgb(", "rgba(").replace(")", ", 0.09)"), points: { show: false, filter: isolatedPoints, size: 4, fill: color } };
+    return {
+      label,
+      stroke: color,
+      width: 1.5,
+      fill: color.replace("rgb(", "rgba(").replace(")", ", 0.09)"),
+      points: { show: false, filter: isolatedPoints, size: 4, fill: color },
+    };
   };
   return {
     legend: { show: false },
@@ -59,9 +65,19 @@ function plotOptions({ series, format, max }, onCursor) {
       y: { range: (_, __, highest) => [0, max ?? (highest > 0 ? highest * 1.1 : 1)] },
     },
     axes: [
-      { ...axis, size: 22, space: 64, grid: { show: false }, incrs: TIME_STEPS_MS, values: (_, times, __, ___, step) => times.map((time) => timeOfDay(time).slice(0, step < 60_000 ? 8 : 5)) },
       {
-        ...axis, space: 28, grid: { stroke: grid, width: 1 }, values: (_, values) => values.map((value) => format(value)),
+        ...axis,
+        size: 22,
+        space: 64,
+        grid: { show: false },
+        incrs: TIME_STEPS_MS,
+        values: (_, times, __, ___, step) => times.map((time) => timeOfDay(time).slice(0, step < 60_000 ? 8 : 5)),
+      },
+      {
+        ...axis,
+        space: 28,
+        grid: { stroke: grid, width: 1 },
+        values: (_, values) => values.map((value) => format(value)),
         size: (_, labels) => 10 + 6.2 * Math.max(0, ...(labels ?? []).map((label) => label.length)),
         ...([formatSize, formatByteRate].includes(format) && { incrs: BYTE_STEPS }),
       },
@@ -82,11 +98,19 @@ export function timeChart({ title, series, format = formatCompact, max, hint }, 
   const values = series.map(() => h("strong", {}));
   const message = h("div", { class: "muted" }, "Loading…");
   const area = h("div", { class: "plot", role: "img", "aria-label": `Chart: ${title}` }, message);
-  const element = h("figure", { class: "panel chart" },
-    h("figcaption", {},
+  const element = h(
+    "figure",
+    { class: "panel chart" },
+    h(
+      "figcaption",
+      {},
       h("div", { class: "title", title: hint }, title, cursorTime),
-      series.map((label, index) => h("span", { class: "series" }, h("span", { class: "muted" }, `${label} `), values[index]))),
-    area);
+      series.map((label, index) =>
+        h("span", { class: "series" }, h("span", { class: "muted" }, `${label} `), values[index]),
+      ),
+    ),
+    area,
+  );
   /** @type {[number[], ...(number | null)[][]]} */
   let data = [[], ...series.map(() => [])];
   /** @type {uPlot | null} */
@@ -124,7 +148,17 @@ export function timeChart({ title, series, format = formatCompact, max, hint }, 
 
   const observer = new ResizeObserver(draw);
   observer.observe(area);
-  addEventListener("themechange", () => { release(); draw(); }, { signal });
-  signal.addEventListener("abort", () => { observer.disconnect(); release(); });
+  addEventListener(
+    "themechange",
+    () => {
+      release();
+      draw();
+    },
+    { signal },
+  );
+  signal.addEventListener("abort", () => {
+    observer.disconnect();
+    release();
+  });
   return { element, setData };
 }

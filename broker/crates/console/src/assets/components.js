@@ -1,7 +1,7 @@
 // The building blocks of a view.
 
 import { byId, commandButton, h } from "./dom.js";
-import { NO_VALUE, formatSize } from "./format.js";
+import { formatSize, NO_VALUE } from "./format.js";
 
 const NOTIFICATION_MS = 5000;
 const DISK_WARNING_FRACTION = 0.8;
@@ -11,7 +11,8 @@ const DISK_CRITICAL_FRACTION = 0.9;
  * @param {string | undefined} command
  * @param {Child} actions
  */
-const headerActions = (command, actions) => h("div", { class: "header-actions" }, command ? commandButton(command) : null, actions);
+const headerActions = (command, actions) =>
+  h("div", { class: "header-actions" }, command ? commandButton(command) : null, actions);
 
 /**
  * Returns the title row of a view. `parent` is the [label, URL] of the list that contains the resource.
@@ -19,11 +20,18 @@ const headerActions = (command, actions) => h("div", { class: "header-actions" }
  * @param {HeaderOptions} options
  */
 export function pageHeader(title, { parent, badges, command, actions } = {}) {
-  return h("div", { class: "page-header" },
-    h("div", { class: "page-title" },
+  return h(
+    "div",
+    { class: "page-header" },
+    h(
+      "div",
+      { class: "page-title" },
       parent ? h("a", { class: "parent", href: parent[1] }, parent[0]) : null,
-      h("h1", {}, title), badges),
-    headerActions(command, actions));
+      h("h1", {}, title),
+      badges,
+    ),
+    headerActions(command, actions),
+  );
 }
 
 /**
@@ -33,7 +41,12 @@ export function pageHeader(title, { parent, badges, command, actions } = {}) {
  * @param {...Child} children
  */
 export function section(title, { command, actions } = {}, ...children) {
-  return h("section", {}, h("div", { class: "section-header" }, h("h2", {}, title), headerActions(command, actions)), children);
+  return h(
+    "section",
+    {},
+    h("div", { class: "section-header" }, h("h2", {}, title), headerActions(command, actions)),
+    children,
+  );
 }
 
 /**
@@ -70,10 +83,13 @@ export const tiles = (...children) => h("div", { class: "tiles" }, children);
  * @param {{detail?: Child, tone?: Tone | null, href?: string}} options
  */
 export function statTile(label, value, { detail, tone, href } = {}) {
-  return h(href ? "a" : "div", { class: "panel tile", href },
+  return h(
+    href ? "a" : "div",
+    { class: "panel tile", href },
     h("span", { class: "muted" }, label),
     h("strong", { class: tone }, value),
-    detail ? h("span", { class: "muted" }, detail) : null);
+    detail ? h("span", { class: "muted" }, detail) : null,
+  );
 }
 
 /**
@@ -82,14 +98,19 @@ export function statTile(label, value, { detail, tone, href } = {}) {
  * @param {string} activeId
  */
 export function tabs(entries, activeId) {
-  return h("div", { class: "tabs" }, entries.map(([id, label, href]) => h("a", { href, "aria-current": id === activeId ? "page" : null }, label)));
+  return h(
+    "div",
+    { class: "tabs" },
+    entries.map(([id, label, href]) => h("a", { href, "aria-current": id === activeId ? "page" : null }, label)),
+  );
 }
 
 /**
  * @param {Tone} tone
  * @param {...Child} children
  */
-export const notice = (tone, ...children) => h("div", { class: `notice ${tone}`, role: tone === "critical" ? "alert" : null }, children);
+export const notice = (tone, ...children) =>
+  h("div", { class: `notice ${tone}`, role: tone === "critical" ? "alert" : null }, children);
 
 /** @param {...Child} children */
 export const emptyState = (...children) => h("div", { class: "panel empty" }, children);
@@ -99,7 +120,11 @@ export const emptyState = (...children) => h("div", { class: "panel empty" }, ch
  * @param {([string, Child] | Falsy)[]} entries
  */
 export function properties(entries) {
-  return h("dl", { class: "panel properties" }, entries.filter(Boolean).map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value))));
+  return h(
+    "dl",
+    { class: "panel properties" },
+    entries.filter(Boolean).map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value))),
+  );
 }
 
 /**
@@ -111,7 +136,11 @@ export function usageBar(fraction, tone = "info") {
   const percent = Math.round(Math.min(1, Math.max(0, fraction)) * 100);
   const fill = h("span", {});
   fill.style.width = `${percent}%`;
-  return h("span", { class: `bar ${tone}`, role: "meter", "aria-valuenow": percent, "aria-label": `${percent}%` }, fill);
+  return h(
+    "span",
+    { class: `bar ${tone}`, role: "meter", "aria-valuenow": percent, "aria-label": `${percent}%` },
+    fill,
+  );
 }
 
 /**
@@ -133,7 +162,12 @@ export function diskUsage({ directory, total_bytes, usable_bytes, offline }) {
  * @param {(checked: boolean) => void} onChange
  */
 export function checkbox(label, checked, onChange) {
-  return h("label", { class: "check" }, h("input", { type: "checkbox", checked, onchange: (event) => onChange(event.currentTarget.checked) }), label);
+  return h(
+    "label",
+    { class: "check" },
+    h("input", { type: "checkbox", checked, onchange: (event) => onChange(event.currentTarget.checked) }),
+    label,
+  );
 }
 
 /**
@@ -142,7 +176,8 @@ export function checkbox(label, checked, onChange) {
  * @param {Scalar} [selected]
  */
 export function selectOptions(entries, selected) {
-  return entries.map((entry) => (Array.isArray(entry) ? entry : [entry, entry]))
+  return entries
+    .map((entry) => (Array.isArray(entry) ? entry : [entry, entry]))
     .map(([value, label]) => h("option", { value, selected: String(value) === String(selected) }, label));
 }
 
@@ -154,7 +189,11 @@ export function selectOptions(entries, selected) {
  * @param {(value: string) => void} onChange
  */
 export function select(label, entries, selected, onChange) {
-  return h("select", { "aria-label": label, onchange: (event) => onChange(event.currentTarget.value) }, selectOptions(entries, selected));
+  return h(
+    "select",
+    { "aria-label": label, onchange: (event) => onChange(event.currentTarget.value) },
+    selectOptions(entries, selected),
+  );
 }
 
 /**

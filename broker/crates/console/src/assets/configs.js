@@ -62,44 +62,82 @@ export async function configsTable({ container, session, signal, query, onChange
   const current = (config) => config.readable ?? config.value ?? (config.sensitive ? "hidden" : "not set");
   // Only an exact readable value starts with a digit.
   /** @param {Api.Config} config */
-  const editable = (config) => (/^\d/.test(config.readable ?? "") ? config.readable : config.value ?? "");
+  const editable = (config) => (/^\d/.test(config.readable ?? "") ? config.readable : (config.value ?? ""));
   /**
    * @param {Api.Config} config
    * @param {(values: FormValues) => string} describeTarget
    * @returns {DialogOptions<void>["preview"]}
    */
-  const preview = (config, describeTarget) => RETENTION_CONFIGS.test(config.name) && ((values) => h("div", {},
-    h("p", {}, `The value changes from ${current(config)} to ${describeTarget(values)}.`),
-    notice("warning", "The change also applies to existing records. Those that the new value does not retain are deleted permanently.")));
+  const preview = (config, describeTarget) =>
+    RETENTION_CONFIGS.test(config.name) &&
+    ((values) =>
+      h(
+        "div",
+        {},
+        h("p", {}, `The value changes from ${current(config)} to ${describeTarget(values)}.`),
+        notice(
+          "warning",
+          "The change also applies to existing records. Those that the new value does not retain are deleted permanently.",
+        ),
+      ));
   /** @param {Api.Config} config */
-  const edit = (config) => openFormDialog(config.name, [{ name: "value", label: "Value", value: editable(config), hint: unitHint(config.name), autofocus: true }], {
-    description: config.documentation,
-    submitLabel: "Save",
-    preview: preview(config, ({ value }) => (/^\d+$/.test(value.trim()) ? `${value} ${config.name.split(".").pop()}` : value || "an empty value")),
-    toCommand: ({ value }) => `barnabas config set ${cliSelector} ${shellQuote(`${config.name}=${value}`)}`,
-    onSubmit: ({ value }) => alter(config.name, value),
-    success: `Changed ${config.name}.`,
-  });
+  const edit = (config) =>
+    openFormDialog(
+      config.name,
+      [{ name: "value", label: "Value", value: editable(config), hint: unitHint(config.name), autofocus: true }],
+      {
+        description: config.documentation,
+        submitLabel: "Save",
+        preview: preview(config, ({ value }) =>
+          /^\d+$/.test(value.trim()) ? `${value} ${config.name.split(".").pop()}` : value || "an empty value",
+        ),
+        toCommand: ({ value }) => `barnabas config set ${cliSelector} ${shellQuote(`${config.name}=${value}`)}`,
+        onSubmit: ({ value }) => alter(config.name, value),
+        success: `Changed ${config.name}.`,
+      },
+    );
   /** @param {Api.Config} config */
-  const reset = (config) => openFormDialog(`Reset ${config.name}?`, [], {
-    description: `This removes the override (${current(config)}), so that the ${overrideSource} inherits the value from the cluster's configuration or the default.`,
-    submitLabel: "Reset",
-    preview: preview(config, () => "the inherited value"),
-    toCommand: () => `barnabas config set ${cliSelector} --unset ${shellQuote(config.name)}`,
-    onSubmit: () => alter(config.name, null),
-    success: `Reset ${config.name}.`,
-  });
+  const reset = (config) =>
+    openFormDialog(`Reset ${config.name}?`, [], {
+      description: `This removes the override (${current(config)}), so that the ${overrideSource} inherits the value from the cluster's configuration or the default.`,
+      submitLabel: "Reset",
+      preview: preview(config, () => "the inherited value"),
+      toCommand: () => `barnabas config set ${cliSelector} --unset ${shellQuote(config.name)}`,
+      onSubmit: () => alter(config.name, null),
+      success: `Reset ${config.name}.`,
+    });
   /** @param {Api.Config} config */
-  const actions = (config) => (config.read_only ? null
-    : [isOverride(config) ? [h("button", { onclick: () => reset(config) }, "Reset"), " "] : null, h("button", { onclick: () => edit(config) }, "Edit")]);
+  const actions = (config) =>
+    config.read_only
+      ? null
+      : [
+          isOverride(config) ? [h("button", { onclick: () => reset(config) }, "Reset"), " "] : null,
+          h("button", { onclick: () => edit(config) }, "Edit"),
+        ];
   /** @type {Table<Api.Config>} */
   const table = dataTable({
     columns: [
-      { key: "name", label: "Config", wrap: true, cell: (config) => [h("strong", {}, config.name), h("div", { class: "muted documentation" }, config.documentation)] },
+      {
+        key: "name",
+        label: "Config",
+        wrap: true,
+        cell: (config) => [
+          h("strong", {}, config.name),
+          h("div", { class: "muted documentation" }, config.documentation),
+        ],
+      },
       { key: "value", label: "Value", wrap: true, sortable: false, cell: valueCell },
       // Overrides come first and defaults last, because users usually look for the values that were changed.
-      { key: "source", label: "Source", optional: true, value: (config) => Number(config.source === "default") - Number(isOverride(config)),
-        cell: (config) => (isOverride(config) ? badge("override", "info") : h("span", { class: "muted nowrap" }, SOURCES[config.source] ?? config.source)) },
+      {
+        key: "source",
+        label: "Source",
+        optional: true,
+        value: (config) => Number(config.source === "default") - Number(isOverride(config)),
+        cell: (config) =>
+          isOverride(config)
+            ? badge("override", "info")
+            : h("span", { class: "muted nowrap" }, SOURCES[config.source] ?? config.source),
+      },
       ...(session.writable ? [{ number: true, cell: actions }] : []),
     ],
     sort: "source",

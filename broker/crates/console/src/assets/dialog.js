@@ -4,18 +4,41 @@ import { notify, selectOptions } from "./components.js";
 import { commandButton, h, render } from "./dom.js";
 
 /** @param {Field} field */
-function createField({ name, label, type = "text", value, options = [], suggestions, hint, half, when, ...attributes }) {
+function createField({
+  name,
+  label,
+  type = "text",
+  value,
+  options = [],
+  suggestions,
+  hint,
+  half,
+  when,
+  ...attributes
+}) {
   const listId = suggestions && `suggestions-${name}`;
   const isCheckbox = type === "checkbox";
   /** @type {HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement} */
   let input;
   if (type === "select") input = h("select", { name, ...attributes }, selectOptions(options, value));
-  else if (type === "textarea") input = h("textarea", { name, rows: 4, spellcheck: "false", ...attributes }, String(value ?? ""));
-  else input = h("input", { name, type, autocomplete: "off", list: listId, [isCheckbox ? "checked" : "value"]: value, ...attributes });
-  const element = h("label", { class: isCheckbox ? "check" : half ? "half" : null },
+  else if (type === "textarea")
+    input = h("textarea", { name, rows: 4, spellcheck: "false", ...attributes }, String(value ?? ""));
+  else
+    input = h("input", {
+      name,
+      type,
+      autocomplete: "off",
+      list: listId,
+      [isCheckbox ? "checked" : "value"]: value,
+      ...attributes,
+    });
+  const element = h(
+    "label",
+    { class: isCheckbox ? "check" : half ? "half" : null },
     isCheckbox ? [input, label] : [label, input],
     suggestions ? h("datalist", { id: listId }, selectOptions(suggestions)) : null,
-    hint ? h("small", {}, hint) : null);
+    hint ? h("small", {}, hint) : null,
+  );
   const read = () => (isCheckbox ? input.matches(":checked") && !element.hidden : element.hidden ? "" : input.value);
   /** @param {FormValues} values */
   const applyCondition = (values) => {
@@ -42,10 +65,19 @@ function confirmationField(text) {
  * @param {Field[]} fieldOptions
  * @param {DialogOptions<Result>} options
  */
-export function openFormDialog(title, fieldOptions, { description, submitLabel, danger, wide, toCommand, preview, confirmText, onSubmit, success }) {
+export function openFormDialog(
+  title,
+  fieldOptions,
+  { description, submitLabel, danger, wide, toCommand, preview, confirmText, onSubmit, success },
+) {
   const fields = fieldOptions.filter(Boolean).map(createField);
-  const readValues = () => /** @type {FormValues} */ (Object.fromEntries(fields.map((field) => [field.name, field.read()])));
-  const fieldSet = h("fieldset", { class: "fields" }, fields.map((field) => field.element));
+  const readValues = () =>
+    /** @type {FormValues} */ (Object.fromEntries(fields.map((field) => [field.name, field.read()])));
+  const fieldSet = h(
+    "fieldset",
+    { class: "fields" },
+    fields.map((field) => field.element),
+  );
   const [effect, confirmation, command] = [h("div", { class: "preview" }), h("div", {}), h("div", {})];
   const errorMessage = h("p", { class: "error", role: "alert" });
   const backButton = h("button", { type: "button", onclick: () => showStep(null) }, "Back");
@@ -77,7 +109,7 @@ export function openFormDialog(title, fieldOptions, { description, submitLabel, 
     // The fields are locked, so that the submitted values are the ones that were previewed.
     submitButton.disabled = fieldSet.disabled = true;
     try {
-      if (preview && needsPreview) return showStep(await preview(values) ?? "");
+      if (preview && needsPreview) return showStep((await preview(values)) ?? "");
       const result = await onSubmit(values);
       dialog.close();
       if (success) notify(typeof success === "function" ? success(values, result) : success);
@@ -92,12 +124,28 @@ export function openFormDialog(title, fieldOptions, { description, submitLabel, 
   submitButton.addEventListener("click", (event) => event.detail > 1 && event.preventDefault());
   fieldSet.addEventListener("input", onInput);
 
-  const dialog = h("dialog", { class: wide ? "wide" : null, "aria-label": title, onclose: () => dialog.remove() },
-    h("form", { onsubmit: submit },
+  const dialog = h(
+    "dialog",
+    { class: wide ? "wide" : null, "aria-label": title, onclose: () => dialog.remove() },
+    h(
+      "form",
+      { onsubmit: submit },
       h("h2", {}, title),
       description ? h("p", { class: "muted" }, description) : null,
-      fieldSet, effect, confirmation, command, errorMessage,
-      h("div", { class: "actions" }, h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"), backButton, submitButton)));
+      fieldSet,
+      effect,
+      confirmation,
+      command,
+      errorMessage,
+      h(
+        "div",
+        { class: "actions" },
+        h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
+        backButton,
+        submitButton,
+      ),
+    ),
+  );
   showStep(null);
   onInput();
   document.body.append(dialog);

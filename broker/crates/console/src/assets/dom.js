@@ -60,7 +60,11 @@ export function commandButton(text) {
     button.classList.add("copied");
     setTimeout(() => button.classList.remove("copied"), 900);
   };
-  return h("button", { class: "command", type: "button", title: "Equivalent CLI command. Click to copy.", onclick: copy }, text);
+  return h(
+    "button",
+    { class: "command", type: "button", title: "Equivalent CLI command. Click to copy.", onclick: copy },
+    text,
+  );
 }
 
 /**

@@ -17,7 +17,9 @@ const threeDigits = (value) => String(value >= 100 ? Math.round(value) : Number(
 export const formatNumber = orNoValue((value) => integerFormat.format(value));
 
 /** Formats a number with three significant digits, such as "1.25M". */
-export const formatCompact = orNoValue((value) => compactFormat.format(value < 10 ? Math.round(value * 100) / 100 : value));
+export const formatCompact = orNoValue((value) =>
+  compactFormat.format(value < 10 ? Math.round(value * 100) / 100 : value),
+);
 
 /** Formats a number of bytes in binary units, such as "256 MiB". */
 export const formatSize = orNoValue((bytes) => {
@@ -40,10 +42,17 @@ export const partitionName = ({ topic, partition }) => `${topic}-${partition}`;
  * @param {number} count
  * @param {string} singular
  */
-export const formatCount = (count, singular, plural = `${singular}s`) => `${formatNumber(count)} ${count === 1 ? singular : plural}`;
+export const formatCount = (count, singular, plural = `${singular}s`) =>
+  `${formatNumber(count)} ${count === 1 ? singular : plural}`;
 
 /** @type {[string, number][]} */
-const TIME_UNITS = [["day", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1000], ["ms", 1]];
+const TIME_UNITS = [
+  ["day", 86_400_000],
+  ["h", 3_600_000],
+  ["min", 60_000],
+  ["s", 1000],
+  ["ms", 1],
+];
 
 /**
  * @param {number} count
@@ -131,7 +140,10 @@ export function hexDump(bytes) {
   const lines = [];
   for (let offset = 0; offset < bytes.length; offset += 16) {
     const row = [...bytes.subarray(offset, offset + 16)];
-    const hex = row.map((byte) => byte.toString(16).padStart(2, "0")).join(" ").padEnd(47);
+    const hex = row
+      .map((byte) => byte.toString(16).padStart(2, "0"))
+      .join(" ")
+      .padEnd(47);
     const ascii = row.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : "·")).join("");
     lines.push(`${offset.toString(16).padStart(6, "0")}  ${hex}  ${ascii}`);
   }

@@ -5,7 +5,7 @@ import { timeChart } from "./charts.js";
 import { badge, emptyState, notice, pageHeader, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { h, render, shellOperand, shellQuote } from "./dom.js";
-import { NO_VALUE, formatCompact, formatCount, formatDuration, formatNumber, partitionName } from "./format.js";
+import { formatCompact, formatCount, formatDuration, formatNumber, NO_VALUE, partitionName } from "./format.js";
 import { formatLag, groupStateBadge } from "./groups.js";
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
@@ -34,7 +34,8 @@ function lagTrend(samples) {
   const seconds = (last.time - first.time) / 1000;
   if (seconds < 2) return null;
   const catchUpRate = (first.lag - last.lag) / seconds;
-  if (catchUpRate > 0) return `Decreasing by ${formatNumber(Math.ceil(catchUpRate))}/s, about ${formatDuration(last.lag / catchUpRate)} to catch up`;
+  if (catchUpRate > 0)
+    return `Decreasing by ${formatNumber(Math.ceil(catchUpRate))}/s, about ${formatDuration(last.lag / catchUpRate)} to catch up`;
   return catchUpRate < 0 ? `Increasing by ${formatNumber(Math.ceil(-catchUpRate))}/s` : "Steady";
 }
 
@@ -46,35 +47,81 @@ function partitionRows(group) {
   /** @type {Map<string | null, string>} */
   const members = new Map(group.members.map((member) => [member.member, `${member.client_id} at ${member.host}`]));
   /** @param {Api.PartitionLag} partition */
-  const consumer = (partition) => members.get(partition.member) ?? (partition.members > 0 ? formatCount(partition.members, "member") : null);
-  return group.lag.topics.flatMap(({ topic, partitions }) => partitions.map((partition) => ({ ...partition, topic, consumer: consumer(partition) })));
+  const consumer = (partition) =>
+    members.get(partition.member) ?? (partition.members > 0 ? formatCount(partition.members, "member") : null);
+  return group.lag.topics.flatMap(({ topic, partitions }) =>
+    partitions.map((partition) => ({ ...partition, topic, consumer: consumer(partition) })),
+  );
 }
 
 /** @param {PartitionRow} row */
-const recordsUrl = (row) => `${topicUrl(row.topic, "records")}?partition=${row.partition}${row.committed_offset === null ? "" : `&from=${row.committed_offset}`}`;
+const recordsUrl = (row) =>
+  `${topicUrl(row.topic, "records")}?partition=${row.partition}${row.committed_offset === null ? "" : `&from=${row.committed_offset}`}`;
 
 /**
  * @param {false | ((row: PartitionRow) => void)} onReset
  * @returns {Column<PartitionRow>[]}
  */
 const partitionColumns = (onReset) => [
-  { key: "name", label: "Partition", wrap: true, value: partitionName, cell: (row) => h("a", { href: recordsUrl(row), title: "Show the next records of this group" }, partitionName(row)) },
+  {
+    key: "name",
+    label: "Partition",
+    wrap: true,
+    value: partitionName,
+    cell: (row) => h("a", { href: recordsUrl(row), title: "Show the next records of this group" }, partitionName(row)),
+  },
   { key: "committed_offset", label: "Committed", number: true },
   { key: "end_offset", label: "End offset", number: true, optional: true },
-  { key: "lag", label: "Lag", number: true, cell: (row) => (row.leaderless ? badge("offline", "critical", "The partition's leader is unavailable.") : formatNumber(row.lag)) },
+  {
+    key: "lag",
+    label: "Lag",
+    number: true,
+    cell: (row) =>
+      row.leaderless ? badge("offline", "critical", "The partition's leader is unavailable.") : formatNumber(row.lag),
+  },
   { key: "consumer", label: "Consumer", optional: true, wrap: true },
-  ...(onReset ? [{ label: "", number: true, cell: (/** @type {PartitionRow} */ row) => h("button", { class: "link", "aria-label": `Reset ${partitionName(row)}`, onclick: () => onReset(row) }, "Reset…") }] : []),
+  ...(onReset
+    ? [
+        {
+          label: "",
+          number: true,
+          cell: (/** @type {PartitionRow} */ row) =>
+            h(
+              "button",
+              { class: "link", "aria-label": `Reset ${partitionName(row)}`, onclick: () => onReset(row) },
+              "Reset…",
+            ),
+        },
+      ]
+    : []),
 ];
 
 /** @param {Api.Member} member */
-const assignmentLines = ({ assigned }) => Object.entries(assigned).map(([topic, numbers]) => `${topic}: ${numbers.toSorted((a, b) => a - b).join(", ")}`);
+const assignmentLines = ({ assigned }) =>
+  Object.entries(assigned).map(([topic, numbers]) => `${topic}: ${numbers.toSorted((a, b) => a - b).join(", ")}`);
 
 /** @type {Column<Api.Member & {lag: number | null}>[]} */
 const MEMBER_COLUMNS = [
   { key: "client_id", label: "Client ID", wrap: true },
   { key: "host", label: "Host" },
-  { key: "member", label: "Member ID", optional: true, wrap: true, cell: ({ member, instance }) => [h("span", { class: "mono" }, member), instance && h("div", { class: "muted" }, `Static member ${instance}`)] },
-  { key: "assigned", label: "Assigned partitions", wrap: true, value: (member) => assignmentLines(member).join(" "), cell: (member) => (assignmentLines(member).length ? assignmentLines(member).map((line) => h("div", {}, line)) : "none") },
+  {
+    key: "member",
+    label: "Member ID",
+    optional: true,
+    wrap: true,
+    cell: ({ member, instance }) => [
+      h("span", { class: "mono" }, member),
+      instance && h("div", { class: "muted" }, `Static member ${instance}`),
+    ],
+  },
+  {
+    key: "assigned",
+    label: "Assigned partitions",
+    wrap: true,
+    value: (member) => assignmentLines(member).join(" "),
+    cell: (member) =>
+      assignmentLines(member).length ? assignmentLines(member).map((line) => h("div", {}, line)) : "none",
+  },
   { key: "lag", label: "Lag", number: true, optional: true },
 ];
 
@@ -90,9 +137,13 @@ function memberRows(group, partitions) {
 
 /** @param {Api.Config[] | null} configs */
 function configTable(configs) {
-  if (configs === null) return emptyState("The configs are unavailable. They require the DescribeConfigs permission on this group.");
+  if (configs === null)
+    return emptyState("The configs are unavailable. They require the DescribeConfigs permission on this group.");
   /** @type {Column<Api.Config>[]} */
-  const columns = [{ label: "Config", wrap: true, value: ({ name }) => name }, { label: "Value", wrap: true, value: ({ readable, value }) => readable ?? value }];
+  const columns = [
+    { label: "Config", wrap: true, value: ({ name }) => name },
+    { label: "Value", wrap: true, value: ({ readable, value }) => readable ?? value },
+  ];
   return dataTable({ columns, rows: configs, empty: "This group has no config overrides." }).element;
 }
 
@@ -100,14 +151,31 @@ function configTable(configs) {
 function openDeleteDialog(group) {
   const name = group.group;
   const preview = () => {
-    if (group.members.length > 0) throw new Error(`The group has ${formatCount(group.members.length, "active member")}. Stop all consumers of the group first.`);
+    if (group.members.length > 0)
+      throw new Error(
+        `The group has ${formatCount(group.members.length, "active member")}. Stop all consumers of the group first.`,
+      );
     /** @type {Column<Api.TopicLag>[]} */
-    const columns = [{ label: "Topic", wrap: true, value: ({ topic }) => topic }, { label: "Partitions", number: true, value: ({ partitions }) => partitions.length }, { label: "Lag", number: true, value: ({ lag }) => lag }];
-    return [h("p", {}, "The group's offsets for these topics are deleted. A consumer that uses this group ID again starts at the position that its offset reset policy selects."),
-      dataTable({ columns, rows: group.lag.topics, pageSize: 10, empty: "The group has no offsets." }).element];
+    const columns = [
+      { label: "Topic", wrap: true, value: ({ topic }) => topic },
+      { label: "Partitions", number: true, value: ({ partitions }) => partitions.length },
+      { label: "Lag", number: true, value: ({ lag }) => lag },
+    ];
+    return [
+      h(
+        "p",
+        {},
+        "The group's offsets for these topics are deleted. A consumer that uses this group ID again starts at the position that its offset reset policy selects.",
+      ),
+      dataTable({ columns, rows: group.lag.topics, pageSize: 10, empty: "The group has no offsets." }).element,
+    ];
   };
   openFormDialog(`Delete group ${name}`, [], {
-    submitLabel: "Delete group", danger: true, preview, confirmText: name, success: `Deleted group ${name}.`,
+    submitLabel: "Delete group",
+    danger: true,
+    preview,
+    confirmText: name,
+    success: `Deleted group ${name}.`,
     toCommand: () => `barnabas group delete ${shellOperand(name)}`,
     onSubmit: async () => {
       await post("group/delete", { group: name });
@@ -130,10 +198,24 @@ export async function groupView({ main, session, signal, onError }, name) {
   const [state, summary, configs] = [h("span", {}), h("div", {}), h("div", {})];
   const body = h("div", {}, h("div", { class: "panel loading" }, "Loading…"));
   const chart = timeChart({ title: "Since this view was opened", series: ["Lag"], format: formatCompact }, signal);
-  const partitionTable = dataTable({ columns: partitionColumns(session.writable && reset), sort: "name", search: "Search partitions", noun: "partition", empty: "The group has no committed offsets or assigned partitions." });
-  const memberTable = dataTable({ columns: MEMBER_COLUMNS, sort: "client_id", empty: "The group has no active members." });
+  const partitionTable = dataTable({
+    columns: partitionColumns(session.writable && reset),
+    sort: "name",
+    search: "Search partitions",
+    noun: "partition",
+    empty: "The group has no committed offsets or assigned partitions.",
+  });
+  const memberTable = dataTable({
+    columns: MEMBER_COLUMNS,
+    sort: "client_id",
+    empty: "The group has no active members.",
+  });
   const resetButton = h("button", { disabled: true, onclick: () => reset(null) }, "Reset offsets…");
-  const deleteButton = h("button", { class: "danger", disabled: true, onclick: () => group && openDeleteDialog(group) }, "Delete…");
+  const deleteButton = h(
+    "button",
+    { class: "danger", disabled: true, onclick: () => group && openDeleteDialog(group) },
+    "Delete…",
+  );
   const refresh = async () => {
     const isFirst = group === null;
     group = await get("group", { group: name }, signal);
@@ -143,25 +225,48 @@ export async function groupView({ main, session, signal, onError }, name) {
     if (samples.length > LAG_SAMPLES_MAX) samples.shift();
     resetButton.disabled = deleteButton.disabled = false;
     render(state, groupStateBadge(group.state));
-    render(summary,
-      offline > 0 && notice("warning", `The lag of ${formatCount(offline, "partition")} is unknown because no leader is available.`),
+    render(
+      summary,
+      offline > 0 &&
+        notice("warning", `The lag of ${formatCount(offline, "partition")} is unknown because no leader is available.`),
       tiles(
         statTile("Lag", formatLag(group.lag.lag, offline > 0), { detail: lagTrend(samples) }),
-        statTile("Members", formatNumber(group.members.length), { detail: group.assignor && `Assignor: ${group.assignor}` }),
-        statTile("Topics", formatNumber(group.lag.topics.length), { detail: formatCount(partitions.length, "partition") }),
-        statTile("Type", group.type ?? NO_VALUE)));
+        statTile("Members", formatNumber(group.members.length), {
+          detail: group.assignor && `Assignor: ${group.assignor}`,
+        }),
+        statTile("Topics", formatNumber(group.lag.topics.length), {
+          detail: formatCount(partitions.length, "partition"),
+        }),
+        statTile("Type", group.type ?? NO_VALUE),
+      ),
+    );
     partitionTable.setRows(partitions);
     memberTable.setRows(memberRows(group, partitions));
     render(configs, configTable(group.configs));
     if (isFirst) {
-      render(body, summary,
+      render(
+        body,
+        summary,
         section("Members", {}, memberTable.element),
         section("Partitions", { command: `barnabas group lag ${shellOperand(name)}` }, partitionTable.element),
         section("Lag history", {}, chart.element),
-        section("Configs", { command: `barnabas config get --group ${shellQuote(name)}` }, configs));
+        section("Configs", { command: `barnabas config get --group ${shellQuote(name)}` }, configs),
+      );
     }
-    chart.setData(samples.map(({ time }) => time), [samples.map(({ lag }) => lag)]);
+    chart.setData(
+      samples.map(({ time }) => time),
+      [samples.map(({ lag }) => lag)],
+    );
   };
-  render(main, pageHeader(name, { parent: PARENT, badges: state, command: `barnabas group describe ${shellOperand(name)}`, actions: session.writable && [resetButton, deleteButton] }), body);
+  render(
+    main,
+    pageHeader(name, {
+      parent: PARENT,
+      badges: state,
+      command: `barnabas group describe ${shellOperand(name)}`,
+      actions: session.writable && [resetButton, deleteButton],
+    }),
+    body,
+  );
   await poll(REFRESH_INTERVAL_MS, signal, onError, refresh);
 }

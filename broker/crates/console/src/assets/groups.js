@@ -2,7 +2,7 @@
 
 import { badge, notice, pageHeader } from "./components.js";
 import { h, render } from "./dom.js";
-import { NO_VALUE, formatNumber } from "./format.js";
+import { formatNumber, NO_VALUE } from "./format.js";
 import { groupUrl, topicUrl } from "./links.js";
 import { paginatedList } from "./list.js";
 import { poll } from "./polling.js";
@@ -31,7 +31,9 @@ export function formatLag(lag, isPartial) {
 
 /** @param {Api.GroupRow} row */
 function topicLinks({ topics }) {
-  const links = topics.slice(0, LISTED_TOPICS_MAX).map((topic, index) => [index > 0 && ", ", h("a", { href: topicUrl(topic) }, topic)]);
+  const links = topics
+    .slice(0, LISTED_TOPICS_MAX)
+    .map((topic, index) => [index > 0 && ", ", h("a", { href: topicUrl(topic) }, topic)]);
   return [links, topics.length > LISTED_TOPICS_MAX && ` and ${topics.length - LISTED_TOPICS_MAX} more`];
 }
 
@@ -42,7 +44,11 @@ const COLUMNS = [
   { label: "Type", optional: true, value: ({ type, protocol }) => type ?? protocol },
   { label: "Topics", optional: true, wrap: true, cell: topicLinks },
   { label: "Members", number: true, optional: true, value: ({ members }) => members },
-  { label: "Lag", number: true, cell: ({ lag, leaderless, error }) => (error ? badge("unknown", "warning", error) : formatLag(lag, leaderless)) },
+  {
+    label: "Lag",
+    number: true,
+    cell: ({ lag, leaderless, error }) => (error ? badge("unknown", "warning", error) : formatLag(lag, leaderless)),
+  },
 ];
 
 /** @param {ViewContext} context */
@@ -53,10 +59,27 @@ export async function groupListView(context) {
   /** @param {Api.Get["groups"]} response */
   const onResponse = (response) => {
     const isIncomplete = response.warnings.length > 0;
-    render(warnings, isIncomplete && notice("warning", h("strong", {}, "This list is incomplete."), response.warnings.map((text) => h("div", {}, text))));
-    empty.textContent = isIncomplete ? "The available brokers coordinate no groups." : "No consumer groups yet. A group appears when its first consumer starts.";
+    render(
+      warnings,
+      isIncomplete &&
+        notice(
+          "warning",
+          h("strong", {}, "This list is incomplete."),
+          response.warnings.map((text) => h("div", {}, text)),
+        ),
+    );
+    empty.textContent = isIncomplete
+      ? "The available brokers coordinate no groups."
+      : "No consumer groups yet. A group appears when its first consumer starts.";
   };
-  const list = paginatedList(context, { path: "groups", columns: COLUMNS, search: "Search groups", noun: "group", empty, onResponse });
+  const list = paginatedList(context, {
+    path: "groups",
+    columns: COLUMNS,
+    search: "Search groups",
+    noun: "group",
+    empty,
+    onResponse,
+  });
   render(main, pageHeader("Consumer groups", { command: "barnabas group list" }), warnings, list.element);
   await poll(REFRESH_INTERVAL_MS, signal, onError, list.load);
 }

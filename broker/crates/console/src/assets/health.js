@@ -24,7 +24,8 @@ let alertText = "";
  * @param {string} noun
  * @param {number[]} ids
  */
-const listIds = (noun, ids) => `${noun}${ids.length === 1 ? "" : "s"} ${ids.join(", ")} ${ids.length === 1 ? "is" : "are"}`;
+const listIds = (noun, ids) =>
+  `${noun}${ids.length === 1 ? "" : "s"} ${ids.join(", ")} ${ids.length === 1 ? "is" : "are"}`;
 
 /**
  * @param {string[]} names
@@ -43,19 +44,59 @@ export function findProblems(cluster) {
   /** @param {Api.Broker["state"]} state */
   const brokersIn = (state) => cluster.brokers.filter((broker) => broker.state === state).map(({ id }) => id);
   /** @param {"offline" | "hung"} flag */
-  const disks = (flag) => cluster.brokers.flatMap((broker) => broker.disks.filter((disk) => disk[flag]).map((disk) => `${disk.directory} on broker ${broker.id}`));
-  const [unreachable, fenced, failed, hung] = [brokersIn("unreachable"), brokersIn("fenced"), disks("offline"), disks("hung")];
+  const disks = (flag) =>
+    cluster.brokers.flatMap((broker) =>
+      broker.disks.filter((disk) => disk[flag]).map((disk) => `${disk.directory} on broker ${broker.id}`),
+    );
+  const [unreachable, fenced, failed, hung] = [
+    brokersIn("unreachable"),
+    brokersIn("fenced"),
+    disks("offline"),
+    disks("hung"),
+  ];
   const controllers = cluster.offline_controllers.filter((id) => !unreachable.includes(id) && !fenced.includes(id));
   /** @type {(Problem | Falsy)[]} */
   const problems = [
-    !cluster.has_active_controller && ["critical", "No active controller.", "Leaders cannot be elected and topics cannot change until a majority of the controllers is online. Other views may show outdated leaders and replicas."],
-    cluster.offline_count && ["critical", `${formatCount(cluster.offline_count, "offline partition")}.`, `Clients cannot produce to or consume from ${listPartitions(cluster.offline, cluster.offline_count)}`],
-    failed.length && ["critical", `${formatCount(failed.length, "failed disk")}.`, `Check the broker log for the cause: ${failed.join(", ")}.`],
-    unreachable.length && ["warning", `${listIds("Broker", unreachable)} unreachable.`, "Start any stopped broker, or check the network between the nodes."],
-    fenced.length && ["warning", `${listIds("Broker", fenced)} offline.`, "Start any stopped broker. If a broker is already running, check its log for the cause."],
-    controllers.length && ["warning", `${listIds("Controller", controllers)} offline.`, "The metadata quorum tolerates fewer further failures."],
-    hung.length && ["warning", `${formatCount(hung.length, "unresponsive disk")}.`, `I/O calls are blocked in ${hung.join(", ")}.`],
-    cluster.under_replicated_count && ["warning", `${formatCount(cluster.under_replicated_count, "under-replicated partition")}.`, `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`],
+    !cluster.has_active_controller && [
+      "critical",
+      "No active controller.",
+      "Leaders cannot be elected and topics cannot change until a majority of the controllers is online. Other views may show outdated leaders and replicas.",
+    ],
+    cluster.offline_count && [
+      "critical",
+      `${formatCount(cluster.offline_count, "offline partition")}.`,
+      `Clients cannot produce to or consume from ${listPartitions(cluster.offline, cluster.offline_count)}`,
+    ],
+    failed.length && [
+      "critical",
+      `${formatCount(failed.length, "failed disk")}.`,
+      `Check the broker log for the cause: ${failed.join(", ")}.`,
+    ],
+    unreachable.length && [
+      "warning",
+      `${listIds("Broker", unreachable)} unreachable.`,
+      "Start any stopped broker, or check the network between the nodes.",
+    ],
+    fenced.length && [
+      "warning",
+      `${listIds("Broker", fenced)} offline.`,
+      "Start any stopped broker. If a broker is already running, check its log for the cause.",
+    ],
+    controllers.length && [
+      "warning",
+      `${listIds("Controller", controllers)} offline.`,
+      "The metadata quorum tolerates fewer further failures.",
+    ],
+    hung.length && [
+      "warning",
+      `${formatCount(hung.length, "unresponsive disk")}.`,
+      `I/O calls are blocked in ${hung.join(", ")}.`,
+    ],
+    cluster.under_replicated_count && [
+      "warning",
+      `${formatCount(cluster.under_replicated_count, "under-replicated partition")}.`,
+      `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`,
+    ],
   ];
   return problems.filter(Boolean);
 }
@@ -83,7 +124,12 @@ function showProblems(problems) {
 function showHealth(cluster) {
   const problems = findProblems(cluster);
   const summary = problems.map(([, text]) => text).join(" ");
-  if (problems.length === 0) showIndicator("ok", "Healthy", "All brokers are online, and all partitions that you may describe are fully replicated.");
+  if (problems.length === 0)
+    showIndicator(
+      "ok",
+      "Healthy",
+      "All brokers are online, and all partitions that you may describe are fully replicated.",
+    );
   else showIndicator(problems[0][0], problems[0][0] === "critical" ? "Outage" : "Degraded", summary);
   showProblems(problems);
 }

@@ -21,10 +21,34 @@ import { currentTheme, toggleTheme } from "./theme.js";
  */
 const ROUTES = [
   { name: "Overview", icon: "overview", path: /^$/, link: "#/", load: async () => overviewView },
-  { name: "Topics", icon: "topics", path: /^topics$/, link: "#/topics", load: async () => (await import("./topics.js")).topicListView },
-  { name: "Groups", icon: "groups", path: /^groups$/, link: "#/groups", load: async () => (await import("./groups.js")).groupListView },
-  { name: "Security", icon: "security", path: /^security(?:\/(\w+))?$/, link: "#/security", load: async () => (await import("./security.js")).securityView },
-  { name: "Cluster", icon: "cluster", path: /^cluster(?:\/([\w-]+))?$/, link: "#/cluster", load: async () => (await import("./cluster.js")).clusterView },
+  {
+    name: "Topics",
+    icon: "topics",
+    path: /^topics$/,
+    link: "#/topics",
+    load: async () => (await import("./topics.js")).topicListView,
+  },
+  {
+    name: "Groups",
+    icon: "groups",
+    path: /^groups$/,
+    link: "#/groups",
+    load: async () => (await import("./groups.js")).groupListView,
+  },
+  {
+    name: "Security",
+    icon: "security",
+    path: /^security(?:\/(\w+))?$/,
+    link: "#/security",
+    load: async () => (await import("./security.js")).securityView,
+  },
+  {
+    name: "Cluster",
+    icon: "cluster",
+    path: /^cluster(?:\/([\w-]+))?$/,
+    link: "#/cluster",
+    load: async () => (await import("./cluster.js")).clusterView,
+  },
   { path: /^brokers\/(\d+)$/, parent: "Cluster", load: async () => (await import("./configs.js")).brokerView },
   { path: /^groups\/([^/]+)$/, parent: "Groups", load: async () => (await import("./group.js")).groupView },
   { path: /^topics\/([^/]+)(?:\/(\w+))?$/, parent: "Topics", load: async () => (await import("./topic.js")).topicView },
@@ -54,9 +78,22 @@ const openSearch = () => hasAccess() && openSearchDialog(PAGES.map(({ name, link
  */
 function renderHeader(session, activeName) {
   /** @param {Page} route */
-  const navLink = (route) => h("a", { href: route.link, "aria-current": route.name === activeName ? "page" : null }, icon(route.icon), route.name);
+  const navLink = (route) =>
+    h(
+      "a",
+      { href: route.link, "aria-current": route.name === activeName ? "page" : null },
+      icon(route.icon),
+      route.name,
+    );
   /** @type {(iconName: IconName, label: string, title: string | null, onclick: () => void, shortcut?: string) => Child} */
-  const button = (iconName, label, title, onclick, shortcut) => h("button", { title, "aria-label": label, onclick }, icon(iconName), h("span", {}, label), shortcut && h("kbd", {}, shortcut));
+  const button = (iconName, label, title, onclick, shortcut) =>
+    h(
+      "button",
+      { title, "aria-label": label, onclick },
+      icon(iconName),
+      h("span", {}, label),
+      shortcut && h("kbd", {}, shortcut),
+    );
   const toggleTimeZone = () => {
     setLocalTime(!isLocalTime());
     renderRoute();
@@ -66,16 +103,46 @@ function renderHeader(session, activeName) {
     renderHeader(session, activeName);
   };
   const logOut = () => post("logout").then(start, onError);
-  render(byId("header"),
-    h("a", { class: "logo", href: "#/", "aria-label": "Barnabas", title: `Barnabas ${session.version}, node ${session.node_id}` }, h("img", { src: "icon.svg", alt: "" }), h("span", {}, "Barnabas")),
+  render(
+    byId("header"),
+    h(
+      "a",
+      {
+        class: "logo",
+        href: "#/",
+        "aria-label": "Barnabas",
+        title: `Barnabas ${session.version}, node ${session.node_id}`,
+      },
+      h("img", { src: "icon.svg", alt: "" }),
+      h("span", {}, "Barnabas"),
+    ),
     hasAccess() && healthIndicator,
     h("nav", {}, hasAccess() ? PAGES.map(navLink) : []),
-    h("div", { class: "preferences" },
+    h(
+      "div",
+      { class: "preferences" },
       hasAccess() && button("search", "Search", "Search topics, groups and pages", openSearch, "Ctrl K"),
       button("clock", timeZoneName(), "Switch between UTC and local time", toggleTimeZone),
-      button("theme", currentTheme() === "dark" ? "Light theme" : "Dark theme", "Switch between the light and the dark theme", switchTheme),
-      hasAccess() && !session.writable && h("div", { title: "To enable changes, restart the node with barnabas server --override barnabas.http.write=true. Its data is preserved." }, icon("lock"), h("span", {}, "read-only")),
-      session.user && button("logout", `Log out ${session.user}`, null, logOut)));
+      button(
+        "theme",
+        currentTheme() === "dark" ? "Light theme" : "Dark theme",
+        "Switch between the light and the dark theme",
+        switchTheme,
+      ),
+      hasAccess() &&
+        !session.writable &&
+        h(
+          "div",
+          {
+            title:
+              "To enable changes, restart the node with barnabas server --override barnabas.http.write=true. Its data is preserved.",
+          },
+          icon("lock"),
+          h("span", {}, "read-only"),
+        ),
+      session.user && button("logout", `Log out ${session.user}`, null, logOut),
+    ),
+  );
 }
 
 /** @param {Api.Session} session */
@@ -92,17 +159,38 @@ function renderLoginForm(session) {
       errorMessage.textContent = error.message;
     }
   };
-  render(main, h("form", { class: "panel login", onsubmit: submit },
-    h("h1", {}, "Log in"),
-    h("p", { class: "muted" }, "Use your Kafka credentials. The web console applies the same ACLs as the Kafka API."),
-    session.token_auth
-      ? h("label", {}, "OAuth access token", h("input", { name: "password", type: "password", autocomplete: "off", required: true, autofocus: true }))
-      : [
-        h("label", {}, "Username", h("input", { name: "user", autocomplete: "username", required: true, autofocus: true })),
-        h("label", {}, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password", required: true })),
-      ],
-    errorMessage,
-    h("button", { class: "primary" }, "Log in")));
+  render(
+    main,
+    h(
+      "form",
+      { class: "panel login", onsubmit: submit },
+      h("h1", {}, "Log in"),
+      h("p", { class: "muted" }, "Use your Kafka credentials. The web console applies the same ACLs as the Kafka API."),
+      session.token_auth
+        ? h(
+            "label",
+            {},
+            "OAuth access token",
+            h("input", { name: "password", type: "password", autocomplete: "off", required: true, autofocus: true }),
+          )
+        : [
+            h(
+              "label",
+              {},
+              "Username",
+              h("input", { name: "user", autocomplete: "username", required: true, autofocus: true }),
+            ),
+            h(
+              "label",
+              {},
+              "Password",
+              h("input", { name: "password", type: "password", autocomplete: "current-password", required: true }),
+            ),
+          ],
+      errorMessage,
+      h("button", { class: "primary" }, "Log in"),
+    ),
+  );
 }
 
 /**
@@ -119,13 +207,16 @@ async function renderRoute() {
   const route = ROUTES.find((candidate) => candidate.path.test(path));
   renderHeader(session, route?.name ?? route?.parent);
   if (!hasAccess()) return renderLoginForm(session);
-  if (!route) return render(main, h("p", { class: "empty" }, "Page not found. ", h("a", { href: "#/" }, "Go to the overview")));
+  if (!route)
+    return render(main, h("p", { class: "empty" }, "Page not found. ", h("a", { href: "#/" }, "Go to the overview")));
   const context = { main, session, signal: viewController.signal, query: new URLSearchParams(queryString), onError };
   render(main, h("div", { class: "loading" }, "Loading…"));
   try {
     const params = (path.match(route.path) ?? []).slice(1).map((param) => param && decodeURIComponent(param));
     // A browser does not retry a module that failed to load.
-    const view = await route.load().catch((cause) => Promise.reject(new Error("Cannot load this view. Reload the browser tab.", { cause })));
+    const view = await route
+      .load()
+      .catch((cause) => Promise.reject(new Error("Cannot load this view. Reload the browser tab.", { cause })));
     if (!context.signal.aborted) await view(context, ...params);
   } catch (error) {
     onError(error);
@@ -176,9 +267,16 @@ function renderConnectionStatus() {
   const banner = byId("connection-status");
   banner.hidden = status === null;
   document.body.classList.toggle("stale", isStale);
-  render(banner,
-    isStale && h("strong", { "aria-live": "off" }, `Stale data from ${formatDuration((Date.now() - status.loadedAt) / 1000)} ago. `),
-    status && `${capitalize(status.reason)}. Retrying…`);
+  render(
+    banner,
+    isStale &&
+      h(
+        "strong",
+        { "aria-live": "off" },
+        `Stale data from ${formatDuration((Date.now() - status.loadedAt) / 1000)} ago. `,
+      ),
+    status && `${capitalize(status.reason)}. Retrying…`,
+  );
   clearTimeout(staleTimer);
   if (isStale) staleTimer = setTimeout(renderConnectionStatus, 1000);
 }

@@ -2,7 +2,18 @@
 
 import { get } from "./api.js";
 import { timeChart } from "./charts.js";
-import { badge, brokerStateBadge, diskUsage, ifReachable, notice, pageHeader, section, select, statTile, tiles } from "./components.js";
+import {
+  badge,
+  brokerStateBadge,
+  diskUsage,
+  ifReachable,
+  notice,
+  pageHeader,
+  section,
+  select,
+  statTile,
+  tiles,
+} from "./components.js";
 import { h, render } from "./dom.js";
 import { formatByteRate, formatCompact, formatMillis, formatNumber, formatRate, formatTime } from "./format.js";
 import { findProblems, onHealth } from "./health.js";
@@ -15,20 +26,42 @@ const LOAD_INTERVAL_MS = 5000;
 const DOCTOR_INTERVAL_MS = 60_000;
 
 /** @type {Choice[]} */
-const RANGES = [[5, "5 min"], [15, "15 min"], [60, "1 hour"]];
+const RANGES = [
+  [5, "5 min"],
+  [15, "15 min"],
+  [60, "1 hour"],
+];
 
 /** @type {Formatter} */
-const formatPercent = (fraction) => (typeof fraction !== "number" ? formatNumber(null) : `${Math.round(fraction * 100)}%`);
+const formatPercent = (fraction) =>
+  typeof fraction !== "number" ? formatNumber(null) : `${Math.round(fraction * 100)}%`;
 
 /**
  * `series` maps the labels to the fields of the history.
  * @type {{title: string, series: Record<string, Api.Series>, format: Formatter, hint?: string, empty?: string, max?: number}[]}
  */
 const CHARTS = [
-  { title: "Throughput", series: { In: "bytes_in", Out: "bytes_out" }, format: formatByteRate, hint: "Bytes from producers and to consumers, without replication" },
+  {
+    title: "Throughput",
+    series: { In: "bytes_in", Out: "bytes_out" },
+    format: formatByteRate,
+    hint: "Bytes from producers and to consumers, without replication",
+  },
   { title: "Records", series: { In: "records_in" }, format: formatRate },
-  { title: "Produce latency", series: { p99: "produce_p99_ms", p50: "produce_p50_ms" }, format: formatMillis, hint: "The time to respond to a Produce request, on the slowest broker", empty: "No Produce requests" },
-  { title: "Consumer lag", series: { "All groups": "lag" }, format: formatCompact, hint: "Records after the committed offsets", empty: "Unknown. A partition is offline, or ACLs hide a group or topic." },
+  {
+    title: "Produce latency",
+    series: { p99: "produce_p99_ms", p50: "produce_p50_ms" },
+    format: formatMillis,
+    hint: "The time to respond to a Produce request, on the slowest broker",
+    empty: "No Produce requests",
+  },
+  {
+    title: "Consumer lag",
+    series: { "All groups": "lag" },
+    format: formatCompact,
+    hint: "Records after the committed offsets",
+    empty: "Unknown. A partition is offline, or ACLs hide a group or topic.",
+  },
   { title: "Disk usage", series: { Fullest: "disk_fullest", Average: "disk_average" }, format: formatPercent, max: 1 },
 ];
 
@@ -43,7 +76,14 @@ const TOPIC_COLUMNS = [
 /** @type {Column<Api.LaggingGroup>[]} */
 const GROUP_COLUMNS = [
   { label: "Group", wrap: true, cell: ({ group }) => h("a", { href: groupUrl(group) }, group) },
-  { label: "Lag (records)", number: true, cell: ({ lag, partial }) => (partial ? h("span", { title: "The lag of a partition is unknown." }, `at least ${formatNumber(lag)}`) : formatNumber(lag)) },
+  {
+    label: "Lag (records)",
+    number: true,
+    cell: ({ lag, partial }) =>
+      partial
+        ? h("span", { title: "The lag of a partition is unknown." }, `at least ${formatNumber(lag)}`)
+        : formatNumber(lag),
+  },
 ];
 
 /** @type {Column<Api.Broker>[]} */
@@ -52,7 +92,13 @@ const BROKER_COLUMNS = [
   { key: "state", label: "State", cell: ({ state }) => brokerStateBadge(state) },
   { key: "host", label: "Address", optional: true, cell: ({ host, port }) => `${host}:${port}` },
   { key: "rack", label: "Rack", optional: true },
-  { key: "leader_count", label: "Leaders", number: true, optional: true, cell: (broker) => ifReachable(broker, formatNumber(broker.leader_count)) },
+  {
+    key: "leader_count",
+    label: "Leaders",
+    number: true,
+    optional: true,
+    cell: (broker) => ifReachable(broker, formatNumber(broker.leader_count)),
+  },
   { key: "replicas", label: "Replicas", number: true, optional: true },
   { label: "Disks", cell: ({ disks }) => (disks.length ? disks.map(diskUsage) : formatNumber(null)) },
 ];
@@ -66,14 +112,29 @@ function keyFigures(cluster, history) {
   /** @param {Api.Series} field */
   const latest = (field) => history?.[field].at(-1) ?? null;
   const [offline, underReplicated] = [cluster.offline_count, cluster.under_replicated_count];
-  const partitionHealth = offline ? `${formatNumber(offline)} offline` : underReplicated ? `${formatNumber(underReplicated)} under-replicated` : "All in sync";
+  const partitionHealth = offline
+    ? `${formatNumber(offline)} offline`
+    : underReplicated
+      ? `${formatNumber(underReplicated)} under-replicated`
+      : "All in sync";
   return tiles(
-    statTile("Brokers online", `${online} of ${cluster.brokers.length}`, { href: "#/cluster", tone: online < cluster.brokers.length ? "critical" : null, detail: cluster.has_active_controller ? "Controller active" : "No active controller" }),
+    statTile("Brokers online", `${online} of ${cluster.brokers.length}`, {
+      href: "#/cluster",
+      tone: online < cluster.brokers.length ? "critical" : null,
+      detail: cluster.has_active_controller ? "Controller active" : "No active controller",
+    }),
     statTile("Topics", formatNumber(cluster.topics), { href: "#/topics", detail: "Excluding internal" }),
-    statTile("Partitions", formatNumber(cluster.partitions), { href: `#/topics${offline || underReplicated ? "?unhealthy=true" : ""}`, tone: offline ? "critical" : underReplicated ? "warning" : null, detail: partitionHealth }),
-    statTile("Produced", formatByteRate(latest("bytes_in")), { detail: `${formatCompact(latest("records_in"))} records/s` }),
+    statTile("Partitions", formatNumber(cluster.partitions), {
+      href: `#/topics${offline || underReplicated ? "?unhealthy=true" : ""}`,
+      tone: offline ? "critical" : underReplicated ? "warning" : null,
+      detail: partitionHealth,
+    }),
+    statTile("Produced", formatByteRate(latest("bytes_in")), {
+      detail: `${formatCompact(latest("records_in"))} records/s`,
+    }),
     statTile("Consumed", formatByteRate(latest("bytes_out")), { detail: "By consumers" }),
-    statTile("Consumer lag", formatCompact(latest("lag")), { href: "#/groups", detail: "In records" }));
+    statTile("Consumer lag", formatCompact(latest("lag")), { href: "#/groups", detail: "In records" }),
+  );
 }
 
 /**
@@ -86,7 +147,11 @@ function coverageNotices({ history, unreachable_brokers: unreachable, brokers_wi
   return [
     history === null && notice("neutral", "The charts require Describe permission on the cluster."),
     unreachable.length > 0 && notice("warning", `${omitted(unreachable)}, which did not respond.`),
-    withoutHistory.length > 0 && notice("neutral", `${omitted(withoutHistory)}. A broker records its load only if it has an HTTP listener (barnabas.http.listeners) and is newer than release 0.1.0.`),
+    withoutHistory.length > 0 &&
+      notice(
+        "neutral",
+        `${omitted(withoutHistory)}. A broker records its load only if it has an HTTP listener (barnabas.http.listeners) and is newer than release 0.1.0.`,
+      ),
   ];
 }
 
@@ -96,7 +161,11 @@ function coverageNotices({ history, unreachable_brokers: unreachable, brokers_wi
  */
 function loadCharts(signal) {
   const charts = CHARTS.map((chart) => timeChart({ ...chart, series: Object.keys(chart.series) }, signal));
-  const element = h("div", { class: "charts" }, charts.map((chart) => chart.element));
+  const element = h(
+    "div",
+    { class: "charts" },
+    charts.map((chart) => chart.element),
+  );
   /**
    * @param {Api.History | null} history
    * @param {number} minutes
@@ -104,10 +173,17 @@ function loadCharts(signal) {
   const show = (history, minutes) => {
     element.hidden = history === null;
     if (history === null) return;
-    const start = Math.max(0, history.time_ms.findIndex((time) => time >= (history.time_ms.at(-1) ?? 0) - minutes * 60_000));
+    const start = Math.max(
+      0,
+      history.time_ms.findIndex((time) => time >= (history.time_ms.at(-1) ?? 0) - minutes * 60_000),
+    );
     const times = history.time_ms.slice(start);
     for (const [index, { series, empty }] of CHARTS.entries()) {
-      charts[index].setData(times, Object.values(series).map((field) => history[field].slice(start)), times.length ? empty : undefined);
+      charts[index].setData(
+        times,
+        Object.values(series).map((field) => history[field].slice(start)),
+        times.length ? empty : undefined,
+      );
     }
   };
   return { element, show };
@@ -124,12 +200,18 @@ function findingList({ findings, not_checked: skipped }) {
    * @param {"problem" | "advice"} level
    * @param {Tone} tone
    */
-  const withLevel = (level, tone) => findings.filter((finding) => finding.level === level).map(({ message }) => item(badge(level, tone), message));
-  return h("ul", { class: "panel findings" },
-    findings.length === 0 && !skipped.some(({ check }) => check === "cluster") ? item(badge("passed", "ok"), skipped.length ? "The other checks found no problems." : "No problems found.") : null,
+  const withLevel = (level, tone) =>
+    findings.filter((finding) => finding.level === level).map(({ message }) => item(badge(level, tone), message));
+  return h(
+    "ul",
+    { class: "panel findings" },
+    findings.length === 0 && !skipped.some(({ check }) => check === "cluster")
+      ? item(badge("passed", "ok"), skipped.length ? "The other checks found no problems." : "No problems found.")
+      : null,
     withLevel("problem", "critical"),
     withLevel("advice", "info"),
-    skipped.map(({ check, reason }) => item(badge("skipped"), `${check}: ${reason}`)));
+    skipped.map(({ check, reason }) => item(badge("skipped"), `${check}: ${reason}`)),
+  );
 }
 
 /**
@@ -144,7 +226,9 @@ function doctorSection({ signal, onError }) {
   let run = new AbortController();
   onHealth(signal, (cluster) => {
     // Counts are ignored, because they change continuously during a recovery.
-    const problems = findProblems(cluster).map(([, summary]) => summary.replace(/^[\d,]+/, "")).join();
+    const problems = findProblems(cluster)
+      .map(([, summary]) => summary.replace(/^[\d,]+/, ""))
+      .join();
     if (problems === previousProblems) return;
     if (previousProblems !== null) render(body, h("div", { class: "panel loading" }, "Running checks…"));
     previousProblems = problems;
@@ -169,7 +253,11 @@ export async function overviewView(context) {
   let cluster = null;
   /** @type {Api.Load | null} */
   let load = null;
-  const [figures, status, coverage] = [h("div", {}, h("div", { class: "loading" }, "Loading…")), h("span", {}), h("div", {})];
+  const [figures, status, coverage] = [
+    h("div", {}, h("div", { class: "loading" }, "Loading…")),
+    h("span", {}),
+    h("div", {}),
+  ];
   const charts = loadCharts(signal);
   const [noTopics, noGroups] = [h("span", {}), h("span", {})];
   const topics = dataTable({ columns: TOPIC_COLUMNS, empty: noTopics });
@@ -181,12 +269,25 @@ export async function overviewView(context) {
     mirrorInUrl({ minutes });
     if (load) charts.show(load.history, minutes);
   };
-  render(main,
-    pageHeader("Overview", { badges: status, command: "barnabas cluster status", actions: select("Time range", RANGES, minutes, setRange) }),
-    figures, coverage, charts.element,
-    h("div", { class: "columns" }, section("Busiest topics", {}, topics.element), section("Most lagging groups", {}, groups.element)),
+  render(
+    main,
+    pageHeader("Overview", {
+      badges: status,
+      command: "barnabas cluster status",
+      actions: select("Time range", RANGES, minutes, setRange),
+    }),
+    figures,
+    coverage,
+    charts.element,
+    h(
+      "div",
+      { class: "columns" },
+      section("Busiest topics", {}, topics.element),
+      section("Most lagging groups", {}, groups.element),
+    ),
     doctorSection(context),
-    section("Brokers", {}, brokers.element));
+    section("Brokers", {}, brokers.element),
+  );
   onHealth(signal, (latest) => {
     cluster = latest;
     render(status, findProblems(cluster).length === 0 && badge("All brokers online, all partitions in sync", "ok"));
@@ -198,9 +299,15 @@ export async function overviewView(context) {
     if (cluster) render(figures, keyFigures(cluster, load.history));
     render(coverage, coverageNotices(load));
     charts.show(load.history, minutes);
-    const scope = load.unreachable_brokers.length + load.brokers_without_history.length > 0 ? " on the brokers that report their load" : "";
+    const scope =
+      load.unreachable_brokers.length + load.brokers_without_history.length > 0
+        ? " on the brokers that report their load"
+        : "";
     noTopics.textContent = `No recent traffic${scope}.`;
-    noGroups.textContent = scope || typeof load.history?.lag.at(-1) !== "number" ? "No lag is reported, but the figures are incomplete." : "No group has lag.";
+    noGroups.textContent =
+      scope || typeof load.history?.lag.at(-1) !== "number"
+        ? "No lag is reported, but the figures are incomplete."
+        : "No group has lag.";
     topics.setRows(load.busiest_topics);
     groups.setRows(load.lagging_groups);
   });

@@ -10,15 +10,16 @@ export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resol
  * Resolves as soon as the tab is visible.
  * @returns {Promise<void>}
  */
-export const whenVisible = () => new Promise((resolve) => {
-  const check = () => {
-    if (document.hidden) return;
-    document.removeEventListener("visibilitychange", check);
-    resolve();
-  };
-  document.addEventListener("visibilitychange", check);
-  check();
-});
+export const whenVisible = () =>
+  new Promise((resolve) => {
+    const check = () => {
+      if (document.hidden) return;
+      document.removeEventListener("visibilitychange", check);
+      resolve();
+    };
+    document.addEventListener("visibilitychange", check);
+    check();
+  });
 
 // The delay is at least this multiple of the duration of the last refresh, which limits the load on a large cluster.
 const DELAY_FACTOR = 20;

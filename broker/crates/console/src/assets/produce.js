@@ -16,10 +16,12 @@ const BINARY_PLACEHOLDER = "(binary data)";
  * Returns the text that a form field shows for a key or value. A textarea cannot hold binary data or \r.
  * @param {Api.Bytes | null} content
  */
-const fieldText = (content) => (content === null ? "" : typeof content === "string" ? content.replace(/\r\n?/g, "\n") : BINARY_PLACEHOLDER);
+const fieldText = (content) =>
+  content === null ? "" : typeof content === "string" ? content.replace(/\r\n?/g, "\n") : BINARY_PLACEHOLDER;
 
 /** @param {JsonRecord["headers"][number]} header */
-const headerLine = ({ key, value }) => (value === null ? fieldText(key) : `${fieldText(key)}=${fieldText(value)}`).replaceAll("\n", "\\n");
+const headerLine = ({ key, value }) =>
+  (value === null ? fieldText(key) : `${fieldText(key)}=${fieldText(value)}`).replaceAll("\n", "\\n");
 
 /**
  * Returns the record that the form describes. Unedited fields and header lines keep the exact bytes of `original`.
@@ -42,8 +44,11 @@ function readRecord(values, original) {
   const isUnedited = (name) => values[name] === fieldText(original[name]);
   return {
     key: isUnedited("key") ? original.key : values.key || null,
-    value: values.tombstone ? null : isUnedited("value") ? original.value ?? "" : values.value,
-    headers: values.headers.split("\n").filter((line) => line.trim()).map(header),
+    value: values.tombstone ? null : isUnedited("value") ? (original.value ?? "") : values.value,
+    headers: values.headers
+      .split("\n")
+      .filter((line) => line.trim())
+      .map(header),
   };
 }
 
@@ -63,10 +68,20 @@ function produceCommand(topic, record, partition) {
   const { key, value, headers } = record;
   const json = JSON.stringify(record);
   if (json.length > COMMAND_LENGTH_MAX) return `${command} --from-json FILE`;
-  if (!isPlain(value) || (key !== null && !isPlain(key)) || !headers.every((header) => isPlain(header.key) && !/[=:]/.test(header.key) && isPlain(header.value))) {
+  if (
+    !isPlain(value) ||
+    (key !== null && !isPlain(key)) ||
+    !headers.every((header) => isPlain(header.key) && !/[=:]/.test(header.key) && isPlain(header.value))
+  ) {
     return `printf '%s\\n' ${shellQuote(json)} | ${command} --from-json`;
   }
-  return [`echo ${shellQuote(value)} | ${command}`, key !== null && `-k ${shellQuote(key)}`, ...headers.map((header) => `-H ${shellQuote(headerLine(header))}`)].filter(Boolean).join(" ");
+  return [
+    `echo ${shellQuote(value)} | ${command}`,
+    key !== null && `-k ${shellQuote(key)}`,
+    ...headers.map((header) => `-H ${shellQuote(headerLine(header))}`),
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 /**
@@ -77,21 +92,51 @@ function produceCommand(topic, record, partition) {
  */
 export function openProduceDialog(topic, template, onProduced) {
   const original = template ? toJsonRecord(template) : { key: null, value: "", headers: [] };
-  openFormDialog(`Produce to ${topic}`, [
-    { name: "key", label: "Key", type: "textarea", rows: 1, value: fieldText(original.key), placeholder: original.key === "" ? "Empty key" : "No key" },
-    { name: "value", label: "Value", type: "textarea", rows: 7, value: fieldText(original.value), autofocus: true, when: ({ tombstone }) => !tombstone },
-    { name: "tombstone", label: "Null value (tombstone)", type: "checkbox", value: original.value === null },
-    { name: "headers", label: "Headers", type: "textarea", rows: 2, value: original.headers.map(headerLine).join("\n"), placeholder: "content-type=application/json", hint: "One NAME=VALUE or NAME: VALUE per line. A name alone has a null value." },
-    { name: "partition", label: "Partition", type: "number", min: 0, placeholder: "Automatic (by key)" },
-  ], {
-    submitLabel: "Produce",
-    wide: true,
-    toCommand: (values) => produceCommand(topic, readRecord(values, original), values.partition),
-    onSubmit: async (values) => {
-      const position = await post(`${topicPath(topic)}/records`, { ...readRecord(values, original), partition: values.partition === "" ? null : Number(values.partition) });
-      onProduced();
-      return position;
+  openFormDialog(
+    `Produce to ${topic}`,
+    [
+      {
+        name: "key",
+        label: "Key",
+        type: "textarea",
+        rows: 1,
+        value: fieldText(original.key),
+        placeholder: original.key === "" ? "Empty key" : "No key",
+      },
+      {
+        name: "value",
+        label: "Value",
+        type: "textarea",
+        rows: 7,
+        value: fieldText(original.value),
+        autofocus: true,
+        when: ({ tombstone }) => !tombstone,
+      },
+      { name: "tombstone", label: "Null value (tombstone)", type: "checkbox", value: original.value === null },
+      {
+        name: "headers",
+        label: "Headers",
+        type: "textarea",
+        rows: 2,
+        value: original.headers.map(headerLine).join("\n"),
+        placeholder: "content-type=application/json",
+        hint: "One NAME=VALUE or NAME: VALUE per line. A name alone has a null value.",
+      },
+      { name: "partition", label: "Partition", type: "number", min: 0, placeholder: "Automatic (by key)" },
+    ],
+    {
+      submitLabel: "Produce",
+      wide: true,
+      toCommand: (values) => produceCommand(topic, readRecord(values, original), values.partition),
+      onSubmit: async (values) => {
+        const position = await post(`${topicPath(topic)}/records`, {
+          ...readRecord(values, original),
+          partition: values.partition === "" ? null : Number(values.partition),
+        });
+        onProduced();
+        return position;
+      },
+      success: (_, { partition, offset }) => `Produced a record to partition ${partition} at offset ${offset}.`,
     },
-    success: (_, { partition, offset }) => `Produced a record to partition ${partition} at offset ${offset}.`,
-  });
+  );
 }

@@ -4,20 +4,22 @@ import { get, post } from "./api.js";
 import { badge, notice, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { h, render } from "./dom.js";
-import { NO_VALUE, formatCount, formatDuration, formatNumber, formatSize, partitionName } from "./format.js";
+import { formatCount, formatDuration, formatNumber, formatSize, NO_VALUE, partitionName } from "./format.js";
 import { topicUrl } from "./links.js";
 import { openReassignDialog, replicaChange } from "./plans.js";
 import { poll } from "./polling.js";
 import { dataTable } from "./table.js";
 
 const REFRESH_INTERVAL_MS = 1500;
-const CANCEL_EFFECT = "A partition keeps its current replicas, and the data that was copied to a new replica is deleted.";
+const CANCEL_EFFECT =
+  "A partition keeps its current replicas, and the data that was copied to a new replica is deleted.";
 
 /** @param {string} text */
 const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
 
 /** @param {Api.Move | Api.Balancer} progress */
-const timeLeft = ({ remaining_ms: remaining }) => (remaining === null ? null : `about ${formatDuration(remaining / 1000)}`);
+const timeLeft = ({ remaining_ms: remaining }) =>
+  remaining === null ? null : `about ${formatDuration(remaining / 1000)}`;
 
 /** @param {Api.Move} move */
 const isOfDrain = ({ reason }) => reason === "drain";
@@ -30,16 +32,31 @@ function moveState({ started, blocked_message: message }) {
 
 /** @type {Column<Api.Move>[]} */
 const MOVE_COLUMNS = [
-  { key: "name", label: "Partition", wrap: true, value: partitionName, cell: (move) => h("a", { href: topicUrl(move.topic, "partitions") }, partitionName(move)) },
+  {
+    key: "name",
+    label: "Partition",
+    wrap: true,
+    value: partitionName,
+    cell: (move) => h("a", { href: topicUrl(move.topic, "partitions") }, partitionName(move)),
+  },
   { label: "Replicas", optional: true, cell: (move) => h("span", { class: "nowrap" }, replicaChange(move)) },
   { key: "reason_message", label: "Reason", optional: true },
   { label: "State", cell: moveState },
-  { key: "remaining_bytes", label: "Remaining", number: true, cell: (move) => [formatSize(move.remaining_bytes), h("div", { class: "muted" }, timeLeft(move))] },
+  {
+    key: "remaining_bytes",
+    label: "Remaining",
+    number: true,
+    cell: (move) => [formatSize(move.remaining_bytes), h("div", { class: "muted" }, timeLeft(move))],
+  },
 ];
 
 /** @param {Api.Drain} drain */
 function drainState({ broker, replicas, blocked }) {
-  if (replicas === 0) return [badge("drained", "ok"), ` To remove the node, run barnabas cluster drain ${broker}, which lists the remaining steps.`];
+  if (replicas === 0)
+    return [
+      badge("drained", "ok"),
+      ` To remove the node, run barnabas cluster drain ${broker}, which lists the remaining steps.`,
+    ];
   return blocked > 0 ? badge(`${formatNumber(blocked)} blocked`, "critical") : badge("draining", "info");
 }
 
@@ -52,15 +69,22 @@ function drainState({ broker, replicas, blocked }) {
 function openCancelDialog(move, status, onChange) {
   const cancellable = move ? [move] : status.moves.filter((entry) => !isOfDrain(entry));
   openFormDialog(move ? `Cancel the reassignment of ${partitionName(move)}` : "Cancel all reassignments", [], {
-    submitLabel: move ? "Cancel reassignment" : "Cancel reassignments", danger: true,
-    preview: () => [h("p", {}, CANCEL_EFFECT, !move && status.drains.length > 0 && " Drains continue."), dataTable({ columns: MOVE_COLUMNS.slice(0, 2), rows: cancellable, pageSize: 10 }).element],
+    submitLabel: move ? "Cancel reassignment" : "Cancel reassignments",
+    danger: true,
+    preview: () => [
+      h("p", {}, CANCEL_EFFECT, !move && status.drains.length > 0 && " Drains continue."),
+      dataTable({ columns: MOVE_COLUMNS.slice(0, 2), rows: cancellable, pageSize: 10 }).element,
+    ],
     toCommand: () => `barnabas cluster reassign ${move ? `${move.topic}:${move.partition} ` : ""}--cancel`,
     onSubmit: async () => {
-      const count = await post("reassignments/cancel", { partitions: move && [{ topic: move.topic, partition: move.partition }] });
+      const count = await post("reassignments/cancel", {
+        partitions: move && [{ topic: move.topic, partition: move.partition }],
+      });
       onChange();
       return count;
     },
-    success: (_, count) => (count === 0 ? "No reassignment was still in progress." : `Cancelled ${formatCount(count, "reassignment")}.`),
+    success: (_, count) =>
+      count === 0 ? "No reassignment was still in progress." : `Cancelled ${formatCount(count, "reassignment")}.`,
   });
 }
 
@@ -70,8 +94,14 @@ function openCancelDialog(move, status, onChange) {
  */
 export function openCancelDrainDialog(broker, onChange) {
   openFormDialog(`Cancel the drain of broker ${broker}`, [], {
-    submitLabel: "Cancel drain", danger: true,
-    preview: () => h("p", {}, "The broker receives new partitions again, and the unfinished reassignments of the drain are cancelled. With barnabas.balance=heal, the balancer later moves replicas back to it."),
+    submitLabel: "Cancel drain",
+    danger: true,
+    preview: () =>
+      h(
+        "p",
+        {},
+        "The broker receives new partitions again, and the unfinished reassignments of the drain are cancelled. With barnabas.balance=heal, the balancer later moves replicas back to it.",
+      ),
     toCommand: () => `barnabas cluster drain ${broker} --cancel`,
     onSubmit: () => post("drains/cancel", { broker }).then(onChange),
     success: `Cancelled the drain of broker ${broker}.`,
@@ -86,7 +116,14 @@ function openPauseDialog(paused, onChange) {
   const verb = paused ? "Pause" : "Resume";
   openFormDialog(`${verb} the balancer`, [], {
     submitLabel: `${verb} balancer`,
-    preview: () => h("p", {}, paused ? "Running reassignments finish, but no others start. This includes drains and the replacement of lost replicas." : "Queued reassignments and drains continue."),
+    preview: () =>
+      h(
+        "p",
+        {},
+        paused
+          ? "Running reassignments finish, but no others start. This includes drains and the replacement of lost replicas."
+          : "Queued reassignments and drains continue.",
+      ),
     toCommand: () => `barnabas cluster balance ${verb.toLowerCase()}`,
     onSubmit: () => post("balancer", { paused }).then(onChange),
     success: `${verb}d the balancer.`,
@@ -100,10 +137,16 @@ function statusSummary(status) {
     alerts.map(({ message }) => notice("critical", sentence(message))),
     notes.map((note) => notice("info", sentence(note))),
     tiles(
-      statTile("Balancer", paused ? "Paused" : "Active", { tone: paused ? "warning" : null, detail: `Automatic healing is ${mode === "off" ? "off" : "on"}` }),
+      statTile("Balancer", paused ? "Paused" : "Active", {
+        tone: paused ? "warning" : null,
+        detail: `Automatic healing is ${mode === "off" ? "off" : "on"}`,
+      }),
       statTile("Copying", formatNumber(running), { detail: `${formatNumber(queued)} queued` }),
       statTile("Blocked", formatNumber(blocked), { tone: blocked > 0 ? "critical" : null }),
-      statTile("Remaining", running + queued + blocked > 0 ? formatSize(status.remaining_bytes) : NO_VALUE, { detail: running > 0 && timeLeft(status) })),
+      statTile("Remaining", running + queued + blocked > 0 ? formatSize(status.remaining_bytes) : NO_VALUE, {
+        detail: running > 0 && timeLeft(status),
+      }),
+    ),
   ];
 }
 
@@ -113,14 +156,41 @@ export async function reassignmentsTab({ body, session, setHeader, signal, onErr
   let status = null;
   const reload = () => void refresh().catch(onError);
   /** @type {<Row>(applies: (row: Row) => boolean, onClick: (row: Row) => void) => Column<Row>} */
-  const cancelColumn = (applies, onClick) => ({ label: "", number: true, cell: (row) => session.writable && applies(row) && h("button", { class: "link critical", onclick: () => onClick(row) }, "Cancel…") });
+  const cancelColumn = (applies, onClick) => ({
+    label: "",
+    number: true,
+    cell: (row) =>
+      session.writable &&
+      applies(row) &&
+      h("button", { class: "link critical", onclick: () => onClick(row) }, "Cancel…"),
+  });
   /** @type {Table<Api.Move>} */
-  const moves = dataTable({ columns: [...MOVE_COLUMNS, cancelColumn((move) => !isOfDrain(move), (move) => status && openCancelDialog(move, status, reload))], empty: "No reassignments in progress." });
+  const moves = dataTable({
+    columns: [
+      ...MOVE_COLUMNS,
+      cancelColumn(
+        (move) => !isOfDrain(move),
+        (move) => status && openCancelDialog(move, status, reload),
+      ),
+    ],
+    empty: "No reassignments in progress.",
+  });
   moves.element.classList.add("moves");
   /** @type {Table<Api.Drain>} */
   const drains = dataTable({
-    columns: [{ key: "broker", label: "Broker" }, { label: "State", cell: drainState }, { key: "replicas", label: "Replicas left", number: true }, cancelColumn(() => true, ({ broker }) => openCancelDrainDialog(broker, reload))],
-    empty: ["No broker is draining. ", session.writable && ["Start a drain from the ", h("a", { href: "#/cluster" }, "list of brokers"), "."]],
+    columns: [
+      { key: "broker", label: "Broker" },
+      { label: "State", cell: drainState },
+      { key: "replicas", label: "Replicas left", number: true },
+      cancelColumn(
+        () => true,
+        ({ broker }) => openCancelDrainDialog(broker, reload),
+      ),
+    ],
+    empty: [
+      "No broker is draining. ",
+      session.writable && ["Start a drain from the ", h("a", { href: "#/cluster" }, "list of brokers"), "."],
+    ],
   });
   const pauseButton = h("button", { onclick: () => status && openPauseDialog(!status.paused, reload) });
   const cancelButton = h("button", { onclick: () => status && openCancelDialog(null, status, reload) }, "Cancel all…");
@@ -132,14 +202,31 @@ export async function reassignmentsTab({ body, session, setHeader, signal, onErr
     render(summary, statusSummary(status));
     moves.setRows(status.moves);
     drains.setRows(status.drains);
-    omitted.textContent = total > status.moves.length ? `The first ${formatNumber(status.moves.length)} of ${formatNumber(total)} reassignments are shown.` : "";
+    omitted.textContent =
+      total > status.moves.length
+        ? `The first ${formatNumber(status.moves.length)} of ${formatNumber(total)} reassignments are shown.`
+        : "";
     pauseButton.textContent = status.paused ? "Resume…" : "Pause…";
     cancelButton.disabled = status.moves.every(isOfDrain);
     if (!isFirst) return;
-    setHeader({ command: "barnabas cluster balance --watch", actions: session.writable && [pauseButton, h("button", { class: "primary", onclick: () => openReassignDialog(reload) }, "Reassign partitions…")] });
-    render(body, summary,
-      section("Reassignments", { command: "barnabas cluster reassign", actions: session.writable && cancelButton }, moves.element, omitted),
-      section("Drains", {}, drains.element));
+    setHeader({
+      command: "barnabas cluster balance --watch",
+      actions: session.writable && [
+        pauseButton,
+        h("button", { class: "primary", onclick: () => openReassignDialog(reload) }, "Reassign partitions…"),
+      ],
+    });
+    render(
+      body,
+      summary,
+      section(
+        "Reassignments",
+        { command: "barnabas cluster reassign", actions: session.writable && cancelButton },
+        moves.element,
+        omitted,
+      ),
+      section("Drains", {}, drains.element),
+    );
   };
   await poll(REFRESH_INTERVAL_MS, signal, onError, refresh);
 }

@@ -22,7 +22,11 @@ const EXPORT_BYTES_MAX = 256 << 20;
 const EXPORT_PAGE_RECORDS = 500;
 
 /** @param {URLSearchParams} params */
-export const readQuery = (params) => /** @type {RecordQuery} */ ({ ...Object.fromEntries(["partition", ...FILTERS].map((name) => [name, params.get(name) ?? ""])), from: params.get("from") ?? "end" });
+export const readQuery = (params) =>
+  /** @type {RecordQuery} */ ({
+    ...Object.fromEntries(["partition", ...FILTERS].map((name) => [name, params.get(name) ?? ""])),
+    from: params.get("from") ?? "end",
+  });
 
 /** @param {RecordQuery} query */
 export const hasFilter = (query) => FILTERS.some((name) => query[name]);
@@ -45,8 +49,16 @@ export function consumeCommand(topic, query, count = 50) {
   // A search in the console can scan back to the start of the log, so the equivalent command starts there.
   const newest = hasFilter(query) ? "start" : `-${count}`;
   const start = from === "end" ? newest : isTime ? formatTime(Number(from.slice(1))).replace(" ", "T") : from;
-  return ["barnabas consume", shellQuote(topic), `--from ${shellQuote(start)}`, isTime && isLocalTime() && "--zone local", partition && `--partition ${shellQuote(partition)}`,
-    ...FILTERS.map((name) => query[name] && `--${name} ${shellQuote(query[name])}`)].filter(Boolean).join(" ");
+  return [
+    "barnabas consume",
+    shellQuote(topic),
+    `--from ${shellQuote(start)}`,
+    isTime && isLocalTime() && "--zone local",
+    partition && `--partition ${shellQuote(partition)}`,
+    ...FILTERS.map((name) => query[name] && `--${name} ${shellQuote(query[name])}`),
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 /**
@@ -61,18 +73,33 @@ export function queryControls(query, onChange) {
     positionInput.type = fromSelect.value === "time" ? "datetime-local" : "number";
   };
   /** @type {Choice[]} */
-  const positions = [["end", "Newest"], ["start", "Oldest"], ["offset", "From offset…"], ["time", `From time (${timeZoneName()})…`]];
+  const positions = [
+    ["end", "Newest"],
+    ["start", "Oldest"],
+    ["offset", "From offset…"],
+    ["time", `From time (${timeZoneName()})…`],
+  ];
   const fromSelect = select("Start from", positions, "end", (from) => {
     showPositionInput();
     if (positionInput.hidden) onChange({ from });
     else positionInput.focus();
   });
-  positionInput.addEventListener("change", () => positionInput.value && onChange({ from: fromSelect.value === "time" ? `@${parseTimeInput(positionInput.value)}` : positionInput.value }));
+  positionInput.addEventListener(
+    "change",
+    () =>
+      positionInput.value &&
+      onChange({ from: fromSelect.value === "time" ? `@${parseTimeInput(positionInput.value)}` : positionInput.value }),
+  );
   const showPosition = () => {
     const isTime = query.from.startsWith("@");
     fromSelect.value = isTime ? "time" : /^\d/.test(query.from) ? "offset" : query.from;
     showPositionInput();
-    if (!positionInput.hidden) positionInput.value = isTime ? formatTime(Number(query.from.slice(1))).slice(0, 19).replace(" ", "T") : query.from;
+    if (!positionInput.hidden)
+      positionInput.value = isTime
+        ? formatTime(Number(query.from.slice(1)))
+            .slice(0, 19)
+            .replace(" ", "T")
+        : query.from;
   };
   showPosition();
   /** @type {(name: keyof RecordQuery, label: string, placeholder: string, attributes?: object) => Child} */
@@ -80,10 +107,22 @@ export function queryControls(query, onChange) {
     /** @param {{currentTarget: HTMLInputElement}} event */
     const apply = ({ currentTarget: target }) => target.value !== query[name] && onChange({ [name]: target.value });
     // The button that clears a search field fires "input" but not "change".
-    return h("input", { ...attributes, "aria-label": label, title: label, placeholder, value: query[name], onchange: apply, oninput: (event) => event.currentTarget.value || apply(event) });
+    return h("input", {
+      ...attributes,
+      "aria-label": label,
+      title: label,
+      placeholder,
+      value: query[name],
+      onchange: apply,
+      oninput: (event) => event.currentTarget.value || apply(event),
+    });
   };
   return {
-    position: [fromSelect, positionInput, input("partition", "Partition", "All partitions", { type: "number", min: 0 })],
+    position: [
+      fromSelect,
+      positionInput,
+      input("partition", "Partition", "All partitions", { type: "number", min: 0 }),
+    ],
     filters: [
       input("search", "Search records", "Search key, value and headers"),
       input("key", "Filter by key", "Exact key"),
@@ -111,17 +150,26 @@ async function exportLines(topic, query, count, signal, onProgress) {
   /** @type {Record<string, string>} */
   let params = { from: query.from, partition: query.partition };
   let [bytes, scanned] = [0, 0];
-  for (let isLast = false; !isLast && lines.length < count;) {
+  for (let isLast = false; !isLast && lines.length < count; ) {
     const limit = Math.min(EXPORT_PAGE_RECORDS, count - lines.length);
     const page = await get(`${topicPath(topic)}/records`, { ...params, ...filterParams(query), limit }, signal);
-    if (page.leaderless.length) throw new Error(`The export would be incomplete, because partition ${page.leaderless.join(", ")} has no leader. Select another partition or try again later.`);
+    if (page.leaderless.length)
+      throw new Error(
+        `The export would be incomplete, because partition ${page.leaderless.join(", ")} has no leader. Select another partition or try again later.`,
+      );
     for (const record of isBackward ? page.records.reverse() : page.records) {
       const { partition, offset, timestamp } = record;
-      if (!isRetrievable(record)) throw new Error(`The record at offset ${offset} of partition ${partition} is too large for the web console. Use the command above.`);
+      if (!isRetrievable(record))
+        throw new Error(
+          `The record at offset ${offset} of partition ${partition} is too large for the web console. Use the command above.`,
+        );
       signal.throwIfAborted();
       const line = `${JSON.stringify({ topic, partition, offset, timestamp, ...toJsonRecord(await fetchFullRecord(topic, record)) })}\n`;
       bytes += line.length;
-      if (bytes > EXPORT_BYTES_MAX) throw new Error(`The export exceeds ${formatSize(EXPORT_BYTES_MAX)} after ${formatCount(lines.length, "record")}. Export fewer records or use the command above.`);
+      if (bytes > EXPORT_BYTES_MAX)
+        throw new Error(
+          `The export exceeds ${formatSize(EXPORT_BYTES_MAX)} after ${formatCount(lines.length, "record")}. Export fewer records or use the command above.`,
+        );
       lines.push(line);
     }
     scanned += page.scanned;
@@ -143,22 +191,49 @@ export function openExportDialog(topic, query, viewSignal) {
   const progress = h("span", { class: "export-progress", role: "status" });
   const closed = new AbortController();
   const selection = `${isBackward ? "the newest" : "the first"} records${query.from === "start" || isBackward ? "" : " from the selected position"}${hasFilter(query) ? " that match the filters" : ""}`;
-  openFormDialog("Export records", [{ name: "count", label: "Maximum number of records", type: "number", min: 1, max: EXPORT_RECORDS_MAX, value: 1000, required: true }], {
-    description: [`Downloads ${selection}, one JSON object per line. barnabas produce --from-json can import the file.`, progress],
-    submitLabel: "Export",
-    toCommand: ({ count }) => `${consumeCommand(topic, query, count || 1)} -o json ${isBackward ? "| tail " : ""}-n ${count || 1} > ${shellQuote(fileName)}`,
-    onSubmit: async ({ count }) => {
-      const { lines, filterWarning } = await exportLines(topic, query, Number(count), AbortSignal.any([viewSignal, closed.signal]), (text) => { progress.textContent = text; })
-        .finally(() => progress.replaceChildren());
-      const warning = filterWarning ? ` Matches may be missing, because some records could not be decoded: ${filterWarning}` : "";
-      if (lines.length === 0) throw new Error(`There are no records to export.${warning}`);
-      const url = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
-      h("a", { href: url, download: fileName }).click();
-      // The browser reads the data after this function returns.
-      setTimeout(() => URL.revokeObjectURL(url), 60_000);
-      return `Exported ${formatCount(lines.length, "record")} to ${fileName}.${warning}`;
+  openFormDialog(
+    "Export records",
+    [
+      {
+        name: "count",
+        label: "Maximum number of records",
+        type: "number",
+        min: 1,
+        max: EXPORT_RECORDS_MAX,
+        value: 1000,
+        required: true,
+      },
+    ],
+    {
+      description: [
+        `Downloads ${selection}, one JSON object per line. barnabas produce --from-json can import the file.`,
+        progress,
+      ],
+      submitLabel: "Export",
+      toCommand: ({ count }) =>
+        `${consumeCommand(topic, query, count || 1)} -o json ${isBackward ? "| tail " : ""}-n ${count || 1} > ${shellQuote(fileName)}`,
+      onSubmit: async ({ count }) => {
+        const { lines, filterWarning } = await exportLines(
+          topic,
+          query,
+          Number(count),
+          AbortSignal.any([viewSignal, closed.signal]),
+          (text) => {
+            progress.textContent = text;
+          },
+        ).finally(() => progress.replaceChildren());
+        const warning = filterWarning
+          ? ` Matches may be missing, because some records could not be decoded: ${filterWarning}`
+          : "";
+        if (lines.length === 0) throw new Error(`There are no records to export.${warning}`);
+        const url = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
+        h("a", { href: url, download: fileName }).click();
+        // The browser reads the data after this function returns.
+        setTimeout(() => URL.revokeObjectURL(url), 60_000);
+        return `Exported ${formatCount(lines.length, "record")} to ${fileName}.${warning}`;
+      },
+      success: (_, message) => message,
     },
-    success: (_, message) => message,
-  });
+  );
   progress.closest("dialog")?.addEventListener("close", () => closed.abort());
 }

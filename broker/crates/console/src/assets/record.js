@@ -75,7 +75,10 @@ function payloadPreview(payload, pattern) {
   if (payload.text === undefined) return hexDump(fromBase64(payload.base64).subarray(0, 16)).slice(8);
   const index = pattern ? payload.text.search(pattern) : -1;
   const start = index > PREVIEW_MATCH_INDEX_MAX ? index - PREVIEW_CONTEXT_LENGTH : 0;
-  return [start ? [payload.text.slice(0, PREVIEW_CONTEXT_LENGTH), h("span", { class: "muted" }, " … ")] : null, highlight(h("span", {}, payload.text.slice(start, start + PREVIEW_LENGTH)), pattern)];
+  return [
+    start ? [payload.text.slice(0, PREVIEW_CONTEXT_LENGTH), h("span", { class: "muted" }, " … ")] : null,
+    highlight(h("span", {}, payload.text.slice(start, start + PREVIEW_LENGTH)), pattern),
+  ];
 }
 
 /** @param {Uint8Array} raw */
@@ -98,7 +101,8 @@ function formatBytes(raw) {
  */
 function payloadDetails(label, payload, pattern, path) {
   if (payload === null) return h("p", {}, label, " ", h("span", { class: "muted" }, "null"));
-  if (payload.decoded) return payloadDetails(`${label} (decoded with its schema)`, payload.decoded, pattern, path && `${path}.json`);
+  if (payload.decoded)
+    return payloadDetails(`${label} (decoded with its schema)`, payload.decoded, pattern, path && `${path}.json`);
   const content = h("pre", {});
   /** @param {Uint8Array} raw */
   const show = (raw) => {
@@ -113,10 +117,21 @@ function payloadDetails(label, payload, pattern, path) {
   };
   if (payload.truncated && path && payload.size <= AUTO_FETCH_BYTES_MAX) showAll();
   return [
-    h("div", {}, label, " ", h("span", { class: "muted" }, formatSize(payload.size)), " ",
-      payload.truncated && path && payload.size > AUTO_FETCH_BYTES_MAX && payload.size <= DISPLAY_BYTES_MAX ? [h("button", { class: "link", onclick: showAll }, "Show all"), " "] : null,
-      path && payload.size > 0 ? h("a", { href: `api/${path}`, download: "" }, "Download") : null),
-    payload.decode_error ? h("p", { class: "critical" }, `Failed to decode the data with its schema: ${payload.decode_error}`) : null,
+    h(
+      "div",
+      {},
+      label,
+      " ",
+      h("span", { class: "muted" }, formatSize(payload.size)),
+      " ",
+      payload.truncated && path && payload.size > AUTO_FETCH_BYTES_MAX && payload.size <= DISPLAY_BYTES_MAX
+        ? [h("button", { class: "link", onclick: showAll }, "Show all"), " "]
+        : null,
+      path && payload.size > 0 ? h("a", { href: `api/${path}`, download: "" }, "Download") : null,
+    ),
+    payload.decode_error
+      ? h("p", { class: "critical" }, `Failed to decode the data with its schema: ${payload.decode_error}`)
+      : null,
     content,
   ];
 }
@@ -130,7 +145,8 @@ export const isRetrievable = (record) => !record.note && !record.headers.some(([
 /** @param {Uint8Array} bytes */
 function toBase64(bytes) {
   let binary = "";
-  for (let offset = 0; offset < bytes.length; offset += 8192) binary += String.fromCharCode(...bytes.subarray(offset, offset + 8192));
+  for (let offset = 0; offset < bytes.length; offset += 8192)
+    binary += String.fromCharCode(...bytes.subarray(offset, offset + 8192));
   return btoa(binary);
 }
 
@@ -162,7 +178,11 @@ export async function fetchFullRecord(topic, record) {
 export function toJsonRecord({ key, value, headers }) {
   /** @type {(payload: Api.Content | null) => Api.Bytes | null} */
   const content = (payload) => payload && (payload.text ?? { base64: payload.base64 });
-  return { key: content(key), value: content(value), headers: headers.map(([name, payload]) => ({ key: name, value: content(payload) })) };
+  return {
+    key: content(key),
+    value: content(value),
+    headers: headers.map(([name, payload]) => ({ key: name, value: content(payload) })),
+  };
 }
 
 /**
@@ -181,14 +201,21 @@ export const wideRow = (className, ...children) => h("tr", { class: className },
 function detailsRow(topic, record, pattern, produceCopy) {
   const path = recordPath(topic, record);
   const errorMessage = h("p", { class: "error", role: "alert" });
-  const copy = () => fetchFullRecord(topic, record).then(produceCopy, (error) => { errorMessage.textContent = error.message; });
-  return wideRow("details",
+  const copy = () =>
+    fetchFullRecord(topic, record).then(produceCopy, (error) => {
+      errorMessage.textContent = error.message;
+    });
+  return wideRow(
+    "details",
     record.note ? h("p", { class: "critical" }, record.note) : null,
-    record.headers.map(([name, value]) => payloadDetails(["Header ", highlight(h("span", {}, name), pattern)], value, pattern)),
+    record.headers.map(([name, value]) =>
+      payloadDetails(["Header ", highlight(h("span", {}, name), pattern)], value, pattern),
+    ),
     payloadDetails("Key", record.key, pattern, `${path}/key`),
     payloadDetails("Value", record.value, pattern, `${path}/value`),
     produceCopy && isRetrievable(record) ? h("button", { onclick: copy }, "Produce a copy…") : null,
-    errorMessage);
+    errorMessage,
+  );
 }
 
 /**
@@ -197,8 +224,12 @@ function detailsRow(topic, record, pattern, produceCopy) {
  * @param {RegExp | null} pattern
  */
 function matchingHeader(record, pattern) {
-  const text = pattern && record.headers.map(([name, value]) => `${name}=${value?.text ?? ""}`).find((line) => line.search(pattern) >= 0);
-  return text ? h("span", { class: "header-match", title: "Matching header" }, payloadPreview({ text }, pattern)) : null;
+  const text =
+    pattern &&
+    record.headers.map(([name, value]) => `${name}=${value?.text ?? ""}`).find((line) => line.search(pattern) >= 0);
+  return text
+    ? h("span", { class: "header-match", title: "Matching header" }, payloadPreview({ text }, pattern))
+    : null;
 }
 
 /**
@@ -209,13 +240,22 @@ function matchingHeader(record, pattern) {
  * @param {ProduceCopy} produceCopy
  */
 export function recordRow(topic, record, pattern, produceCopy) {
-  const element = h("tr", { class: "record", tabindex: 0, "data-position": `${record.partition}:${record.offset}` },
+  const element = h(
+    "tr",
+    { class: "record", tabindex: 0, "data-position": `${record.partition}:${record.offset}` },
     h("td", { class: "mono" }, formatTime(record.timestamp)),
     h("td", { class: "number" }, record.partition),
     h("td", { class: "number" }, record.offset),
     h("td", { class: "mono" }, payloadPreview(record.key, pattern)),
-    h("td", { class: "mono" }, matchingHeader(record, pattern),
-      record.note && record.value === null ? h("span", { class: "critical" }, record.note) : payloadPreview(record.value, pattern)));
+    h(
+      "td",
+      { class: "mono" },
+      matchingHeader(record, pattern),
+      record.note && record.value === null
+        ? h("span", { class: "critical" }, record.note)
+        : payloadPreview(record.value, pattern),
+    ),
+  );
   const toggleDetails = () => {
     const next = element.nextElementSibling;
     if (next?.classList.contains("details")) next.remove();

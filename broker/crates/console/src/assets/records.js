@@ -6,8 +6,8 @@ import { commandButton, h, render } from "./dom.js";
 import { formatCount, formatNumber, timeZoneName } from "./format.js";
 import { sleep, whenVisible } from "./polling.js";
 import { openProduceDialog } from "./produce.js";
-import { consumeCommand, filterParams, hasFilter, openExportDialog, queryControls, readQuery } from "./record-query.js";
 import { recordRow, searchPattern, wideRow } from "./record.js";
+import { consumeCommand, filterParams, hasFilter, openExportDialog, queryControls, readQuery } from "./record-query.js";
 import { mirrorInUrl } from "./table.js";
 import { topicPath } from "./topic-actions.js";
 
@@ -21,7 +21,13 @@ const SEARCH_RECORDS_MIN = 50;
 // A load without a filter also has a time limit, because large records make requests slow.
 const LOAD_TIME_MAX_MS = 2000;
 
-const columns = () => [[`Timestamp (${timeZoneName()})`], ["Partition", "number"], ["Offset", "number"], ["Key"], ["Value"]];
+const columns = () => [
+  [`Timestamp (${timeZoneName()})`],
+  ["Partition", "number"],
+  ["Offset", "number"],
+  ["Key"],
+  ["Value"],
+];
 
 /** The results of one query. Changing the query stops this object and creates another. */
 class RecordList {
@@ -134,7 +140,11 @@ class RecordList {
       const [startTime, foundBefore] = [performance.now(), this.found];
       for (;;) {
         const isFirst = this.after === null;
-        const params = isFirst ? { from: this.query.from, partition: this.query.partition } : isOlder ? { backward: this.before } : { forward: this.after };
+        const params = isFirst
+          ? { from: this.query.from, partition: this.query.partition }
+          : isOlder
+            ? { backward: this.before }
+            : { forward: this.after };
         const page = await this.#fetchPage(params, signal);
         if (isOlder && this.isTrimmed) return;
         this.#insert(page, isOlder);
@@ -143,7 +153,9 @@ class RecordList {
         this[isOlder ? "hasOlder" : "hasNewer"] = !page.last;
         if (isFirst) onFirstPage?.();
         const found = this.found - foundBefore;
-        const hasEnough = hasFilter(this.query) ? found >= SEARCH_RECORDS_MIN : found >= LOAD_RECORDS_MIN || performance.now() - startTime > LOAD_TIME_MAX_MS;
+        const hasEnough = hasFilter(this.query)
+          ? found >= SEARCH_RECORDS_MIN
+          : found >= LOAD_RECORDS_MIN || performance.now() - startTime > LOAD_TIME_MAX_MS;
         if (page.last || hasEnough) return;
         this.onUpdate();
       }
@@ -155,7 +167,10 @@ class RecordList {
     return this.#run("tailing", async (signal) => {
       for (;;) {
         await whenVisible();
-        const page = await this.#fetchPage({ newest: this.after, partition: this.query.partition, limit: LIVE_RECORDS_MAX }, signal);
+        const page = await this.#fetchPage(
+          { newest: this.after, partition: this.query.partition, limit: LIVE_RECORDS_MAX },
+          signal,
+        );
         this.after = page.after;
         this.skipped += page.skipped;
         if (page.skipped > 0) this.element.prepend(wideRow("gap", `${formatCount(page.skipped, "record")} skipped`));
@@ -172,15 +187,24 @@ class RecordList {
   }
 
   get status() {
-    const isPaused = hasFilter(this.query) && this.after !== null && !this.loading && !this.isTrimmed && (this.isNewestFirst ? this.hasOlder : this.hasNewer);
+    const isPaused =
+      hasFilter(this.query) &&
+      this.after !== null &&
+      !this.loading &&
+      !this.isTrimmed &&
+      (this.isNewestFirst ? this.hasOlder : this.hasNewer);
     return [
       this.tailing && "live",
-      hasFilter(this.query) && this.after !== null && `${formatCount(this.found, "record")} found, ${formatNumber(this.scanned)} scanned`,
+      hasFilter(this.query) &&
+        this.after !== null &&
+        `${formatCount(this.found, "record")} found, ${formatNumber(this.scanned)} scanned`,
       isPaused && `click ${this.isNewestFirst ? "Older" : "Newer"} to continue the search`,
       this.skipped > 0 && `${formatNumber(this.skipped)} skipped`,
       this.isTrimmed && `the newest ${formatNumber(LIVE_ROWS_MAX)} are listed`,
       this.loading && (hasFilter(this.query) ? "searching…" : "loading…"),
-    ].filter(Boolean).join(" · ");
+    ]
+      .filter(Boolean)
+      .join(" · ");
   }
 
   /** Returns the [tone, text] pairs that explain why records may be missing. */
@@ -188,9 +212,19 @@ class RecordList {
     /** @type {([Tone, string] | Falsy)[]} */
     const warnings = [
       this.error && ["critical", this.error.message],
-      this.leaderless.length > 0 && ["warning", `Records from partitions without a leader are not shown: ${this.leaderless.join(", ")}`],
-      this.skipped > 0 && hasFilter(this.query) && ["warning", `The live search fell behind and skipped ${formatCount(this.skipped, "record")}, so matches may be missing. The command below reads every record.`],
-      this.filterWarning && ["warning", `Some records could not be decoded and were searched as raw bytes, so matches may be missing: ${this.filterWarning}`],
+      this.leaderless.length > 0 && [
+        "warning",
+        `Records from partitions without a leader are not shown: ${this.leaderless.join(", ")}`,
+      ],
+      this.skipped > 0 &&
+        hasFilter(this.query) && [
+          "warning",
+          `The live search fell behind and skipped ${formatCount(this.skipped, "record")}, so matches may be missing. The command below reads every record.`,
+        ],
+      this.filterWarning && [
+        "warning",
+        `Some records could not be decoded and were searched as raw bytes, so matches may be missing: ${this.filterWarning}`,
+      ],
     ];
     return warnings.filter(Boolean);
   }
@@ -213,7 +247,11 @@ export async function recordsTab({ container, session, signal, query: params, on
     status.textContent = list.status;
     // Screen readers announce an alert again whenever it is replaced.
     const latest = JSON.stringify(list.warnings);
-    if (latest !== shownWarnings) render(warnings, list.warnings.map(([tone, text]) => notice(tone, text)));
+    if (latest !== shownWarnings)
+      render(
+        warnings,
+        list.warnings.map(([tone, text]) => notice(tone, text)),
+      );
     shownWarnings = latest;
     const isReady = list.after !== null && !list.loading;
     olderButton.disabled = !isReady || !list.hasOlder || list.isTrimmed;
@@ -235,7 +273,11 @@ export async function recordsTab({ container, session, signal, query: params, on
     list?.stop("loading");
     list?.stop("tailing");
     list?.element.remove();
-    list = new RecordList(topic, { ...query }, { signal, produceCopy: session.writable ? produce : null, onUpdate: showState });
+    list = new RecordList(
+      topic,
+      { ...query },
+      { signal, produceCopy: session.writable ? produce : null, onUpdate: showState },
+    );
     table.append(list.element);
     return list.load(list.isNewestFirst, () => isLive && list.tail());
   };
@@ -256,28 +298,55 @@ export async function recordsTab({ container, session, signal, query: params, on
     showState();
   };
   /** @param {FullRecord | null} template */
-  const produce = (template) => openProduceDialog(topic, template, () => {
-    onChange();
-    if (!isLive && list.after !== null) list.load(false);
-  });
+  const produce = (template) =>
+    openProduceDialog(topic, template, () => {
+      onChange();
+      if (!isLive && list.after !== null) list.load(false);
+    });
 
   const controls = queryControls(query, applyQuery);
-  const [status, command, warnings] = [h("span", { class: "muted", role: "status" }), h("div", { class: "records-command" }), h("div", {})];
+  const [status, command, warnings] = [
+    h("span", { class: "muted", role: "status" }),
+    h("div", { class: "records-command" }),
+    h("div", {}),
+  ];
   const liveButton = h("button", { onclick: toggleLive }, "Live");
   const stopButton = h("button", { class: "link", onclick: stopSearch }, "Stop");
   const olderButton = h("button", { onclick: () => list.load(true) }, "Older");
   const newerButton = h("button", { onclick: () => list.load(false) }, "Newer");
-  const table = h("table", {}, h("thead", {}, h("tr", {}, columns().map(([label, className]) => h("th", { class: className }, label)))));
+  const table = h(
+    "table",
+    {},
+    h(
+      "thead",
+      {},
+      h(
+        "tr",
+        {},
+        columns().map(([label, className]) => h("th", { class: className }, label)),
+      ),
+    ),
+  );
   const emptyMessage = h("div", { class: "empty" }, "No records found.");
-  render(container,
-    h("div", { class: "toolbar records-toolbar" }, controls.position, liveButton,
-      h("div", { class: "header-actions" },
+  render(
+    container,
+    h(
+      "div",
+      { class: "toolbar records-toolbar" },
+      controls.position,
+      liveButton,
+      h(
+        "div",
+        { class: "header-actions" },
         h("button", { onclick: () => openExportDialog(topic, { ...query }, signal) }, "Export…"),
-        session.writable ? h("button", { class: "primary", onclick: () => produce(null) }, "Produce…") : null)),
+        session.writable ? h("button", { class: "primary", onclick: () => produce(null) }, "Produce…") : null,
+      ),
+    ),
     h("div", { class: "toolbar records-filters" }, controls.filters),
     warnings,
     h("div", { class: "toolbar records-status" }, status, stopButton, command),
     h("div", { class: "panel table records" }, table, emptyMessage),
-    h("div", { class: "pager" }, olderButton, newerButton));
+    h("div", { class: "pager" }, olderButton, newerButton),
+  );
   await applyQuery({});
 }

@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { badge, emptyState, notice, section, statTile, tiles } from "./components.js";
 import { h, render, shellOperand } from "./dom.js";
-import { NO_VALUE, formatCount, formatMillis, formatNumber, formatTime, timeZoneName } from "./format.js";
+import { formatCount, formatMillis, formatNumber, formatTime, NO_VALUE, timeZoneName } from "./format.js";
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { dataTable } from "./table.js";
@@ -29,7 +29,11 @@ function keyCell({ key, is_key_truncated }) {
 /** @type {Column<Api.Backlog & {partition: number}>[]} */
 const PARTITION_COLUMNS = [
   { key: "partition", label: "Partition" },
-  { key: "error", label: "Delivery", cell: ({ error }) => (error ? badge("blocked", "critical", error) : badge("ok", "ok")) },
+  {
+    key: "error",
+    label: "Delivery",
+    cell: ({ error }) => (error ? badge("blocked", "critical", error) : badge("ok", "ok")),
+  },
   { key: "pending", label: "Pending", number: true, cell: pendingCount },
   { key: "next_delivery_ms", label: "Next delivery", optional: true, cell: nextDelivery },
   { key: "lateness_ms", label: "Lateness", number: true, cell: lateness },
@@ -40,18 +44,41 @@ const RECORD_COLUMNS = [
   { key: "delivery_ms", label: "Delivery time", cell: (record) => formatTime(record.delivery_ms) },
   { key: "partition", label: "Partition" },
   { key: "offset", label: "Offset", number: true },
-  { key: "key", label: "Key", wrap: true, value: ({ key }) => (key === null || typeof key === "string" ? key : key.base64), cell: keyCell },
+  {
+    key: "key",
+    label: "Key",
+    wrap: true,
+    value: ({ key }) => (key === null || typeof key === "string" ? key : key.base64),
+    cell: keyCell,
+  },
 ];
 
 /** @param {Api.Schedule} status */
 function summary(status) {
-  const { target, error, partition_count: count, target_partition_count: targetCount, unavailable_partitions: unavailable } = status;
+  const {
+    target,
+    error,
+    partition_count: count,
+    target_partition_count: targetCount,
+    unavailable_partitions: unavailable,
+  } = status;
   const [date, time] = nextDelivery(status).split(" ");
   return [
     targetCount === null
       ? notice("critical", `The target ${target} does not exist, so no record is delivered.`)
-      : [error && notice("critical", `Delivery is blocked: ${error}`), targetCount !== count && notice("warning", `This topic has ${formatCount(count, "partition")}, but its target has ${targetCount}. Add partitions to the smaller topic.`)],
-    unavailable.length > 0 && notice("warning", `The figures omit ${formatCount(unavailable.length, "partition")} whose leader is offline, unreachable or still loading.`),
+      : [
+          error && notice("critical", `Delivery is blocked: ${error}`),
+          targetCount !== count &&
+            notice(
+              "warning",
+              `This topic has ${formatCount(count, "partition")}, but its target has ${targetCount}. Add partitions to the smaller topic.`,
+            ),
+        ],
+    unavailable.length > 0 &&
+      notice(
+        "warning",
+        `The figures omit ${formatCount(unavailable.length, "partition")} whose leader is offline, unreachable or still loading.`,
+      ),
     tiles(
       statTile("Target", target, targetCount === null ? {} : { href: topicUrl(target) }),
       statTile("Pending records", pendingCount(status)),
@@ -67,11 +94,18 @@ function summary(status) {
  */
 export async function scheduleTab({ container, signal, onError }, name) {
   const [top, next] = [h("div", {}), h("div", {})];
-  const partitions = dataTable({ columns: PARTITION_COLUMNS, sort: "partition", empty: "No leader has reported a partition." });
+  const partitions = dataTable({
+    columns: PARTITION_COLUMNS,
+    sort: "partition",
+    empty: "No leader has reported a partition.",
+  });
   const records = dataTable({ columns: RECORD_COLUMNS, sort: "delivery_ms", empty: "No record is pending." });
-  const tables = h("div", { hidden: true },
+  const tables = h(
+    "div",
+    { hidden: true },
     section("Next records", { command: `barnabas schedule pending ${shellOperand(name)}` }, next, records.element),
-    section("Partitions", { command: "barnabas schedule list" }, partitions.element));
+    section("Partitions", { command: "barnabas schedule list" }, partitions.element),
+  );
   render(container, top, tables);
   await poll(REFRESH_INTERVAL_MS, signal, onError, async () => {
     const status = await get(`${topicPath(name)}/schedule`, {}, signal);
@@ -80,8 +114,14 @@ export async function scheduleTab({ container, signal, onError }, name) {
     render(top, summary(status));
     partitions.setRows(status.partitions);
     // The user may be allowed to describe a topic but not to read it.
-    const pending = await get(`${topicPath(name)}/schedule/pending`, {}, signal).catch((error) => (error.status === 403 ? null : Promise.reject(error)));
-    render(next, pending === null && notice("warning", "The pending records are hidden, because you do not have the Read permission on this topic."));
+    const pending = await get(`${topicPath(name)}/schedule/pending`, {}, signal).catch((error) =>
+      error.status === 403 ? null : Promise.reject(error),
+    );
+    render(
+      next,
+      pending === null &&
+        notice("warning", "The pending records are hidden, because you do not have the Read permission on this topic."),
+    );
     records.element.hidden = pending === null;
     records.setRows(pending?.records ?? []);
   });

@@ -13,15 +13,21 @@ export function openSearchDialog(pages) {
   const search = async () => {
     const requestId = ++latestRequestId;
     const text = field.value.trim();
-    const matchingPages = pages.filter(([name]) => name.toLowerCase().includes(text.toLowerCase())).map(([name, link]) => [name, "", link]);
+    const matchingPages = pages
+      .filter(([name]) => name.toLowerCase().includes(text.toLowerCase()))
+      .map(([name, link]) => [name, "", link]);
     /** @param {Api.Get["search"]} response */
     const renderResults = (response) => {
       const resources = [
         ...response.topics.map((name) => [name, "topic", topicUrl(name, "records")]),
         ...response.groups.map((name) => [name, "group", groupUrl(name)]),
       ];
-      render(list, (text ? [...resources, ...matchingPages] : [...matchingPages, ...resources]).map(([name, kind, link]) =>
-        h("li", {}, h("a", { href: link, onclick: () => dialog.close() }, name, h("span", { class: "muted" }, kind)))));
+      render(
+        list,
+        (text ? [...resources, ...matchingPages] : [...matchingPages, ...resources]).map(([name, kind, link]) =>
+          h("li", {}, h("a", { href: link, onclick: () => dialog.close() }, name, h("span", { class: "muted" }, kind))),
+        ),
+      );
     };
     // Pages are listed even before the response arrives, and if the request fails.
     const emptyResponse = { topics: [], groups: [] };
@@ -29,7 +35,14 @@ export function openSearchDialog(pages) {
     const response = await get("search", { text }, controller.signal).catch(() => emptyResponse);
     if (requestId === latestRequestId && !controller.signal.aborted) renderResults(response);
   };
-  const field = h("input", { type: "text", placeholder: "Topic, group or page", "aria-label": "Search", autocomplete: "off", autofocus: true, oninput: search });
+  const field = h("input", {
+    type: "text",
+    placeholder: "Topic, group or page",
+    "aria-label": "Search",
+    autocomplete: "off",
+    autofocus: true,
+    oninput: search,
+  });
   /** @param {KeyboardEvent} event */
   const onKeyDown = (event) => {
     const links = [...list.querySelectorAll("a")];

@@ -6,7 +6,12 @@ import { tabbedView } from "./tabbed.js";
 import { usersTab } from "./users.js";
 
 /** @type {Tab[]} */
-const TABS = [["users", "Users", usersTab], ["acls", "ACLs", aclsTab], ["quotas", "Quotas", quotasTab], ["check", "Permission check", permissionCheckTab]];
+const TABS = [
+  ["users", "Users", usersTab],
+  ["acls", "ACLs", aclsTab],
+  ["quotas", "Quotas", quotasTab],
+  ["check", "Permission check", permissionCheckTab],
+];
 
 /**
  * @param {ViewContext} context

@@ -3,7 +3,10 @@
 import { shellQuote } from "./dom.js";
 
 /** The attributes of a text field that holds comma-separated numbers. */
-export const NUMBER_LIST = { pattern: "\\s*\\d{1,9}(\\s*,\\s*\\d{1,9})*\\s*", title: "Numbers separated by commas, such as 1,2" };
+export const NUMBER_LIST = {
+  pattern: "\\s*\\d{1,9}(\\s*,\\s*\\d{1,9})*\\s*",
+  title: "Numbers separated by commas, such as 1,2",
+};
 
 /** @param {string} text */
 export const parseNumbers = (text) => (text.match(/\d+/g) ?? []).map(Number);
@@ -15,14 +18,25 @@ export const parseNumbers = (text) => (text.match(/\d+/g) ?? []).map(Number);
  */
 export const selectionFields = (topic, partitions = "") => [
   { name: "topic", label: "Topic", half: true, ...topic },
-  { name: "partitions", label: "Partitions", half: true, value: partitions, placeholder: "All, or a list such as 0,3", ...NUMBER_LIST, when: (values) => values.topic !== "" },
+  {
+    name: "partitions",
+    label: "Partitions",
+    half: true,
+    value: partitions,
+    placeholder: "All, or a list such as 0,3",
+    ...NUMBER_LIST,
+    when: (values) => values.topic !== "",
+  },
 ];
 
 /**
  * Returns the selection as fields of an API request.
  * @param {FormValues} values
  */
-export const selectionRequest = ({ topic, partitions }) => ({ topic: topic.trim() || null, partitions: parseNumbers(partitions) });
+export const selectionRequest = ({ topic, partitions }) => ({
+  topic: topic.trim() || null,
+  partitions: parseNumbers(partitions),
+});
 
 /**
  * Returns the selection as a CLI argument, or an empty string if no topic is selected.

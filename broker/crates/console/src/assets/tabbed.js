@@ -35,6 +35,14 @@ export async function tabbedView(context, title, baseUrl, entries, activeId = en
     render(body, permissionNotice(error));
   };
   setHeader({});
-  render(context.main, header, tabs(entries.map(([id, label], index) => [id, label, index === 0 ? baseUrl : `${baseUrl}/${id}`]), activeId), body);
+  render(
+    context.main,
+    header,
+    tabs(
+      entries.map(([id, label], index) => [id, label, index === 0 ? baseUrl : `${baseUrl}/${id}`]),
+      activeId,
+    ),
+    body,
+  );
   await entry[2]({ ...context, body, setHeader, onError }).catch(onError);
 }

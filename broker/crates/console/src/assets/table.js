@@ -1,7 +1,7 @@
 // Sortable, searchable and paginated tables. Only the current page is in the DOM.
 
 import { h, render } from "./dom.js";
-import { NO_VALUE, formatCount, formatNumber } from "./format.js";
+import { formatCount, formatNumber, NO_VALUE } from "./format.js";
 
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -10,7 +10,9 @@ const collator = new Intl.Collator("en", { numeric: true });
  * @param {ColumnOptions<Row>} column
  * @param {Row} row
  */
-const cellValue = (column, row) => (column.value ? column.value(row) : /** @type {Record<string, string | number | null>} */ (row)[column.key ?? ""]) ?? null;
+const cellValue = (column, row) =>
+  (column.value ? column.value(row) : /** @type {Record<string, string | number | null>} */ (row)[column.key ?? ""]) ??
+  null;
 
 /**
  * @template Row
@@ -20,11 +22,12 @@ const cellValue = (column, row) => (column.value ? column.value(row) : /** @type
 function cellContent(column, row) {
   if (column.cell) return column.cell(row);
   const value = cellValue(column, row);
-  return typeof value === "number" && column.number ? formatNumber(value) : value ?? NO_VALUE;
+  return typeof value === "number" && column.number ? formatNumber(value) : (value ?? NO_VALUE);
 }
 
 /** @param {ColumnOptions<never>} column */
-const columnClass = (column) => /** @type {const} */ (["number", "optional", "wrap"]).filter((name) => column[name]).join(" ") || null;
+const columnClass = (column) =>
+  /** @type {const} */ (["number", "optional", "wrap"]).filter((name) => column[name]).join(" ") || null;
 
 /**
  * Replaces query parameters in the URL fragment without navigating. Empty values are removed.
@@ -46,12 +49,24 @@ export function mirrorInUrl(values) {
  * @param {(changes: Partial<TableState>) => void} update
  */
 function headerCell(column, state, update) {
-  if (column.sortable === false || !column.key || !column.label) return h("th", { class: columnClass(column) }, column.label);
+  if (column.sortable === false || !column.key || !column.label)
+    return h("th", { class: columnClass(column) }, column.label);
   const [ascending, descending] = [column.key, `-${column.key}`];
   const [first, second] = column.number ? [descending, ascending] : [ascending, descending];
   const order = state.sort === ascending ? "ascending" : state.sort === descending ? "descending" : null;
-  return h("th", { class: columnClass(column), "aria-sort": order },
-    h("button", { type: "button", "data-focus": column.key, onclick: () => update({ sort: state.sort === first ? second : first }) }, column.label));
+  return h(
+    "th",
+    { class: columnClass(column), "aria-sort": order },
+    h(
+      "button",
+      {
+        type: "button",
+        "data-focus": column.key,
+        onclick: () => update({ sort: state.sort === first ? second : first }),
+      },
+      column.label,
+    ),
+  );
 }
 
 /**
@@ -68,11 +83,19 @@ function pager(from, count, matching, pageSize, update) {
    * @param {number} target
    * @param {boolean} disabled
    */
-  const button = (label, target, disabled) => h("button", { type: "button", "data-focus": label, disabled, onclick: () => update({ from: target }) }, label);
-  return h("div", { class: "pager" },
-    h("span", { class: "muted" }, `${formatNumber(from + 1)} to ${formatNumber(from + count)} of ${formatNumber(matching)}`),
+  const button = (label, target, disabled) =>
+    h("button", { type: "button", "data-focus": label, disabled, onclick: () => update({ from: target }) }, label);
+  return h(
+    "div",
+    { class: "pager" },
+    h(
+      "span",
+      { class: "muted" },
+      `${formatNumber(from + 1)} to ${formatNumber(from + count)} of ${formatNumber(matching)}`,
+    ),
     button("Previous", Math.max(0, from - pageSize), from === 0),
-    button("Next", from + count, from + count >= matching));
+    button("Next", from + count, from + count >= matching),
+  );
 }
 
 /**
@@ -86,28 +109,77 @@ function pager(from, count, matching, pageSize, update) {
 export function tableFrame({ columns, search, toolbar, empty = "No entries.", noun }, state, update) {
   const count = h("span", { class: "muted count" });
   const body = h("div", {}, h("div", { class: "panel loading" }, "Loading…"));
-  const searchField = search && h("input", {
-    type: "search", placeholder: search, "aria-label": search, value: state.search, oninput: (event) => update({ search: event.currentTarget.value }),
-  });
+  const searchField =
+    search &&
+    h("input", {
+      type: "search",
+      placeholder: search,
+      "aria-label": search,
+      value: state.search,
+      oninput: (event) => update({ search: event.currentTarget.value }),
+    });
   /**
    * @param {Row[]} rows
    * @param {Api.Counts & {pageSize: number}} counts
    */
   const show = (rows, { matching, total, pageSize }) => {
-    if (noun) count.textContent = matching === total ? formatCount(total, noun) : `${formatNumber(matching)} of ${formatCount(total, noun)}`;
-    if (matching === 0) return render(body, h("div", { class: "panel empty" }, total === 0 ? empty : "No entries match the search and filters."));
+    if (noun)
+      count.textContent =
+        matching === total ? formatCount(total, noun) : `${formatNumber(matching)} of ${formatCount(total, noun)}`;
+    if (matching === 0)
+      return render(
+        body,
+        h("div", { class: "panel empty" }, total === 0 ? empty : "No entries match the search and filters."),
+      );
     // A refresh replaces the table, which must not move the keyboard focus or the horizontal scroll position.
-    const focused = body.contains(document.activeElement) ? document.activeElement?.getAttribute("data-focus") : undefined;
+    const focused = body.contains(document.activeElement)
+      ? document.activeElement?.getAttribute("data-focus")
+      : undefined;
     const { scrollLeft } = body.children[0];
-    render(body,
-      h("div", { class: "panel table" }, h("table", {},
-        h("thead", {}, h("tr", {}, columns.map((column) => headerCell(column, state, update)))),
-        h("tbody", {}, rows.map((row) => h("tr", {}, columns.map((column) => h("td", { class: columnClass(column) }, cellContent(column, row)))))))),
-      pager(state.from, rows.length, matching, pageSize, update));
+    render(
+      body,
+      h(
+        "div",
+        { class: "panel table" },
+        h(
+          "table",
+          {},
+          h(
+            "thead",
+            {},
+            h(
+              "tr",
+              {},
+              columns.map((column) => headerCell(column, state, update)),
+            ),
+          ),
+          h(
+            "tbody",
+            {},
+            rows.map((row) =>
+              h(
+                "tr",
+                {},
+                columns.map((column) => h("td", { class: columnClass(column) }, cellContent(column, row))),
+              ),
+            ),
+          ),
+        ),
+      ),
+      pager(state.from, rows.length, matching, pageSize, update),
+    );
     if (scrollLeft) body.children[0].scrollLeft = scrollLeft;
-    if (focused) [...body.querySelectorAll("button")].find((button) => button.dataset.focus === focused)?.focus({ preventScroll: true });
+    if (focused)
+      [...body.querySelectorAll("button")]
+        .find((button) => button.dataset.focus === focused)
+        ?.focus({ preventScroll: true });
   };
-  const element = h("div", { class: "data-table" }, search || toolbar ? h("div", { class: "toolbar" }, searchField || null, toolbar, count) : null, body);
+  const element = h(
+    "div",
+    { class: "data-table" },
+    search || toolbar ? h("div", { class: "toolbar" }, searchField || null, toolbar, count) : null,
+    body,
+  );
   return { element, show };
 }
 
@@ -127,7 +199,10 @@ function sortRows(rows, columns, sort) {
     if (a === null || b === null) return Number(a === null) - Number(b === null);
     return direction * (typeof a === "string" ? collator.compare(a, String(b)) : a - Number(b));
   };
-  return rows.map((row) => ({ value: cellValue(column, row), row })).sort(compare).map(({ row }) => row);
+  return rows
+    .map((row) => ({ value: cellValue(column, row), row }))
+    .sort(compare)
+    .map(({ row }) => row);
 }
 
 /**
@@ -150,7 +225,11 @@ export function dataTable(options) {
     const text = state.search.trim().toLowerCase();
     const matches = text ? sorted.filter((row) => searchText(row).toLowerCase().includes(text)) : sorted;
     if (state.from >= matches.length) state.from = 0;
-    frame.show(matches.slice(state.from, state.from + pageSize), { matching: matches.length, total: rows.length, pageSize });
+    frame.show(matches.slice(state.from, state.from + pageSize), {
+      matching: matches.length,
+      total: rows.length,
+      pageSize,
+    });
   };
   const frame = tableFrame(options, state, (changes) => {
     Object.assign(state, { from: 0 }, changes);

@@ -28,13 +28,22 @@ const USAGE_COLUMNS = [
 const BROKER_COLUMNS = [{ key: "id", label: "Broker" }, ...USAGE_COLUMNS];
 
 /** @type {Column<Api.TierUsage & {name: string}>[]} */
-const TOPIC_COLUMNS = [{ key: "name", label: "Topic", wrap: true, cell: ({ name }) => h("a", { href: topicUrl(name) }, name) }, ...USAGE_COLUMNS];
+const TOPIC_COLUMNS = [
+  { key: "name", label: "Topic", wrap: true, cell: ({ name }) => h("a", { href: topicUrl(name) }, name) },
+  ...USAGE_COLUMNS,
+];
 
 /** @param {Api.TierBroker} broker */
 function brokerNotice({ id, suspended, overdue_backup: overdue, failing_partitions: failing, last_error: error }) {
   if (suspended) return notice("critical", `Broker ${id} does not upload: ${suspended}`);
   if (overdue) return notice("critical", `A restore may lack recent changes: on broker ${id}, ${overdue}`);
-  return error && notice(failing > 0 ? "critical" : "warning", `Last error on broker ${id}, at ${formatTime(error.time_ms)}: ${error.message}`);
+  return (
+    error &&
+    notice(
+      failing > 0 ? "critical" : "warning",
+      `Last error on broker ${id}, at ${formatTime(error.time_ms)}: ${error.message}`,
+    )
+  );
 }
 
 /** @param {Api.TierStatus} status */
@@ -43,11 +52,16 @@ function summary(status) {
   return [
     tiles(
       statTile("In bucket", formatSize(status.remote_bytes), { detail: status.brokers[0].url }),
-      statTile("Upload lag", formatSize(status.lag_bytes), { detail: formatCount(status.lag_segments, "sealed segment") }),
-      statTile("Tiered partitions", formatNumber(status.partitions), { detail: formatCount(Object.keys(status.topics).length, "topic") }),
+      statTile("Upload lag", formatSize(status.lag_bytes), {
+        detail: formatCount(status.lag_segments, "sealed segment"),
+      }),
+      statTile("Tiered partitions", formatNumber(status.partitions), {
+        detail: formatCount(Object.keys(status.topics).length, "topic"),
+      }),
     ),
     disabled.length > 0 && notice("critical", `These brokers have no barnabas.tier.url: ${disabled.join(", ")}.`),
-    unreachable.length > 0 && notice("warning", `The figures omit these unreachable brokers: ${unreachable.join(", ")}.`),
+    unreachable.length > 0 &&
+      notice("warning", `The figures omit these unreachable brokers: ${unreachable.join(", ")}.`),
     status.brokers.map(brokerNotice),
   ];
 }
@@ -57,13 +71,25 @@ export async function tieredStorageTab({ body, setHeader, signal, onError }) {
   const top = h("div", {});
   const brokers = dataTable({ columns: BROKER_COLUMNS, sort: "id" });
   const topics = dataTable({ columns: TOPIC_COLUMNS, sort: "name", empty: "No topic has remote.storage.enable=true." });
-  const tables = h("div", { hidden: true }, section("Brokers", {}, brokers.element), section("Topics", {}, topics.element));
+  const tables = h(
+    "div",
+    { hidden: true },
+    section("Brokers", {}, brokers.element),
+    section("Topics", {}, topics.element),
+  );
   setHeader({ command: "barnabas cluster status" });
   render(body, top, tables);
   await poll(REFRESH_INTERVAL_MS, signal, onError, async () => {
     const { status } = await get("tiered-storage", {}, signal);
     tables.hidden = status === null;
-    render(top, status ? summary(status) : emptyState("Tiered storage is off. Set barnabas.tier.url on all brokers to keep old records in an object store."));
+    render(
+      top,
+      status
+        ? summary(status)
+        : emptyState(
+            "Tiered storage is off. Set barnabas.tier.url on all brokers to keep old records in an object store.",
+          ),
+    );
     brokers.setRows(status?.brokers ?? []);
     topics.setRows(Object.entries(status?.topics ?? {}).map(([name, usage]) => ({ name, ...usage })));
   });

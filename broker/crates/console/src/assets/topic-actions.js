@@ -22,20 +22,39 @@ export const topicPath = (name) => `topics/${encodeURIComponent(name)}`;
 export async function openAddPartitionsDialog(name, signal, onDone) {
   const path = /** @type {const} */ (`${topicPath(name)}/partitions`);
   const current = (await get(path, {}, signal)).length;
-  openFormDialog(`Add partitions to ${name}`, [
-    { name: "count", label: "New number of partitions", type: "number", min: current + 1, value: current + 1, required: true, autofocus: true, hint: `The topic has ${formatCount(current, "partition")}.` },
-  ], {
-    submitLabel: "Add partitions",
-    toCommand: ({ count }) => `barnabas topic alter ${shellQuote(name)} --partitions ${count || "N"}`,
-    preview: async ({ count }) => {
-      await post(path, { count: Number(count), dry_run: true });
-      return h("div", {},
-        h("p", {}, `The topic grows from ${formatNumber(current)} to ${formatCount(Number(count), "partition")}.`),
-        notice("warning", "Partitions cannot be removed later. New records with an existing key may go to another partition than the earlier ones, so consumers can see them out of order."));
+  openFormDialog(
+    `Add partitions to ${name}`,
+    [
+      {
+        name: "count",
+        label: "New number of partitions",
+        type: "number",
+        min: current + 1,
+        value: current + 1,
+        required: true,
+        autofocus: true,
+        hint: `The topic has ${formatCount(current, "partition")}.`,
+      },
+    ],
+    {
+      submitLabel: "Add partitions",
+      toCommand: ({ count }) => `barnabas topic alter ${shellQuote(name)} --partitions ${count || "N"}`,
+      preview: async ({ count }) => {
+        await post(path, { count: Number(count), dry_run: true });
+        return h(
+          "div",
+          {},
+          h("p", {}, `The topic grows from ${formatNumber(current)} to ${formatCount(Number(count), "partition")}.`),
+          notice(
+            "warning",
+            "Partitions cannot be removed later. New records with an existing key may go to another partition than the earlier ones, so consumers can see them out of order.",
+          ),
+        );
+      },
+      onSubmit: ({ count }) => post(path, { count: Number(count) }).then(onDone),
+      success: ({ count }) => `Topic ${name} now has ${formatCount(Number(count), "partition")}.`,
     },
-    onSubmit: ({ count }) => post(path, { count: Number(count) }).then(onDone),
-    success: ({ count }) => `Topic ${name} now has ${formatCount(Number(count), "partition")}.`,
-  });
+  );
 }
 
 /** @param {Api.PlannedDeletion} entry */
@@ -51,37 +70,81 @@ export function openDeleteRecordsDialog(name, signal, onDone) {
   /** @type {Api.PlannedDeletion[]} */
   let plan = [];
   const total = () => plan.reduce((sum, entry) => sum + deletedOffsets(entry), 0);
-  openFormDialog(`Delete records from ${name}`, [
-    { name: "mode", label: "Delete", type: "select", options: [["end", "All records"], ["time", "Records before a time"], ["offset", "Records before an offset"]] },
-    { name: "time", label: `Time (${timeZoneName()})`, type: "datetime-local", step: 1, required: true, when: ({ mode }) => mode === "time" },
-    { name: "offset", label: "First offset to keep", type: "number", min: 0, required: true, when: ({ mode }) => mode === "offset" },
-    { name: "partition", label: "Partition", type: "number", min: 0, placeholder: "All partitions" },
-  ], {
-    submitLabel: "Delete records",
-    danger: true,
-    wide: true,
-    confirmText: name,
-    toCommand: ({ mode, time, offset, partition }) => ["barnabas topic trim", shellQuote(name), `--before ${{ end: "end", time: time || "TIME", offset: offset || "OFFSET" }[mode]}`,
-      mode === "time" && isLocalTime() && "--zone local", partition && `--partition ${partition}`].filter(Boolean).join(" "),
-    preview: async ({ mode, time, offset, partition }) => {
-      const before = { end: "end", time: `@${parseTimeInput(time)}`, offset }[mode];
-      plan = (await get(path, { before, partition }, signal)).filter((entry) => deletedOffsets(entry) > 0);
-      if (plan.length === 0) throw new Error("There are no records to delete before this position.");
-      /** @type {Column<Api.PlannedDeletion>[]} */
-      const columns = [
-        { key: "partition", label: "Partition" },
-        { key: "start_offset", label: "Start offset", number: true, optional: true },
-        { key: "new_start_offset", label: "New start offset", number: true },
-        { key: "deleted", label: "Deleted", number: true, value: deletedOffsets },
-        { key: "kept", label: "Kept", number: true, value: (entry) => entry.end_offset - entry.new_start_offset },
-      ];
-      return h("div", {},
-        notice("warning", `This permanently deletes ${formatCount(total(), "record")} from ${formatCount(plan.length, "partition")}, including any that a group has not consumed yet.`),
-        dataTable({ columns, rows: plan, pageSize: 10 }).element);
+  openFormDialog(
+    `Delete records from ${name}`,
+    [
+      {
+        name: "mode",
+        label: "Delete",
+        type: "select",
+        options: [
+          ["end", "All records"],
+          ["time", "Records before a time"],
+          ["offset", "Records before an offset"],
+        ],
+      },
+      {
+        name: "time",
+        label: `Time (${timeZoneName()})`,
+        type: "datetime-local",
+        step: 1,
+        required: true,
+        when: ({ mode }) => mode === "time",
+      },
+      {
+        name: "offset",
+        label: "First offset to keep",
+        type: "number",
+        min: 0,
+        required: true,
+        when: ({ mode }) => mode === "offset",
+      },
+      { name: "partition", label: "Partition", type: "number", min: 0, placeholder: "All partitions" },
+    ],
+    {
+      submitLabel: "Delete records",
+      danger: true,
+      wide: true,
+      confirmText: name,
+      toCommand: ({ mode, time, offset, partition }) =>
+        [
+          "barnabas topic trim",
+          shellQuote(name),
+          `--before ${{ end: "end", time: time || "TIME", offset: offset || "OFFSET" }[mode]}`,
+          mode === "time" && isLocalTime() && "--zone local",
+          partition && `--partition ${partition}`,
+        ]
+          .filter(Boolean)
+          .join(" "),
+      preview: async ({ mode, time, offset, partition }) => {
+        const before = { end: "end", time: `@${parseTimeInput(time)}`, offset }[mode];
+        plan = (await get(path, { before, partition }, signal)).filter((entry) => deletedOffsets(entry) > 0);
+        if (plan.length === 0) throw new Error("There are no records to delete before this position.");
+        /** @type {Column<Api.PlannedDeletion>[]} */
+        const columns = [
+          { key: "partition", label: "Partition" },
+          { key: "start_offset", label: "Start offset", number: true, optional: true },
+          { key: "new_start_offset", label: "New start offset", number: true },
+          { key: "deleted", label: "Deleted", number: true, value: deletedOffsets },
+          { key: "kept", label: "Kept", number: true, value: (entry) => entry.end_offset - entry.new_start_offset },
+        ];
+        return h(
+          "div",
+          {},
+          notice(
+            "warning",
+            `This permanently deletes ${formatCount(total(), "record")} from ${formatCount(plan.length, "partition")}, including any that a group has not consumed yet.`,
+          ),
+          dataTable({ columns, rows: plan, pageSize: 10 }).element,
+        );
+      },
+      onSubmit: () =>
+        post(path, {
+          offsets: Object.fromEntries(plan.map((entry) => [entry.partition, entry.new_start_offset])),
+        }).then(onDone),
+      success: () => `Deleted ${formatCount(total(), "record")} from ${name}.`,
     },
-    onSubmit: () => post(path, { offsets: Object.fromEntries(plan.map((entry) => [entry.partition, entry.new_start_offset])) }).then(onDone),
-    success: () => `Deleted ${formatCount(total(), "record")} from ${name}.`,
-  });
+  );
 }
 
 /**
@@ -95,14 +158,29 @@ export function openDeleteTopicDialog(name, signal) {
     confirmText: name,
     toCommand: () => `barnabas topic delete ${shellOperand(name)}`,
     preview: async () => {
-      const [topic, consumers] = await Promise.all([get(`${topicPath(name)}/summary`, {}, signal), get(`${topicPath(name)}/consumers`, {}, signal)]);
-      const records = topic.records === null ? "all of its records" : `${topic.partial ? "at least " : ""}${formatCount(topic.records, "record")}`;
+      const [topic, consumers] = await Promise.all([
+        get(`${topicPath(name)}/summary`, {}, signal),
+        get(`${topicPath(name)}/consumers`, {}, signal),
+      ]);
+      const records =
+        topic.records === null
+          ? "all of its records"
+          : `${topic.partial ? "at least " : ""}${formatCount(topic.records, "record")}`;
       const groups = consumers.groups.map(({ group }) => group);
-      const named = groups.length > 10 ? `${groups.slice(0, 10).join(", ")} and ${groups.length - 10} more` : groups.join(", ");
-      return h("div", {},
-        notice("warning", `This permanently deletes ${formatCount(topic.partitions, "partition")} with ${records}${topic.size_bytes === null ? "" : ` (${formatSize(topic.size_bytes)})`}.`),
+      const named =
+        groups.length > 10 ? `${groups.slice(0, 10).join(", ")} and ${groups.length - 10} more` : groups.join(", ");
+      return h(
+        "div",
+        {},
+        notice(
+          "warning",
+          `This permanently deletes ${formatCount(topic.partitions, "partition")} with ${records}${topic.size_bytes === null ? "" : ` (${formatSize(topic.size_bytes)})`}.`,
+        ),
         groups.length ? h("p", {}, `These groups consume the topic: ${named}.`) : null,
-        consumers.unchecked || consumers.failed_brokers.length ? h("p", {}, "Some groups could not be inspected, and they may consume the topic.") : null);
+        consumers.unchecked || consumers.failed_brokers.length
+          ? h("p", {}, "Some groups could not be inspected, and they may consume the topic.")
+          : null,
+      );
     },
     onSubmit: async () => {
       await post(`${topicPath(name)}/delete`);

@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { badge, notice, pageHeader, properties, tabs } from "./components.js";
 import { configsTable } from "./configs.js";
 import { commandButton, h, render, shellOperand, shellQuote } from "./dom.js";
-import { NO_VALUE, formatByteRate, formatCount, formatNumber, formatRate, formatSize } from "./format.js";
+import { formatByteRate, formatCount, formatNumber, formatRate, formatSize, NO_VALUE } from "./format.js";
 import { brokerUrl, groupUrl, topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { recordsTab } from "./records.js";
@@ -20,7 +20,10 @@ const TABS = {
   records: ["Records", recordsTab],
   partitions: ["Partitions", partitionsTab],
   consumers: ["Consumers", consumersTab],
-  configs: ["Configs", (context, name) => configsTable(context, topicPath(name), `--topic ${shellQuote(name)}`, "topic")],
+  configs: [
+    "Configs",
+    (context, name) => configsTable(context, topicPath(name), `--topic ${shellQuote(name)}`, "topic"),
+  ],
   schedule: ["Schedule", scheduleTab],
 };
 
@@ -33,8 +36,10 @@ function retention(topic, configs) {
   const [time, size] = ["retention.ms", "retention.bytes"].map((key) => configs.find(({ name }) => name === key));
   if (!time || !size) return NO_VALUE;
   if (!topic.cleanup_policy?.includes("delete")) return "unlimited";
-  const limits = [time.readable !== "unlimited" && (time.readable ?? `${time.value} ms`),
-    size.readable !== "unlimited" && `${size.readable ?? `${size.value} bytes`} per partition`].filter(Boolean);
+  const limits = [
+    time.readable !== "unlimited" && (time.readable ?? `${time.value} ms`),
+    size.readable !== "unlimited" && `${size.readable ?? `${size.value} bytes`} per partition`,
+  ].filter(Boolean);
   return limits.join(" or ") || "unlimited";
 }
 
@@ -65,7 +70,10 @@ function summaryProperties(topic, configs) {
  */
 function topicTabs(name, activeTab, isScheduleTopic) {
   const shown = Object.entries(TABS).filter(([id]) => isScheduleTopic || id !== "schedule");
-  return tabs(shown.map(([id, [label]]) => [id, label, topicUrl(name, id)]), activeTab);
+  return tabs(
+    shown.map(([id, [label]]) => [id, label, topicUrl(name, id)]),
+    activeTab,
+  );
 }
 
 /**
@@ -82,12 +90,16 @@ export async function topicView(context, name, tabId = "records") {
   const addScheduleTab = async () => {
     if (activeTab === "schedule") return;
     // Status 501 means that a broker runs an older release, which has no schedule topics.
-    const schedule = await get(`${topicPath(name)}/schedule`, {}, signal).catch((error) => (error.status === 501 ? null : Promise.reject(error)));
+    const schedule = await get(`${topicPath(name)}/schedule`, {}, signal).catch((error) =>
+      error.status === 501 ? null : Promise.reject(error),
+    );
     if (schedule) tabBar.replaceWith(topicTabs(name, activeTab, true));
   };
   const refreshSummary = async () => {
     // The user may be allowed to read a topic but not its configs.
-    const readConfigs = get(`${topicPath(name)}/configs`, {}, signal).catch((error) => (error.status === 403 ? [] : Promise.reject(error)));
+    const readConfigs = get(`${topicPath(name)}/configs`, {}, signal).catch((error) =>
+      error.status === 403 ? [] : Promise.reject(error),
+    );
     const [topic, configs] = await Promise.all([get(`${topicPath(name)}/summary`, {}, signal), readConfigs]);
     render(health, healthBadge(topic));
     render(summary, summaryProperties(topic, configs));
@@ -98,25 +110,39 @@ export async function topicView(context, name, tabId = "records") {
     h("button", { onclick: () => openDeleteRecordsDialog(name, signal, reloadView) }, "Delete records"),
     h("button", { class: "danger", onclick: () => openDeleteTopicDialog(name, signal) }, "Delete topic"),
   ];
-  render(main,
+  render(
+    main,
     pageHeader(name, { parent: ["Topics", "#/topics"], badges: health, actions: session.writable ? actions : null }),
     summary,
     tabBar,
-    container);
+    container,
+  );
   const tabContext = { ...context, container, onChange: () => refreshSummary().catch(onError) };
-  await Promise.all([poll(REFRESH_INTERVAL_MS, signal, onError, refreshSummary), addScheduleTab().catch(onError), TABS[activeTab][1](tabContext, name)]);
+  await Promise.all([
+    poll(REFRESH_INTERVAL_MS, signal, onError, refreshSummary),
+    addScheduleTab().catch(onError),
+    TABS[activeTab][1](tabContext, name),
+  ]);
 }
 
 /** @param {Api.Partition} partition */
 function leaderCell({ leader, end_offset }) {
   if (leader === null) return badge("offline", "critical", "The partition has no leader.");
-  return [h("a", { href: brokerUrl(leader) }, leader), end_offset === null ? [" ", badge("unavailable", "critical", "The leader did not return the offsets of this partition.")] : null];
+  return [
+    h("a", { href: brokerUrl(leader) }, leader),
+    end_offset === null
+      ? [" ", badge("unavailable", "critical", "The leader did not return the offsets of this partition.")]
+      : null,
+  ];
 }
 
 /** @param {Api.Partition} partition */
 function replicasCell({ replicas, in_sync }) {
   const outOfSync = replicas.filter((id) => !in_sync.includes(id));
-  return [replicas.join(", "), outOfSync.length ? [" ", badge(`not in ISR: ${outOfSync.join(", ")}`, "warning")] : null];
+  return [
+    replicas.join(", "),
+    outOfSync.length ? [" ", badge(`not in ISR: ${outOfSync.join(", ")}`, "warning")] : null,
+  ];
 }
 
 /**
@@ -127,12 +153,27 @@ async function partitionsTab({ container, signal, query, onError }, name) {
   /** @type {Table<Api.Partition>} */
   const table = dataTable({
     columns: [
-      { key: "partition", label: "Partition", cell: ({ partition }) => h("a", { href: `${topicUrl(name, "records")}?partition=${partition}` }, partition) },
+      {
+        key: "partition",
+        label: "Partition",
+        cell: ({ partition }) => h("a", { href: `${topicUrl(name, "records")}?partition=${partition}` }, partition),
+      },
       { key: "leader", label: "Leader", cell: leaderCell },
-      { key: "replicas", label: "Replicas", value: (row) => row.in_sync.length - row.replicas.length, cell: replicasCell },
+      {
+        key: "replicas",
+        label: "Replicas",
+        value: (row) => row.in_sync.length - row.replicas.length,
+        cell: replicasCell,
+      },
       { key: "start_offset", label: "Start offset", number: true, optional: true },
       { key: "end_offset", label: "End offset", number: true, optional: true },
-      { key: "records", label: "Records", number: true, value: (row) => (row.start_offset === null || row.end_offset === null ? null : row.end_offset - row.start_offset) },
+      {
+        key: "records",
+        label: "Records",
+        number: true,
+        value: (row) =>
+          row.start_offset === null || row.end_offset === null ? null : row.end_offset - row.start_offset,
+      },
       { key: "size_bytes", label: "Size", number: true, optional: true, cell: (row) => formatSize(row.size_bytes) },
     ],
     sort: "partition",
@@ -141,7 +182,9 @@ async function partitionsTab({ container, signal, query, onError }, name) {
     query,
   });
   render(container, table.element);
-  await poll(REFRESH_INTERVAL_MS, signal, onError, async () => table.setRows(await get(`${topicPath(name)}/partitions`, {}, signal)));
+  await poll(REFRESH_INTERVAL_MS, signal, onError, async () =>
+    table.setRows(await get(`${topicPath(name)}/partitions`, {}, signal)),
+  );
 }
 
 /**
@@ -157,7 +200,12 @@ async function consumersTab({ container, signal, query, onError }, name) {
       { key: "type", label: "Type", optional: true },
       { key: "state", label: "State" },
       { key: "assigned_partitions", label: "Assigned partitions", number: true, optional: true },
-      { key: "lag", label: "Lag", number: true, cell: (group) => formatTotal({ partial: group.leaderless }, group.lag, formatNumber) },
+      {
+        key: "lag",
+        label: "Lag",
+        number: true,
+        cell: (group) => formatTotal({ partial: group.leaderless }, group.lag, formatNumber),
+      },
     ],
     sort: "-lag",
     noun: "group",
@@ -168,8 +216,14 @@ async function consumersTab({ container, signal, query, onError }, name) {
   render(container, warning, table.element);
   await poll(REFRESH_INTERVAL_MS, signal, onError, async () => {
     const { groups, unchecked, failed_brokers: brokers } = await get(`${topicPath(name)}/consumers`, {}, signal);
-    const reasons = [brokers.length && `the groups of broker ${brokers.join(", ")} could not be listed`, unchecked && `${formatCount(unchecked, "group")} could not be inspected`].filter(Boolean);
-    render(warning, reasons.length > 0 && notice("warning", `This list may be incomplete, because ${reasons.join(" and ")}.`));
+    const reasons = [
+      brokers.length && `the groups of broker ${brokers.join(", ")} could not be listed`,
+      unchecked && `${formatCount(unchecked, "group")} could not be inspected`,
+    ].filter(Boolean);
+    render(
+      warning,
+      reasons.length > 0 && notice("warning", `This list may be incomplete, because ${reasons.join(" and ")}.`),
+    );
     table.setRows(groups);
   });
 }

@@ -24,7 +24,8 @@ async function postPassword(path, name, { password, repeated }) {
 /** @param {() => void} onChange */
 function openCreateDialog(onChange) {
   openFormDialog("Create user", [{ name: "name", label: "Username", required: true }, ...PASSWORD_FIELDS], {
-    description: "The user can authenticate with SCRAM-SHA-256 and SCRAM-SHA-512. With an authorizer, the user also needs ACLs.",
+    description:
+      "The user can authenticate with SCRAM-SHA-256 and SCRAM-SHA-512. With an authorizer, the user also needs ACLs.",
     submitLabel: "Create user",
     toCommand: ({ name }) => `barnabas user add ${shellOperand(name.trim() || "NAME")}`,
     onSubmit: (values) => postPassword("users", values.name.trim(), values).then(onChange),
@@ -36,7 +37,8 @@ function openCreateDialog(onChange) {
 function openPasswordDialog({ name }) {
   openFormDialog(`Change the password of ${name}`, PASSWORD_FIELDS, {
     description: "Existing connections stay open. Clients that use the old password fail at their next authentication.",
-    submitLabel: "Change password", danger: true,
+    submitLabel: "Change password",
+    danger: true,
     toCommand: () => `barnabas user password ${shellOperand(name)}`,
     onSubmit: (values) => postPassword("users/password", name, values),
     success: `Changed the password of ${name}.`,
@@ -54,9 +56,15 @@ const mechanisms = ({ credentials }) => credentials.map(({ mechanism }) => mecha
 function openDeleteDialog(user, session, onChange) {
   const { name } = user;
   openFormDialog(`Delete user ${name}`, [], {
-    submitLabel: "Delete user", danger: true, confirmText: name,
+    submitLabel: "Delete user",
+    danger: true,
+    confirmText: name,
     preview: () => [
-      h("p", {}, `The credentials for ${mechanisms(user)} are deleted, the user's connections are closed, and its delegation tokens are revoked. Its ACLs and quotas are kept, and apply to the next user with this name.`),
+      h(
+        "p",
+        {},
+        `The credentials for ${mechanisms(user)} are deleted, the user's connections are closed, and its delegation tokens are revoked. Its ACLs and quotas are kept, and apply to the next user with this name.`,
+      ),
       name === session.user && notice("warning", "You are logged in as this user."),
     ],
     toCommand: () => `barnabas user remove ${shellOperand(name)}`,
@@ -70,16 +78,42 @@ export async function usersTab(context) {
   const { body, session, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
   /** @param {Api.User} user */
-  const actions = (user) => h("span", { class: "row-actions" },
-    h("a", { href: `#/security/acls?search=${encodeURIComponent(`User:${user.name}`)}` }, "ACLs"),
-    session.writable && [
-      h("button", { class: "link", onclick: () => openPasswordDialog(user) }, "Change password…"),
-      h("button", { class: "link critical", onclick: () => openDeleteDialog(user, session, reload) }, "Delete…"),
-    ]);
+  const actions = (user) =>
+    h(
+      "span",
+      { class: "row-actions" },
+      h("a", { href: `#/security/acls?search=${encodeURIComponent(`User:${user.name}`)}` }, "ACLs"),
+      session.writable && [
+        h("button", { class: "link", onclick: () => openPasswordDialog(user) }, "Change password…"),
+        h("button", { class: "link critical", onclick: () => openDeleteDialog(user, session, reload) }, "Delete…"),
+      ],
+    );
   /** @type {Column<Api.User>[]} */
-  const columns = [{ label: "User", wrap: true, value: ({ name }) => name }, { label: "Mechanisms", optional: true, value: mechanisms }, { label: "", number: true, cell: actions }];
-  const list = paginatedList(context, { path: "users", columns, search: "Search users", noun: "user", empty: "No SCRAM users yet." });
-  setHeader({ command: "barnabas user list", actions: session.writable && h("button", { class: "primary", onclick: () => openCreateDialog(reload) }, "Create user…") });
-  render(body, list.element, h("p", { class: "muted" }, "This list contains SCRAM users. Users of SASL/PLAIN, OAuth and client certificates are defined outside the cluster's metadata."));
+  const columns = [
+    { label: "User", wrap: true, value: ({ name }) => name },
+    { label: "Mechanisms", optional: true, value: mechanisms },
+    { label: "", number: true, cell: actions },
+  ];
+  const list = paginatedList(context, {
+    path: "users",
+    columns,
+    search: "Search users",
+    noun: "user",
+    empty: "No SCRAM users yet.",
+  });
+  setHeader({
+    command: "barnabas user list",
+    actions:
+      session.writable && h("button", { class: "primary", onclick: () => openCreateDialog(reload) }, "Create user…"),
+  });
+  render(
+    body,
+    list.element,
+    h(
+      "p",
+      { class: "muted" },
+      "This list contains SCRAM users. Users of SASL/PLAIN, OAuth and client certificates are defined outside the cluster's metadata.",
+    ),
+  );
   await list.load();
 }
