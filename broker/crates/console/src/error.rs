@@ -51,7 +51,9 @@ fn status_for(code: ErrorCode) -> StatusCode {
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed
         | ErrorCode::TransactionalIdAuthorizationFailed => StatusCode::FORBIDDEN,
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::GroupIdNotFound => StatusCode::NOT_FOUND,
+        ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::GroupIdNotFound
+        | ErrorCode::TransactionalIdNotFound => StatusCode::NOT_FOUND,
         code if code.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     }
