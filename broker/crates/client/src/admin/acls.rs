@@ -21,6 +21,7 @@ pub use self::explain::{AccessCheck, AuthorizerState, explain};
 
 /// An ACL with names instead of protocol codes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Acl {
     pub principal: String,
     /// `false` for a deny entry, which overrides any allow entry.

@@ -55,6 +55,7 @@ pub(super) struct CreateRequest {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Resource {
     /// The type, as in [`Acl::resource`].
     resource: String,

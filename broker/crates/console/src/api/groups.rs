@@ -70,7 +70,12 @@ pub(super) struct GroupDetails {
     configs: Option<Vec<DocumentedConfig>>,
 }
 
-/// Unknown fields are rejected, because a misspelled one would widen the reset or skip the dry run.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeleteRequest {
+    group: String,
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResetOffsetsRequest {
@@ -150,7 +155,7 @@ pub(super) async fn describe(
 pub(super) async fn delete(
     Editor(cluster): Editor,
     user: ConsoleUser,
-    Json(GroupQuery { group }): Json<GroupQuery>,
+    Json(DeleteRequest { group }): Json<DeleteRequest>,
 ) -> Result<Json<()>, ApiError> {
     describe_inactive(&user, &group).await?;
     let deleted = groups::delete(&cluster, &group).await;

@@ -24,6 +24,7 @@ pub(super) struct SessionResponse {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct LoginRequest {
     /// Optional when the password is a token.
     #[serde(default)]

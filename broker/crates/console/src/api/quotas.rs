@@ -24,6 +24,7 @@ pub(super) struct QuotaList {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct AlterRequest {
     entity: Entity,
     /// The new values by quota key. `null` removes a quota, and other keys are unchanged.

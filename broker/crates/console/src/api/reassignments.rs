@@ -123,11 +123,13 @@ pub(super) struct CancelRequest {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct CancelDrainRequest {
     broker: i32,
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct PauseRequest {
     paused: bool,
 }

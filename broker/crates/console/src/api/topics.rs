@@ -22,6 +22,7 @@ use crate::HttpState;
 use crate::user::{ConsoleUser, Editor};
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct CreateTopicRequest {
     name: String,
     partitions: Option<i32>,
@@ -32,6 +33,7 @@ struct CreateTopicRequest {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct AddPartitionsRequest {
     /// The new total.
     count: i32,

@@ -34,6 +34,7 @@ pub(super) struct TransactionList {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct AbortRequest {
     transactional_id: String,
     /// Identifies the transaction that the user has confirmed.
@@ -57,6 +58,7 @@ pub(super) struct HangingList {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct AbortHangingRequest {
     topic: String,
     partition: i32,

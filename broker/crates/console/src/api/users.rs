@@ -26,12 +26,14 @@ pub(super) struct UserList {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct PasswordRequest {
     name: String,
     password: String,
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct DeleteRequest {
     name: String,
 }

@@ -37,6 +37,7 @@ pub(super) struct PlannedDeletion {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct DeleteRecordsRequest {
     /// The new start offset of each partition.
     offsets: BTreeMap<i32, u64>,
