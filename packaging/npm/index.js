@@ -9,10 +9,13 @@ const path = require("node:path");
 // Unlike the global functions, these are not replaced by the fake timers of Jest.
 const { clearTimeout, setTimeout } = require("node:timers");
 
+/** @import * as Declared from "./index.js" */
+
 const PLATFORM = `${process.platform}-${process.arch}`;
 const binaryPath = path.join(__dirname, "bin", PLATFORM, "barnabas");
 const STOP_TIMEOUT_MS = 10_000;
 
+/** @type {typeof Declared.startBroker} */
 async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...unknown } = {}) {
   const [unknownOption] = Object.keys(unknown);
   if (unknownOption) throw new TypeError(`Unknown option '${unknownOption}'; use topics, config or timeoutMs`);
@@ -42,7 +45,7 @@ async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...un
     const details = error.code === "ENOENT" ? "The binary needs glibc; use a system such as Debian" : log.read();
     throw new Error(`${error.message}:\n${details}`, { cause: error });
   }
-  child.stdout.destroy();
+  child.stdout?.destroy();
   child.unref();
   return {
     bootstrapServers: ready.bootstrap_servers,
@@ -57,6 +60,10 @@ async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...un
   };
 }
 
+/**
+ * @param {NonNullable<Declared.BrokerOptions["topics"]>} topics
+ * @param {object} config
+ */
 function commandLine(topics, config) {
   if (typeof topics === "string") {
     throw new TypeError(`topics must be an array or an object, not a string; use topics: ["${topics}"]`);
@@ -65,12 +72,14 @@ function commandLine(topics, config) {
   return ["dev", ...specs.map((spec) => `--topic=${spec}`), ...pairs(config).map((pair) => `--override=${pair}`)];
 }
 
+/** @param {[string, number | Declared.TopicOptions]} entry */
 function topicArgument([name, options]) {
   if (typeof options !== "object") return `${name}:${options}`;
   const { partitions, ...config } = options;
   return [name, ...(partitions === undefined ? [] : [partitions]), ...pairs(config)].join(":");
 }
 
+/** @param {object} config */
 function pairs(config) {
   return Object.entries(config).map(([key, value]) => `${key}=${value}`);
 }
@@ -80,6 +89,7 @@ function openLog() {
   const file = path.join(tmpdir(), `barnabas-log-${randomUUID()}`);
   const descriptor = fs.openSync(file, "ax+", 0o600);
   fs.unlinkSync(file);
+  /** @type {string | undefined} */
   let finalText;
   function read() {
     if (finalText !== undefined) return finalText;
@@ -93,7 +103,13 @@ function openLog() {
   return { descriptor, read, close };
 }
 
+/**
+ * @param {import("node:child_process").ChildProcess} child
+ * @param {number} timeoutMs
+ * @returns {Promise<string>}
+ */
 function readReadyLine(child, timeoutMs) {
+  /** @type {NodeJS.Timeout | undefined} */
   let timer;
   return new Promise((resolve, reject) => {
     timer = setTimeout(() => reject(new Error(`Barnabas was not ready within timeoutMs=${timeoutMs}`)), timeoutMs);
@@ -102,7 +118,7 @@ function readReadyLine(child, timeoutMs) {
       reject(new Error(`Barnabas exited with status ${code ?? signal} during startup`));
     });
     let output = "";
-    child.stdout.setEncoding("utf8").on("data", (chunk) => {
+    child.stdout?.setEncoding("utf8").on("data", (chunk) => {
       output += chunk;
       if (output.includes("\n")) resolve(output);
     });
