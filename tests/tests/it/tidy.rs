@@ -93,7 +93,7 @@ fn read(path: &str) -> String {
 }
 
 /// Returns the relative path and the content of every Rust file in the workspace.
-fn sources() -> &'static [(String, String)] {
+pub(crate) fn sources() -> &'static [(String, String)] {
     static SOURCES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
         let mut found = Vec::new();
         for directory in CRATES.iter().filter(|directory| !directory.contains('/')) {

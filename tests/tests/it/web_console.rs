@@ -5,6 +5,7 @@ mod admin;
 mod outage;
 mod overview;
 mod records;
+mod reference;
 mod topics;
 
 use std::io::{Read as _, Write as _};
