@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod javascript;
 mod outage;
 mod overview;
 mod records;
