@@ -18,10 +18,11 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 24] = [
+const CRATES: [&str; 25] = [
     "protocol-codec",
     "storage/crates/fs",
     "storage",
+    "controller/crates/protobuf-build",
     "controller",
     "broker/crates/common",
     "broker/crates/config",

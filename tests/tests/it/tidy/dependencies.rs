@@ -107,6 +107,25 @@ fn every_dependency_is_used() {
     assert_no_offenders("unused dependencies", &offenders);
 }
 
+/// Cargo only warns if a patch no longer applies, and the original `protobuf-build` works on x86-64 Linux.
+#[test]
+fn no_dependency_needs_protoc() {
+    const NEED_PROTOC: [&str; 5] =
+        ["protobuf-build", "protobuf-src", "prost-build", "protoc", "protoc-bin-vendored"];
+    for directory in [".", FUZZ] {
+        let lock_file = read(&format!("{directory}/Cargo.lock"));
+        let external = lock_file.split("[[package]]").filter(|entry| entry.contains("\nsource = "));
+        let names: Vec<_> = external.filter_map(|entry| entry.split('"').nth(1)).collect();
+        assert!(names.contains(&"raft-proto"), "{directory}/Cargo.lock does not list raft-proto");
+        for name in NEED_PROTOC {
+            assert!(
+                !names.contains(&name),
+                "{directory}/Cargo.lock has {name}, which needs protoc: see [patch.crates-io]"
+            );
+        }
+    }
+}
+
 #[test]
 fn unused_and_upward_dependencies_are_found() {
     let manifest = "[dependencies]\nbroker-server.workspace = true\nb = \"1\"\nc = \"1\"\n\n\
