@@ -12,13 +12,12 @@ mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::io::Read as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use broker_security::http_client::agent;
+use broker_security::http_client::{HttpClient, HttpError};
 use broker_security::tls::TlsSetupError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -95,7 +94,7 @@ struct Server {
     /// `Basic ...`, if the address has a user.
     authorization: Option<String>,
     /// The HTTP client, or the error from creating it.
-    agent: Result<ureq::Agent, Arc<TlsSetupError>>,
+    client: Result<HttpClient, Arc<TlsSetupError>>,
 }
 
 /// A parsed schema.
@@ -157,7 +156,8 @@ impl Registry {
         };
         let url = format!("{scheme}://{}", host.trim_end_matches('/'));
         let server = Server {
-            agent: agent(&url, None, REQUEST_TIMEOUT).map_err(Arc::new),
+            client: HttpClient::new(&url, None, REQUEST_TIMEOUT, SCHEMA_TEXT_BYTES_MAX)
+                .map_err(Arc::new),
             url,
             authorization: user.map(|user| format!("Basic {}", BASE64_STANDARD.encode(user))),
         };
@@ -337,23 +337,13 @@ impl Server {
             url: url.clone(),
             reason: error.to_string(),
         };
-        let mut request =
-            self.agent.as_ref().map_err(|error| FetchError::Tls(error.clone()))?.get(&url);
-        if let Some(authorization) = &self.authorization {
-            request = request.header("Authorization", authorization);
-        }
-        let response = match request.call() {
-            Ok(response) => response,
-            Err(ureq::Error::StatusCode(404)) => return Ok(None),
+        let client = self.client.as_ref().map_err(|error| FetchError::Tls(error.clone()))?;
+        let body = match client.get(&url, self.authorization.as_deref()) {
+            Ok(body) => body,
+            Err(HttpError::Status(404)) => return Ok(None),
+            Err(HttpError::TooLarge(_)) => return Err(FetchError::ResponseTooLarge { url }),
             Err(error) => return Err(request_error(&error)),
         };
-        let mut body = Vec::new();
-        let mut reader = response.into_body().into_reader().take(SCHEMA_TEXT_BYTES_MAX as u64 + 1);
-        if reader.read_to_end(&mut body).map_err(|error| request_error(&error))?
-            > SCHEMA_TEXT_BYTES_MAX
-        {
-            return Err(FetchError::ResponseTooLarge { url });
-        }
         serde_json::from_slice(&body).map(Some).map_err(|error| request_error(&error))
     }
 }

@@ -1,32 +1,159 @@
-//! An HTTP client that uses the same crypto provider and trusted CAs as the rest of the broker.
+//! A blocking HTTP client that uses the same crypto provider and trusted CAs as the rest of the broker.
+//!
+//! It wraps `reqwest`, which `object_store` needs anyway. `reqwest::blocking` does not fit, because it must not be
+//! called from an async task, as the CLI does, and because it keeps a thread while it is idle.
 
+#[cfg(test)]
+mod tests;
+
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{env, io, panic, thread};
 
 use broker_config::tls::StoreConfig;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use reqwest::header::{ACCEPT, AUTHORIZATION};
+use reqwest::{Client, NoProxy, Proxy, RequestBuilder};
+use rustls::{ClientConfig, RootCertStore};
 
 use super::tls::{TlsSetupError, trusted_cas};
 
-/// Returns a client for `url` that trusts the CAs in `truststore`, or the system CAs.
+/// The environment variables that can name a proxy, in order of precedence. `NO_PROXY` lists exempt hosts.
+const PROXY_VARIABLES: [&str; 6] =
+    ["ALL_PROXY", "all_proxy", "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
+
+/// A client for infrequent requests, each of which opens its own connection.
 ///
-/// # Errors
-/// The URL uses HTTPS and the CAs cannot be loaded.
-pub fn agent(
-    url: &str,
-    truststore: Option<&StoreConfig>,
+/// It follows up to ten redirects, and does not send credentials to another origin.
+#[derive(Debug)]
+pub struct HttpClient {
+    roots: Arc<RootCertStore>,
     timeout: Duration,
-) -> Result<ureq::Agent, TlsSetupError> {
-    let certificates: Vec<Certificate<'static>> = if url.starts_with("https:") {
-        let roots = trusted_cas(truststore)?;
-        roots.iter().map(|der| Certificate::from_der(der).to_owned()).collect()
-    } else {
-        Vec::new()
-    };
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-        .root_certs(RootCerts::new_with_certs(&certificates))
-        .build();
-    let config = ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(timeout));
-    Ok(ureq::Agent::new_with_config(config.build()))
+    body_bytes_max: usize,
+}
+
+/// The reason why a request returned no body.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpError {
+    #[error("the server returned HTTP status {0}")]
+    Status(u16),
+    #[error("the response exceeds {0} bytes")]
+    TooLarge(usize),
+    #[error("{}", with_causes(.0))]
+    Request(reqwest::Error),
+    #[error(transparent)]
+    Tls(#[from] rustls::Error),
+    #[error("cannot start the request: {0}")]
+    Start(#[from] io::Error),
+}
+
+impl HttpClient {
+    /// Returns a client for `url` that trusts the CAs in `truststore`, or the system CAs. `timeout` covers a whole
+    /// request, from the DNS lookup to the end of the response.
+    ///
+    /// # Errors
+    /// The URL uses HTTPS and the CAs cannot be loaded.
+    pub fn new(
+        url: &str,
+        truststore: Option<&StoreConfig>,
+        timeout: Duration,
+        body_bytes_max: usize,
+    ) -> Result<Self, TlsSetupError> {
+        let mut roots = RootCertStore::empty();
+        if url.starts_with("https:") {
+            roots.add_parsable_certificates(trusted_cas(truststore)?);
+        }
+        Ok(Self { roots: Arc::new(roots), timeout, body_bytes_max })
+    }
+
+    /// Sends a GET request with an optional `Authorization` header, and returns the body of the response.
+    ///
+    /// # Errors
+    /// The request fails or times out, the status is not 2xx, or the body exceeds the limit.
+    pub fn get(&self, url: &str, authorization: Option<&str>) -> Result<Vec<u8>, HttpError> {
+        let mut request = self.client()?.get(url);
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        self.send(request)
+    }
+
+    /// Posts a URL-encoded form, asks for JSON, and returns the body of the response.
+    ///
+    /// # Errors
+    /// The same as for [`Self::get`].
+    pub fn post_form(
+        &self,
+        url: &str,
+        authorization: &str,
+        form: &[(&str, &str)],
+    ) -> Result<Vec<u8>, HttpError> {
+        let request = self.client()?.post(url).header(AUTHORIZATION, authorization);
+        self.send(request.header(ACCEPT, "application/json").form(form))
+    }
+
+    fn client(&self) -> Result<Client, HttpError> {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let tls = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(self.roots.clone())
+            .with_no_client_auth();
+        let mut builder = Client::builder()
+            .tls_backend_preconfigured(tls)
+            .timeout(self.timeout)
+            .referer(false)
+            .user_agent(concat!("barnabas/", env!("CARGO_PKG_VERSION")));
+        if let Some(proxy) =
+            PROXY_VARIABLES.iter().find_map(|name| Proxy::all(env::var(name).ok()?).ok())
+        {
+            builder = builder.proxy(proxy.no_proxy(NoProxy::from_env()));
+        }
+        Ok(builder.build()?)
+    }
+
+    /// Uses a new thread, because the calling thread may already be running a runtime.
+    fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
+        let run = || -> Result<Vec<u8>, HttpError> {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let body = runtime.block_on(self.exchange(request));
+            // Dropping the runtime would wait for a DNS lookup that has exceeded the timeout.
+            runtime.shutdown_background();
+            body
+        };
+        thread::scope(|scope| {
+            let thread =
+                thread::Builder::new().name("http-client".to_owned()).spawn_scoped(scope, run)?;
+            thread.join().unwrap_or_else(|payload| panic::resume_unwind(payload))
+        })
+    }
+
+    async fn exchange(&self, request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
+        let mut response = request.send().await?;
+        if !response.status().is_success() {
+            return Err(HttpError::Status(response.status().as_u16()));
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > self.body_bytes_max {
+                return Err(HttpError::TooLarge(self.body_bytes_max));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(body)
+    }
+}
+
+/// Omits the URL, which the callers add to their messages.
+impl From<reqwest::Error> for HttpError {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Request(error.without_url())
+    }
+}
+
+/// The message of a `reqwest` error names only the failed step, and its sources have the reason.
+fn with_causes(error: &(dyn Error + 'static)) -> String {
+    match error.source() {
+        Some(source) => format!("{error}: {}", with_causes(source)),
+        None => error.to_string(),
+    }
 }

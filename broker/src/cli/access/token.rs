@@ -1,7 +1,6 @@
 //! Fetches and refreshes OAUTHBEARER tokens for the CLI. It reads the Java client's configs, including the legacy
 //! options in `sasl.jaas.config`.
 
-use std::io::Read as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use arc_swap::ArcSwapOption;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::{LoginModules, SaslIdentity, truststore};
-use broker_security::http_client::agent;
+use broker_security::http_client::HttpClient;
 use broker_security::oauth::jwt::Jwt;
 use serde::Deserialize;
 
@@ -21,7 +20,7 @@ use crate::cli::zone::now_ms;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The size limit for a token response, far above any real token.
-const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The fraction of a token's lifetime after which it is refreshed. Connections reauthenticate slightly later.
 const REFRESH_FRACTION: f64 = 0.7;
@@ -46,7 +45,7 @@ enum TokenSource {
 
 struct TokenEndpoint {
     url: String,
-    agent: ureq::Agent,
+    client: HttpClient,
     /// `Basic ...`
     authorization: String,
     scope: Option<String>,
@@ -97,8 +96,13 @@ impl TokenRetriever {
         let secret = needed("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
         let provider = TokenEndpoint {
             url: url.to_owned(),
-            agent: agent(url, truststore(jaas).as_ref(), REQUEST_TIMEOUT)
-                .map_err(|error| error.to_string())?,
+            client: HttpClient::new(
+                url,
+                truststore(jaas).as_ref(),
+                REQUEST_TIMEOUT,
+                RESPONSE_BYTES_MAX,
+            )
+            .map_err(|error| error.to_string())?,
             authorization: format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))),
             scope: either("sasl.oauthbearer.scope", "scope"),
         };
@@ -175,12 +179,10 @@ impl TokenEndpoint {
         };
         let grant = ("grant_type", "client_credentials");
         let scope = self.scope.as_deref().map(|scope| ("scope", scope));
-        let request = self.agent.post(&self.url).header("Authorization", &self.authorization);
-        let builder = request.header("Accept", "application/json");
-        let response =
-            builder.send_form([grant].into_iter().chain(scope)).map_err(|e| to_message(&e))?;
-        let body = response.into_body().into_reader().take(RESPONSE_BYTES_MAX);
-        serde_json::from_reader(body).map_err(|error| to_message(&error))
+        let form: Vec<_> = [grant].into_iter().chain(scope).collect();
+        let response = self.client.post_form(&self.url, &self.authorization, &form);
+        let body = response.map_err(|error| to_message(&error))?;
+        serde_json::from_slice(&body).map_err(|error| to_message(&error))
     }
 }
 

@@ -186,7 +186,7 @@ fn protobuf_rejects_schemas_that_the_library_cannot_handle() {
 #[test]
 fn the_cache_is_limited_in_bytes() {
     let mut registry = Registry::new("http://localhost", LIMIT);
-    registry.server.agent = Err(Arc::new(TlsSetupError::NoTruststore));
+    registry.server.client = Err(Arc::new(TlsSetupError::NoTruststore));
     let entries_max = CACHE_BYTES_MAX / ENTRY_BYTES;
     for id in 0..2 * entries_max as u32 {
         let decoded = registry.decode(&[&[MAGIC][..], &id.to_be_bytes()].concat());

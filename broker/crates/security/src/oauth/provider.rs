@@ -14,11 +14,11 @@ use parking_lot::{Condvar, Mutex};
 use storage::catch_panic;
 
 use super::jwks::{Jwks, JwksError};
-use crate::http_client::agent;
+use crate::http_client::{HttpClient, HttpError};
 use crate::tls::TlsSetupError;
 
 /// The size limit of a JWKS, which typically has a few kilobytes.
-const KEYS_BYTES_MAX: u64 = 1 << 20;
+const KEYS_BYTES_MAX: usize = 1 << 20;
 
 /// The timeout of a JWKS request. It matches jose4j, which Kafka uses.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
@@ -125,7 +125,7 @@ enum RefreshError {
     #[error(transparent)]
     Tls(#[from] TlsSetupError),
     #[error(transparent)]
-    Http(#[from] ureq::Error),
+    Http(#[from] HttpError),
     #[error(transparent)]
     Parse(#[from] JwksError),
     #[error("the fetch panicked")]
@@ -208,7 +208,7 @@ fn read(source: &KeySource) -> Result<Vec<u8>, RefreshError> {
     match source {
         KeySource::File(path) => {
             let mut bytes = Vec::new();
-            std::fs::File::open(path)?.take(KEYS_BYTES_MAX).read_to_end(&mut bytes)?;
+            std::fs::File::open(path)?.take(KEYS_BYTES_MAX as u64).read_to_end(&mut bytes)?;
             Ok(bytes)
         }
         KeySource::Url { url, truststore } => fetch(url, truststore.as_ref()),
@@ -217,8 +217,5 @@ fn read(source: &KeySource) -> Result<Vec<u8>, RefreshError> {
 
 fn fetch(url: &str, truststore: Option<&StoreConfig>) -> Result<Vec<u8>, RefreshError> {
     // Reload the CAs for each request, because they can be rotated too.
-    let agent = agent(url, truststore, FETCH_TIMEOUT)?;
-    let mut response = agent.get(url).call()?;
-    let body = response.body_mut().with_config().limit(KEYS_BYTES_MAX);
-    Ok(body.read_to_vec()?)
+    Ok(HttpClient::new(url, truststore, FETCH_TIMEOUT, KEYS_BYTES_MAX)?.get(url, None)?)
 }

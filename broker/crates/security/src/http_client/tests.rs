@@ -1,0 +1,104 @@
+//! Tests the HTTP client against servers that send fixed responses.
+
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::mpsc::{self, Receiver};
+
+use broker_config::tls::StoreSource;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls_pki_types::PrivateKeyDer;
+
+use super::*;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbody";
+
+/// Reads the head of a request, sends `response`, and returns all that the client sent until it disconnected.
+fn respond(stream: impl Read + Write, response: &str) -> io::Result<String> {
+    let (mut stream, mut request) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut request)? > "\r\n".len() {}
+    stream.get_mut().write_all(response.as_bytes())?;
+    let _reset = stream.read_to_string(&mut request);
+    Ok(request)
+}
+
+/// Serves one connection for each response. Returns the URL and the requests.
+fn serve(responses: &[&str]) -> (String, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let responses: Vec<_> = responses.iter().map(ToString::to_string).collect();
+    let (sender, requests) = mpsc::channel();
+    thread::spawn(move || {
+        for response in responses {
+            let request = respond(listener.accept().unwrap().0, &response);
+            let _unread = sender.send(request.unwrap_or_default());
+        }
+    });
+    (url, requests)
+}
+
+fn client(timeout: Duration) -> HttpClient {
+    HttpClient::new("http://127.0.0.1", None, timeout, "body".len()).unwrap()
+}
+
+#[tokio::test]
+async fn posts_a_form_from_an_async_task() {
+    let (url, requests) = serve(&[OK]);
+    assert_eq!(client(TIMEOUT).post_form(&url, "secret", &[("scope", "a b&c")]).unwrap(), b"body");
+    let request = requests.recv().unwrap();
+    assert!(request.contains("authorization: secret"), "{request}");
+    assert!(request.ends_with("scope=a+b%26c"), "{request}");
+}
+
+#[test]
+fn rejects_error_statuses_and_large_bodies() {
+    let (url, _) = serve(&["HTTP/1.1 404 Not Found\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n12345"]);
+    assert!(matches!(client(TIMEOUT).get(&url, None), Err(HttpError::Status(404))));
+    assert!(matches!(client(TIMEOUT).get(&url, None), Err(HttpError::TooLarge(4))));
+}
+
+#[test]
+fn the_timeout_covers_the_body() {
+    let (url, _) = serve(&[OK.trim_end_matches("dy")]);
+    let error = client(Duration::from_millis(200)).get(&url, None).unwrap_err();
+    assert!(error.to_string().contains("timed out"), "{error}");
+}
+
+#[test]
+fn redirects_to_another_origin_drop_the_credentials() {
+    let redirect = |to: &str| {
+        format!(
+            "HTTP/1.1 302 Found\r\nLocation: {to}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+        )
+    };
+    let (other, redirected) = serve(&[&redirect("/again"), OK]);
+    let (url, requests) = serve(&[&redirect(&other)]);
+    assert_eq!(client(TIMEOUT).get(&format!("{url}?secret"), Some("secret")).unwrap(), b"body");
+    assert!(requests.recv().unwrap().contains("authorization: secret"));
+    for request in redirected {
+        assert!(request.starts_with("GET") && !request.contains("secret"), "{request}");
+    }
+}
+
+#[test]
+fn https_requires_a_trusted_certificate() {
+    let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let (own, other) = (generate(), generate());
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let config = ServerConfig::builder().with_no_client_auth();
+    let config = Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).unwrap());
+    let get = |trusted: String| {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}/", listener.local_addr().unwrap());
+        let tls = ServerConnection::new(config.clone()).unwrap();
+        thread::spawn(move || respond(StreamOwned::new(tls, listener.accept().unwrap().0), OK));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, trusted).unwrap();
+        let source = StoreSource::File(file.path().to_owned());
+        let truststore = StoreConfig { source, password: None, key_password: None };
+        HttpClient::new(&url, Some(&truststore), TIMEOUT, 4).unwrap().get(&url, None)
+    };
+    assert_eq!(get(own.cert.pem()).unwrap(), b"body");
+    let error = get(other.cert.pem()).unwrap_err();
+    assert!(error.to_string().contains("invalid peer certificate"), "{error}");
+}
