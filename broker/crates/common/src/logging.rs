@@ -17,9 +17,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{EnvFilter, Layer as _, Registry, fmt, reload};
+use tracing_subscriber::{Layer as _, Registry, fmt, reload};
 
 use one_line::OneLine;
 use truncate::TruncatedFields;
@@ -89,7 +90,7 @@ struct LevelState {
     /// Levels set at run time, by logger.
     set: BTreeMap<&'static str, &'static str>,
     /// None in tests, where nothing is logged.
-    reload: Option<reload::Handle<EnvFilter, Registry>>,
+    reload: Option<reload::Handle<Targets, Registry>>,
 }
 
 impl std::fmt::Debug for LogLevels {
@@ -103,9 +104,7 @@ impl std::fmt::Debug for LogLevels {
 /// # Errors
 /// `level` is invalid, the logging thread cannot start, or logging is already initialized.
 pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
-    let bad_level = |_| LoggingError::Level { level: level.to_owned() };
-    let filter = EnvFilter::try_new(aliases::expand(level)).map_err(bad_level)?;
-    let (filter, handle) = reload::Layer::new(filter);
+    let (filter, handle) = reload::Layer::new(parse_filter(level)?);
     let colours = format == LogFormat::Text && io::IsTerminal::is_terminal(&io::stderr());
     let lines = fmt::layer().fmt_fields(TruncatedFields);
     let lines = lines.with_writer(move || OneLine { to: io::stderr(), colours });
@@ -119,6 +118,10 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
     let state =
         LevelState { configured: level.to_owned(), set: BTreeMap::new(), reload: Some(handle) };
     Ok(LogLevels { state: Arc::new(Mutex::new(state)) })
+}
+
+fn parse_filter(level: &str) -> Result<Targets, LoggingError> {
+    aliases::expand(level).parse().map_err(|_| LoggingError::Level { level: level.to_owned() })
 }
 
 /// Logs a fatal error to stderr as JSON, regardless of the log level and even before [`init`].
@@ -200,7 +203,8 @@ impl LogLevels {
                 None => state.set.remove(logger),
             };
         }
-        let filter = EnvFilter::new(aliases::expand(&state.filter()));
+        let filter = parse_filter(&state.filter())
+            .map_err(|error| AlterLevelError::InvalidConfig(error.to_string()))?;
         if let Some(Err(error)) = state.reload.as_ref().map(|handle| handle.reload(filter)) {
             tracing::error!(%error, "Failed to change the log levels");
         }
@@ -292,6 +296,16 @@ mod tests {
         assert_eq!(level(&levels, "broker::net"), "ERROR");
         levels.alter(&[("broker", Some("INFO"))], true).unwrap();
         assert_eq!(level(&levels, "broker::net"), "ERROR");
+    }
+
+    #[test]
+    fn later_and_more_specific_directives_win() {
+        let filter = parse_filter("trace,broker=info,broker::group=debug,warn").unwrap();
+        assert!(filter.would_enable("broker_coordinator::group::classic", &tracing::Level::DEBUG));
+        assert!(filter.would_enable("broker_server", &tracing::Level::INFO));
+        assert!(!filter.would_enable("broker_server", &tracing::Level::DEBUG));
+        assert!(!filter.would_enable("storage", &tracing::Level::INFO));
+        assert!(!filter.would_enable("object_store::client", &tracing::Level::ERROR));
     }
 
     #[test]

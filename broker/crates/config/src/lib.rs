@@ -378,7 +378,7 @@ pub enum ValidateCompressed {
 pub struct ObservabilityConfig {
     /// The maximum size of a metrics payload that a client may push.
     pub telemetry_max_bytes: usize,
-    /// Directives of tracing's `EnvFilter`: `info`, or `info,broker::group=debug`.
+    /// Directives of tracing's `Targets` filter: `info`, or `info,broker::group=debug`.
     pub log_level: String,
     pub log_format: LogFormat,
 }

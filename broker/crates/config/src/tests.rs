@@ -232,7 +232,7 @@ fn log_levels() {
     for value in ["WARN", "off", "info,broker::group=debug", "storage=Trace", with_authorizer] {
         let read = level(value).unwrap().config.observability.log_level;
         assert_eq!(read, value.to_lowercase());
-        let filter = tracing_subscriber::EnvFilter::try_new(&read).unwrap();
+        let filter: tracing_subscriber::filter::Targets = read.parse().unwrap();
         assert_eq!(filter.to_string().len(), read.len(), "parsed as: {filter}");
     }
     for value in ["", "warning", "info,brokr=debug", "info,", "broker", "broker=loud", "info;warn"]
