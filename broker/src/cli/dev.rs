@@ -12,6 +12,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_common::logging;
+use broker_common::sort::CollectBTree as _;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, Endpoint, LoadedConfig, Sources};
 use broker_server::broker::Broker;
@@ -146,7 +147,7 @@ fn print_ready(broker: &Broker, http_urls: &[String], data_dir: &Path) -> io::Re
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     };
     let listeners: BTreeMap<&str, String> =
-        endpoints.iter().map(|item| (&*item.name, address(&item.host, item.port))).collect();
+        endpoints.iter().map(|item| (&*item.name, address(&item.host, item.port))).collect_btree();
     let line = serde_json::json!({
         "bootstrap_servers": endpoints.first().map(|first| address(&first.host, first.port)),
         "listeners": listeners,

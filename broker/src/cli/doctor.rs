@@ -14,6 +14,7 @@ use std::time::Duration;
 use broker_client::Security;
 use broker_client::admin::doctor::{self, Check, Finding, Level, NotChecked, Report};
 use broker_client::admin::status::ClusterView;
+use broker_common::sort::CollectBTree as _;
 use clap::Args;
 
 use super::access::BootstrapTarget;
@@ -62,7 +63,7 @@ impl DoctorArgs {
         }
         // Skip missing directories, which the first startup creates.
         let log_dirs: BTreeSet<PathBuf> =
-            log_dirs.iter().filter_map(|path| path.canonicalize().ok()).collect();
+            log_dirs.iter().filter_map(|path| path.canonicalize().ok()).collect_btree();
         log_dirs.iter().for_each(|path| report.add(Check::Disks, disks::check_local(path)));
         match self.cluster.reach().nodes().find() {
             Ok(targets) => self.examine_cluster(&targets, &mut report)?,

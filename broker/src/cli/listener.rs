@@ -9,11 +9,11 @@ use broker_client::cluster::Seed;
 use broker_client::{Client, ClientConfig, ClientError, Security};
 use broker_common::address::Address;
 use broker_common::sasl_mechanism::SaslMechanism;
+use broker_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{api_versions, sasl_handshake};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::access::ClientAccess;
@@ -149,7 +149,7 @@ fn advised(message: impl Into<String>, advice: &str) -> Failure {
 
 /// Probes all seeds concurrently and returns the first conclusive result within the request timeout.
 async fn probe_any(seeds: &[Seed], config: &ClientConfig) -> Option<(Address, Listener)> {
-    let mut probes = JoinSet::new();
+    let mut probes = TaskSet::default();
     for seed in seeds.iter().cloned() {
         let config = config.clone();
         probes.spawn(async move {

@@ -11,6 +11,7 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use broker_common::sort::OrderBy as _;
 use broker_config::{BrokerConfig, Endpoint, Listeners, SecurityProtocol, Sources};
 use clap::Parser as _;
 use protocol_codec::BrokerId;
@@ -166,7 +167,7 @@ pub(super) fn cluster(proc: &Path) -> Result<Vec<BootstrapTarget>, String> {
     let listeners = nodes.iter().filter_map(|node| Some((node, node.inter_broker_listener()?)));
     let mut listeners: Vec<_> =
         listeners.map(|(node, listener)| (reachable(listener), node, listener)).collect();
-    listeners.sort_by(|a, b| a.0.cmp(&b.0));
+    listeners.order_by(|a, b| a.0.cmp(&b.0));
     if !are_one_cluster(&nodes) {
         let addresses: Vec<String> = listeners.into_iter().map(|(address, ..)| address).collect();
         let addresses = addresses.join(", ");

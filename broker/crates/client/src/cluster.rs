@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use broker_common::address::Address;
 use broker_common::backoff::Backoff;
+use broker_common::task::TaskSet;
 use parking_lot::Mutex;
 use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::{Request, api_versions, find_coordinator, metadata};
 use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::OnceCell;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::cache::ClusterCache;
@@ -107,7 +107,7 @@ impl Cluster {
         route: Route,
         config: ClientConfig,
     ) -> Result<Self, ClusterError> {
-        let mut attempts = JoinSet::new();
+        let mut attempts = TaskSet::default();
         for Seed { address, security } in seeds.iter().cloned() {
             let config = ClientConfig { security, ..config.clone() };
             attempts.spawn(async move {

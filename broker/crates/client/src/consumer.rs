@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use broker_common::backoff::Backoff;
 use broker_common::pattern::Pattern;
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
 use protocol_codec::{ApiKey, ErrorCode};
 use storage::TopicPartition;
@@ -123,7 +124,7 @@ impl Consumer {
         let name: Arc<str> = Arc::from(&*topic.name);
         let ranges = ranges.into_iter();
         let ranges = ranges.map(|(index, range)| (TopicPartition::new(name.clone(), index), range));
-        Self::for_topics(cluster, vec![topic], ranges.collect(), isolation, retry_timeout)
+        Self::for_topics(cluster, vec![topic], ranges.collect_btree(), isolation, retry_timeout)
     }
 
     /// Like [`Self::new`], for any number of topics. Each partition in `ranges` must belong to one of `topics`.
@@ -138,7 +139,7 @@ impl Consumer {
             cluster: cluster.clone(),
             topics: KnownTopics::new(topics),
             isolation,
-            ranges: ranges.into_iter().filter(|(_, range)| !range.is_exhausted()).collect(),
+            ranges: ranges.into_iter().filter(|(_, range)| !range.is_exhausted()).collect_btree(),
             in_flight: HashSet::new(),
             rotation: 0,
             fetches: JoinSet::new(),

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::init_producer_id;
 use protocol_codec::records::{BuildError, Compression, Header};
@@ -233,7 +234,7 @@ impl Producer {
                 }
             }
         }
-        written.sort_by_key(|summary: &PartitionSummary| summary.partition);
+        written.order_by_key(|summary: &PartitionSummary| summary.partition);
         self.failure.clone().map_or(Ok(written), Err)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic, MetadataResponseTopic};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tokio::time::{Instant, sleep};
@@ -84,7 +85,7 @@ impl Topic {
         let leader = |id: i32| (id >= 0).then_some(id);
         let leaders = partitions
             .map(|partition| (partition.partition_index, leader(partition.leader_id)))
-            .collect();
+            .collect_btree();
         Ok(Self { name: name.into(), id, leaders })
     }
 

@@ -24,6 +24,7 @@ pub mod salt;
 pub mod sasl_mechanism;
 pub mod scram;
 pub mod simulation;
+pub mod sort;
 pub mod systemd;
 pub mod task;
 pub mod units;

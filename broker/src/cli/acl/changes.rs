@@ -6,6 +6,7 @@ use broker_client::admin::acls;
 use broker_client::admin::acls::Acl;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::principal::Principal;
+use broker_common::sort::CollectBTree as _;
 use clap::{ArgGroup, Args};
 use controller::acl::{AclBinding, AclBindingFilter, DENY};
 
@@ -141,7 +142,7 @@ async fn find(
     filters: &[AclBindingFilter],
     users: &[String],
 ) -> Result<Vec<AclBinding>, ClusterError> {
-    let principals: BTreeSet<String> = users.iter().map(|entry| principal(entry)).collect();
+    let principals: BTreeSet<String> = users.iter().map(|entry| principal(entry)).collect_btree();
     let mut found = BTreeSet::new();
     for filter in filters {
         found.extend(acls::find(cluster, filter).await?);

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use broker_client::admin::quorum::QuorumMember;
 use broker_client::admin::status::{ClusterView, PartitionView};
+use broker_common::sort::CollectBTree as _;
 
 use crate::cli::style::Style;
 use crate::cli::table::{Row, heading, table};
@@ -80,7 +81,7 @@ fn nodes(view: &ClusterView) -> Vec<Row> {
         ["NODE", "ADDRESS", "RACK", "BROKER", "CONTROLLER", "LEADERS", "REPLICAS", "IN SYNC"];
     let mut rows = vec![heading(&headings)];
     let mut members: BTreeMap<i32, Option<String>> =
-        view.brokers.iter().map(|broker| (broker.id, None)).collect();
+        view.brokers.iter().map(|broker| (broker.id, None)).collect_btree();
     for voter in &view.quorum.voters {
         members.insert(voter.id, Some(voter_state(view.quorum.leader, voter)));
     }
@@ -166,7 +167,7 @@ fn partition(entry: &PartitionView) -> Row {
 fn topic_row(worst: &PartitionView, unhealthy: &[&PartitionView]) -> Row {
     let is_led = unhealthy.iter().all(|entry| entry.leader.is_some());
     let leader = if is_led { "-" } else { "some offline" };
-    let missing: BTreeSet<i32> = unhealthy.iter().flat_map(|entry| entry.missing()).collect();
+    let missing: BTreeSet<i32> = unhealthy.iter().flat_map(|entry| entry.missing()).collect_btree();
     let name = problem_style(worst).paint(format!("{} ({})", worst.topic, unhealthy.len()));
     let same = || "-".to_owned();
     vec![name, leader.to_owned(), same(), same(), same(), ids(&missing)]

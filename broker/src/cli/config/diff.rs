@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use broker_client::admin::configs::ConfigTarget;
 use broker_client::admin::{brokers, configs};
+use broker_common::sort::CollectBTree as _;
 use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;
 use serde::Serialize;
@@ -81,12 +82,12 @@ impl DiffArgs {
 }
 
 fn differences(compared: &BTreeMap<String, Values>) -> Differences {
-    let keys: BTreeSet<&String> = compared.values().flat_map(BTreeMap::keys).collect();
+    let keys: BTreeSet<&String> = compared.values().flat_map(BTreeMap::keys).collect_btree();
     let difference = |key: &String| {
         let value = |values: &Values| values.get(key).cloned().flatten();
         let all: BTreeMap<String, Option<String>> =
-            compared.iter().map(|(name, values)| (name.clone(), value(values))).collect();
-        let distinct: BTreeSet<&Option<String>> = all.values().collect();
+            compared.iter().map(|(name, values)| (name.clone(), value(values))).collect_btree();
+        let distinct: BTreeSet<&Option<String>> = all.values().collect_btree();
         (distinct.len() > 1).then_some((key.clone(), all))
     };
     Differences(keys.into_iter().filter_map(difference).collect())

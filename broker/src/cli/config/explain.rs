@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use broker_common::sort::CollectBTree as _;
 use broker_config::IMMUTABLE_TOPIC_KEYS;
 use broker_config::hint::nearest;
 use broker_config::table;
@@ -128,7 +129,7 @@ fn search(part: &str) -> Vec<KeySummary> {
 /// Returns the error for an unknown key, with a similar key or word if there is one.
 fn unknown_key_message(typed: &str) -> String {
     let names = public_keys();
-    let words: BTreeSet<&str> = names.keys().flat_map(|name| name.split('.')).collect();
+    let words: BTreeSet<&str> = names.keys().flat_map(|name| name.split('.')).collect_btree();
     let near = nearest(typed, names.keys().copied()).or_else(|| nearest(typed, words.into_iter()));
     match near {
         Some(near) => format!("unknown config {typed}; did you mean {near}?"),

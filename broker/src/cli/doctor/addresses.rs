@@ -7,10 +7,11 @@ use broker_client::admin::doctor::{Check, Finding};
 use broker_client::admin::status::ClusterView;
 use broker_client::{Client, ClientConfig, ClientError, Security};
 use broker_common::address::Address;
+use broker_common::sort::OrderBy as _;
+use broker_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{Request as _, api_versions};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::cli::session::{CLIENT_ID, client_config};
@@ -38,14 +39,14 @@ enum ProbeError {
 
 /// Probes the advertised address of each unfenced broker.
 pub(super) async fn check(view: &ClusterView, security: &Security) -> Vec<Finding> {
-    let mut attempts = JoinSet::new();
+    let mut attempts = TaskSet::default();
     for broker in view.brokers.iter().filter(|broker| !broker.is_fenced) {
         let (id, advertised, security) = (broker.id, broker.address.clone(), security.clone());
         attempts
             .spawn(async move { (id, probe(&advertised, id, security).await.err(), advertised) });
     }
     let mut results = attempts.join_all().await;
-    results.sort_by_key(|(id, ..)| *id);
+    results.order_by_key(|(id, ..)| *id);
     results
         .iter()
         .filter_map(|(id, reason, advertised)| Some(to_finding(*id, advertised, reason.as_ref()?)))

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_client::admin::doctor::{Check, Finding};
+use broker_common::sort::OrderBy as _;
 
 /// Even a hard disk is faster than this.
 const SYNC_TIME_MAX: Duration = Duration::from_millis(50);
@@ -32,7 +33,7 @@ fn sync_time(path: &Path) -> io::Result<Duration> {
         file.sync_data()?;
         *time = started.elapsed();
     }
-    times.sort();
+    times.order_by(Ord::cmp);
     Ok(times.get(SYNCS / 2).copied().unwrap_or_default())
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_client::admin::groups;
 use broker_client::admin::groups::{GroupLag, GroupListing};
 use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::sort::OrderBy as _;
 use clap::Args;
 
 use super::no_such_group;
@@ -78,7 +79,7 @@ impl LagArgs {
         let read = all.into_iter().filter(GroupListing::reads_partitions);
         let names: Vec<_> = read.map(|entry| entry.group).collect();
         let mut lag = groups::lag(cluster, &names).await?;
-        lag.sort_by_key(|group| Reverse(group.lag));
+        lag.order_by_key(|group| Reverse(group.lag));
         Ok(lag)
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_common::sort::CollectBTree as _;
 use clap::Parser;
 use protocol_codec::ApiKey;
 use protocol_codec::messages::api_versions::{self, ApiVersion};
@@ -63,7 +64,7 @@ async fn versions(cluster: &Cluster, broker: i32) -> Result<Vec<ApiVersion>, Clu
 
 fn table(versions: &[ApiVersion]) -> String {
     let lines: BTreeMap<i16, String> =
-        versions.iter().map(|api| (api.api_key, line(api))).collect();
+        versions.iter().map(|api| (api.api_key, line(api))).collect_btree();
     format!("(\n\t{}\n)\n", lines.into_values().collect::<Vec<_>>().join(",\n\t"))
 }
 

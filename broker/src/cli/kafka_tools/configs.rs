@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use broker_client::admin::configs::ConfigTarget;
 use broker_client::admin::{configs, groups, topics};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_common::sort::OrderBy as _;
 use clap::{ArgGroup, Parser};
 use protocol_codec::messages::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -220,7 +221,7 @@ impl Configs {
             };
             let results = described(cluster, to, code, &[name]).await?;
             let mut all: Vec<_> = results.into_iter().flat_map(|entry| entry.configs).collect();
-            all.sort_by(|a, b| a.name.cmp(&b.name));
+            all.order_by(|a, b| a.name.cmp(&b.name));
             for entry in all.iter().filter(|entry| self.all || entry.config_source == own) {
                 write_config(&mut text, entry);
             }

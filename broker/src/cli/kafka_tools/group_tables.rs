@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing, MemberDescription};
+use broker_common::sort::CollectBTree as _;
 
 use crate::cli::output::print_stderr;
 
@@ -71,7 +72,7 @@ pub(super) fn offsets(group: &GroupDescription, lag: &[GroupLag]) -> String {
     let missing = || "-".to_owned();
     let number = |number: Option<i64>| number.map_or_else(missing, |number| number.to_string());
     let members: BTreeMap<&str, &MemberDescription> =
-        group.members.iter().map(|member| (&*member.member, member)).collect();
+        group.members.iter().map(|member| (&*member.member, member)).collect_btree();
     let mut rows = Vec::new();
     for topic in lag.iter().flat_map(|group| &group.topics) {
         for entry in &topic.partitions {

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use broker_common::sort::OrderBy as _;
 use broker_config::{BrokerConfig, Sources};
 use broker_import::format::{self, FormatOptions};
 use broker_server::run::settings;
@@ -87,7 +88,7 @@ fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
     let of_storage = settings::data_dirs(config);
     let mut all = of_storage.log_dirs;
     all.extend(of_storage.metadata_dir.filter(|dir| !all.contains(dir)));
-    all.sort();
+    all.order_by(Ord::cmp);
     all
 }
 

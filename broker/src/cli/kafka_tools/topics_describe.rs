@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_common::sort::OrderBy as _;
 use clap::Args;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::describe_configs::DescribeConfigsResult;
@@ -114,7 +115,7 @@ fn write_topic(
             own.push(format!("{}={value}", config.name));
         }
     }
-    own.sort();
+    own.order_by(Ord::cmp);
     if filter.has_all() && !(filter.topics_with_overrides && own.is_empty()) {
         let replicas = topic.partitions.first().map_or(0, |entry| entry.replica_nodes.len());
         // Writing to a string cannot fail.

@@ -6,6 +6,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use broker_common::sort::OrderBy as _;
+
 /// Profiles contain passwords, so only their owner may access them.
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
@@ -64,7 +66,7 @@ impl ProfileStore {
             entry.file_name().to_str()?.strip_suffix(".properties").map(str::to_owned)
         };
         let mut names: Vec<String> = entries.filter_map(name).collect();
-        names.sort();
+        names.order_by(Ord::cmp);
         names
     }
 

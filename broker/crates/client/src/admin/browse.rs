@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use broker_common::task::TaskSet;
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use storage::TopicPartition;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 
 use self::partition::{OffsetRange, ScanLimits, scan_backward, scan_forward};
 use super::filter::RecordFilter;
@@ -162,7 +162,7 @@ async fn page_once(
     let query = &PageQuery { schema_bytes: query.schema_bytes.min(kept_bytes), ..query.clone() };
     let fetches = Arc::new(Semaphore::new(CONCURRENT_PARTITIONS));
     let mut skipped = 0;
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (leader, partition) in leaders
         .into_iter()
         .flat_map(|(leader, led)| led.into_iter().map(move |entry| (leader, entry)))

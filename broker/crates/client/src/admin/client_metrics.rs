@@ -1,5 +1,6 @@
 //! Manages client metrics subscriptions (KIP-714). A subscription is a config resource that exists while it has configs.
 
+use broker_common::sort::OrderBy as _;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::list_config_resources;
 use serde::Serialize;
@@ -51,7 +52,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<MetricsSubscription>, Cluster
             selectors: items(MATCH),
         });
     }
-    subscriptions.sort_by(|a, b| a.name.cmp(&b.name));
+    subscriptions.order_by(|a, b| a.name.cmp(&b.name));
     Ok(subscriptions)
 }
 

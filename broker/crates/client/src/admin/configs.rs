@@ -5,6 +5,7 @@ pub mod units;
 use std::collections::HashMap;
 use std::fmt;
 
+use broker_common::sort::OrderBy as _;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_configs::{
@@ -154,7 +155,7 @@ pub async fn describe(
         Ok(configs)
     };
     let mut configs = cluster.retry(attempt).await?;
-    configs.sort_by(|a, b| a.name.cmp(&b.name));
+    configs.order_by(|a, b| a.name.cmp(&b.name));
     Ok(configs)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_log_dirs;
 use serde::Serialize;
@@ -56,5 +57,5 @@ pub async fn describe(
         Ok(response.results.iter().map(Disk::from).collect())
     };
     let responses = cluster.send_to_each_within(requests, timeout).await;
-    responses.into_iter().map(|(id, response)| (id, response.and_then(read))).collect()
+    responses.into_iter().map(|(id, response)| (id, response.and_then(read))).collect_btree()
 }

@@ -1,5 +1,6 @@
 //! Describes and changes the feature levels of a cluster (KIP-584).
 
+use broker_common::sort::OrderBy as _;
 use protocol_codec::messages::api_versions;
 use protocol_codec::messages::update_features::{self, FeatureUpdateKey};
 use serde::Serialize;
@@ -58,7 +59,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<Feature>, ClusterError> {
             features.push(Feature { name, level, supported_min: level, supported_max: level });
         }
     }
-    features.sort_by(|a, b| a.name.cmp(&b.name));
+    features.order_by(|a, b| a.name.cmp(&b.name));
     Ok(features)
 }
 

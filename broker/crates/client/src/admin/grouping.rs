@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use broker_common::sort::CollectBTree as _;
 use storage::TopicPartition;
 
 use crate::cluster::{Cluster, ClusterError};
@@ -11,7 +12,7 @@ pub(super) async fn by_leader(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<i32, Vec<TopicPartition>>, ClusterError> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|entry| &*entry.topic).collect();
+    let topics: BTreeSet<&str> = partitions.iter().map(|entry| &*entry.topic).collect_btree();
     let metadata = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
     let mut leaders: HashMap<(&str, i32), i32> = HashMap::new();
     for topic in &metadata.topics {

@@ -8,6 +8,7 @@ mod streams;
 
 use std::collections::BTreeMap;
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::data::{ConsumerProtocolAssignment, decode_with_version};
 use protocol_codec::messages::{consumer_group_describe, describe_groups, list_groups};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -210,7 +211,7 @@ async fn describe_consumer(
         host: host(&entry.client_host),
         assigned: (entry.assignment.topic_partitions.into_iter())
             .map(|topic| (topic.topic_name.to_string(), topic.partitions))
-            .collect(),
+            .collect_btree(),
     };
     Ok(GroupDescription {
         group: group.to_owned(),
@@ -243,7 +244,7 @@ async fn describe_classic(
             host: host(&entry.client_host),
             assigned: (assigned.unwrap_or_default().into_iter())
                 .map(|topic| (topic.topic.to_string(), topic.partitions))
-                .collect(),
+                .collect_btree(),
         }
     };
     Ok(GroupDescription {

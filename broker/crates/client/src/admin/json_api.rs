@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_common::task::TaskSet;
 use bytes::Bytes;
 use controller::ApiError;
 use protocol_codec::messages::{Request, balancer, schedule, tier};
 use protocol_codec::{ErrorCode, StrBytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
@@ -79,7 +79,7 @@ pub(crate) async fn call_each<T: DeserializeOwned + Send + 'static, R: JsonReque
     request: R,
     timeout: Duration,
 ) -> BTreeMap<i32, Option<Result<T, ClusterError>>> {
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for id in brokers {
         let (cluster, request) = (cluster.clone(), request.clone());
         tasks.spawn(async move {

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_common::load_history::{SAMPLE_INTERVAL_MS, SAMPLES_MAX};
+use broker_common::sort::OrderBy as _;
+use broker_common::task::TaskSet;
 use protocol_codec::messages::describe_load::{LoadSample, Request, Response};
 use protocol_codec::messages::metadata;
 use serde::Serialize;
-use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, ClusterError, SendTo};
 
@@ -101,11 +102,11 @@ pub async fn describe(cluster: &Cluster, metadata: &metadata::Response, ranked: 
     let topics = sum_topics(&responses).into_iter();
     load.busiest_topics = topics.map(|(topic, rate)| BusyTopic { topic, rate }).collect();
     let bytes = |entry: &BusyTopic| entry.rate.bytes_in + entry.rate.bytes_out;
-    load.busiest_topics.sort_by(|a, b| bytes(b).total_cmp(&bytes(a)));
+    load.busiest_topics.order_by(|a, b| bytes(b).total_cmp(&bytes(a)));
     load.busiest_topics.truncate(ranked.into());
 
     load.lagging_groups = sum_groups(&responses);
-    load.lagging_groups.sort_by_key(|entry| Reverse(entry.lag));
+    load.lagging_groups.order_by_key(|entry| Reverse(entry.lag));
     load.lagging_groups.truncate(ranked.into());
 
     let samples: Option<Vec<_>> = responses.iter().map(|entry| entry.samples.as_deref()).collect();
@@ -119,7 +120,7 @@ async fn collect(
     metadata: &metadata::Response,
     request: Request,
 ) -> (Vec<Response>, ClusterLoad) {
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for id in metadata.brokers.iter().map(|broker| broker.node_id) {
         let (cluster, request) = (cluster.monitoring().clone(), request.clone());
         tasks.spawn(async move {

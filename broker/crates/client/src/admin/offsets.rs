@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::delete_records;
 use protocol_codec::{ErrorCode, StrBytes};
@@ -60,7 +61,7 @@ pub(super) async fn find_once(
     };
     let leaders = by_leader(cluster, partitions).await?.into_iter();
     let timed = |led: Vec<TopicPartition>| led.into_iter().map(|entry| (entry, time)).collect();
-    let targets = leaders.map(|(leader, led)| (leader, timed(led))).collect();
+    let targets = leaders.map(|(leader, led)| (leader, timed(led))).collect_btree();
     list(cluster, &targets, isolation).await
 }
 
@@ -92,21 +93,21 @@ impl Position {
                     let code = ErrorCode::OffsetOutOfRange;
                     return Err(ClusterError::Refused { code, message: Some(reason) });
                 }
-                ends.keys().map(|entry| (entry.clone(), offset)).collect()
+                ends.keys().map(|entry| (entry.clone(), offset)).collect_btree()
             }
             Self::Shift(records) => {
                 let shifted = |(entry, start): (&TopicPartition, &i64)| {
                     let from = current.get(entry).unwrap_or(start);
                     (entry.clone(), from.saturating_add(records))
                 };
-                starts.iter().map(shifted).collect()
+                starts.iter().map(shifted).collect_btree()
             }
         };
         let within = |(entry, offset): (TopicPartition, i64)| {
             let (start, end) = (starts.get(&entry).copied()?, ends.get(&entry).copied()?);
             Some((entry, offset.min(end).max(start)))
         };
-        Ok(targets.into_iter().filter_map(within).collect())
+        Ok(targets.into_iter().filter_map(within).collect_btree())
     }
 }
 

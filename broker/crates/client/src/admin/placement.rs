@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{elect_leaders, list_partition_reassignments};
 use serde::Serialize;
@@ -48,7 +49,7 @@ pub struct Reassignment {
 pub async fn describe(cluster: &Cluster) -> Result<Placement, ClusterError> {
     let reassignments = list_reassignments(cluster).await?;
     let metadata = cluster.retry(|| cluster.metadata(None)).await?;
-    let brokers = metadata.brokers.iter().map(|broker| broker.node_id).collect();
+    let brokers = metadata.brokers.iter().map(|broker| broker.node_id).collect_btree();
     let mut placement = Placement { brokers, ..Placement::default() };
     for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -89,7 +90,7 @@ pub async fn available_brokers(
         ));
         return Err(ClusterError::Refused { code: ErrorCode::InvalidReplicaAssignment, message });
     }
-    Ok(current.brokers.iter().copied().filter(|id| !is_draining(*id)).collect())
+    Ok(current.brokers.iter().copied().filter(|id| !is_draining(*id)).collect_btree())
 }
 
 /// Lists the ongoing reassignments.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::messages::alter_client_quotas::{EntityData, OpData, RequestEntryData};
 use protocol_codec::messages::describe_client_quotas::ComponentData;
 use protocol_codec::messages::{alter_client_quotas, describe_client_quotas};
@@ -61,8 +62,8 @@ pub async fn find(
         };
         let value = |item: describe_client_quotas::ValueData| (item.key.to_string(), item.value);
         Quota {
-            entity: item.entity.into_iter().map(part).collect(),
-            values: item.values.into_iter().map(value).collect(),
+            entity: item.entity.into_iter().map(part).collect_btree(),
+            values: item.values.into_iter().map(value).collect_btree(),
         }
     };
     Ok(cluster.retry(attempt).await?.into_iter().map(quota).collect())

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_common::sort::OrderBy as _;
 use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata;
 use serde::Serialize;
@@ -49,7 +50,7 @@ pub async fn lagging(
             replicas.extend(missing.map(|id| (partition.clone(), *id, entry.leader_id)));
         }
     }
-    replicas.sort();
+    replicas.order_by(Ord::cmp);
     replicas.truncate(limit);
     let sizes = sizes(cluster, &replicas).await;
     let size =

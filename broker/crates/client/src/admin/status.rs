@@ -5,6 +5,7 @@ mod query;
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_common::internal_topics::replication_warnings;
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::StrBytes;
 use serde::Serialize;
 
@@ -63,7 +64,7 @@ impl ClusterView {
         let brokers = self.brokers.iter().filter(|entry| entry.is_fenced).map(|entry| entry.id);
         let voters =
             self.quorum.voters.iter().filter(|entry| !entry.is_online()).map(|entry| entry.id);
-        brokers.chain(voters).collect()
+        brokers.chain(voters).collect_btree()
     }
 
     /// Returns whether a voter can currently count towards a majority.
@@ -77,7 +78,7 @@ impl ClusterView {
     pub fn unhealthy_partitions(&self) -> Vec<&PartitionView> {
         let mut unhealthy: Vec<&PartitionView> = self.partitions.iter().collect();
         unhealthy.retain(|entry| entry.leader.is_none() || entry.is_under_replicated());
-        unhealthy.sort_by_key(|entry| {
+        unhealthy.order_by_key(|entry| {
             let min_isr_margin = entry.isr.len().saturating_sub(entry.min_isr());
             (entry.leader.is_some(), !entry.is_under_min_isr(), min_isr_margin, entry.isr.len())
         });

@@ -1,6 +1,7 @@
 //! Creates, lists, renews and expires delegation tokens (KIP-48).
 
 use broker_common::principal::Principal;
+use broker_common::sort::OrderBy as _;
 use bytes::Bytes;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::create_delegation_token::{self, CreatableRenewers};
@@ -71,7 +72,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<Token>, ClusterError> {
     let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
     check(response.error_code, None)?;
     let mut tokens: Vec<Token> = response.tokens.into_iter().map(token).collect();
-    tokens.sort_by(|a, b| (&a.owner, a.issued_ms).cmp(&(&b.owner, b.issued_ms)));
+    tokens.order_by(|a, b| (&a.owner, a.issued_ms).cmp(&(&b.owner, b.issued_ms)));
     Ok(tokens)
 }
 

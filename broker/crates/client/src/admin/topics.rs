@@ -5,6 +5,7 @@ mod summary;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_config::hint::nearest;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_log_dirs;
@@ -73,7 +74,7 @@ pub struct PartitionDescription {
 pub async fn list(cluster: &Cluster) -> Result<Vec<TopicListing>, ClusterError> {
     let response = cluster.retry(|| cluster.metadata(None)).await?;
     let mut topics: Vec<TopicListing> = response.topics.iter().filter_map(listing).collect();
-    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    topics.order_by(|a, b| a.name.cmp(&b.name));
     Ok(topics)
 }
 
@@ -118,7 +119,7 @@ pub async fn describe(
             }
         };
         let mut partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
-        partitions.sort_by_key(|item| item.partition);
+        partitions.order_by_key(|item| item.partition);
         described.push(TopicDescription {
             name: name.to_owned(),
             id: Some(topic.topic_id).filter(|id| !id.is_zero()).map(|id| id.to_string()),
@@ -139,7 +140,8 @@ async fn add_remote_sizes(cluster: &Cluster, topics: &mut [TopicDescription]) {
         value.and_then(Option::as_deref).is_some_and(is_true)
     };
     let partitions = topics.iter().filter(is_tiered).flat_map(|topic| &topic.partitions);
-    let leaders: BTreeSet<i32> = partitions.filter_map(|partition| partition.leader).collect();
+    let leaders: BTreeSet<i32> =
+        partitions.filter_map(|partition| partition.leader).collect_btree();
     // The only error is a missing cluster permission, which most users lack.
     let Ok(Some(status)) = status::describe(cluster, leaders).await else { return };
     for topic in topics {
@@ -174,7 +176,7 @@ fn partitions_of(topics: &[MetadataResponseTopic]) -> Vec<TopicPartition> {
         numbers.map(move |number| TopicPartition::new(&*name, number)).collect::<Vec<_>>()
     };
     let mut partitions: Vec<TopicPartition> = topics.iter().flat_map(of).collect();
-    partitions.sort();
+    partitions.order_by(Ord::cmp);
     partitions
 }
 
@@ -234,7 +236,7 @@ async fn metadata(
     let position = |topic: &MetadataResponseTopic| {
         names.iter().position(|name| topic.name.as_deref() == Some(name))
     };
-    topics.sort_by_key(position);
+    topics.order_by_key(position);
     Ok(topics)
 }
 
@@ -247,7 +249,7 @@ async fn own_configs(
     match configs::describe(cluster, &topic).await {
         Ok(all) => {
             let own = all.into_iter().filter(|item| item.source.is_own(&topic));
-            Ok(Some(own.map(|item| (item.name, item.value)).collect()))
+            Ok(Some(own.map(|item| (item.name, item.value)).collect_btree()))
         }
         Err(error) if is_forbidden(&error) => Ok(None),
         Err(error) => Err(error),

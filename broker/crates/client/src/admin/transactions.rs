@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol_codec::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -146,7 +147,7 @@ pub async fn in_progress(
     }
     // A transaction can complete between the two requests.
     transactions.retain(|entry| STATES.contains(&entry.state.as_str()));
-    transactions.sort_by_key(|entry| entry.started_ms);
+    transactions.order_by_key(|entry| entry.started_ms);
     Ok((transactions, errors))
 }
 
@@ -160,7 +161,7 @@ fn transaction(entry: describe_transactions::TransactionState) -> Transaction {
         producer_epoch: entry.producer_epoch,
         timeout_ms: entry.transaction_timeout_ms,
         started_ms: Some(entry.transaction_start_time_ms).filter(|ms| *ms >= 0),
-        partitions: partitions.collect(),
+        partitions: partitions.collect_btree(),
     }
 }
 
@@ -198,7 +199,8 @@ pub async fn open(
     }
     // Query the coordinators after the partitions, so that a new transaction is not mistaken for a hanging one.
     let mut by_producer = BTreeMap::new();
-    let producers: BTreeSet<i64> = transactions.iter().map(|entry| entry.producer_id).collect();
+    let producers: BTreeSet<i64> =
+        transactions.iter().map(|entry| entry.producer_id).collect_btree();
     for listed in
         list(cluster).await?.into_iter().filter(|entry| producers.contains(&entry.producer_id))
     {
@@ -217,7 +219,7 @@ pub async fn open(
         let key = |entry: &OpenTransaction| {
             (entry.topic.clone(), entry.partition, entry.producer_id, entry.start_offset)
         };
-        let still: BTreeSet<_> = still.iter().map(key).collect();
+        let still: BTreeSet<_> = still.iter().map(key).collect_btree();
         transactions
             .retain(|entry| entry.transactional_id.is_some() || still.contains(&key(entry)));
     }
@@ -253,7 +255,7 @@ async fn open_once(
             }
         }
     }
-    transactions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    transactions.order_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(transactions)
 }
 

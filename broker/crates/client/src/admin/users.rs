@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 
 use broker_common::salt;
 use broker_common::scram::ScramMechanism;
+use broker_common::sort::OrderBy as _;
 use protocol_codec::messages::alter_user_scram_credentials::{
     self, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -53,11 +54,11 @@ pub async fn list(cluster: &Cluster, name: Option<&str>) -> Result<Vec<User>, Cl
     let user = |entry: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
         let mut credentials: Vec<_> = entry.credential_infos.iter().map(credential).collect();
         // Apache Kafka returns the credentials in arbitrary order.
-        credentials.sort_by(|a, b| a.mechanism.cmp(&b.mechanism));
+        credentials.order_by(|a, b| a.mechanism.cmp(&b.mechanism));
         User { name: entry.user.to_string(), credentials }
     };
     let mut users: Vec<User> = found.map(user).collect();
-    users.sort_by(|a, b| a.name.cmp(&b.name));
+    users.order_by(|a, b| a.name.cmp(&b.name));
     Ok(users)
 }
 

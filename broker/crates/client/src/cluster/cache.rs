@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use broker_common::address::Address;
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::messages::metadata;
 
 use super::CoordinatorKeyType;
@@ -25,7 +26,8 @@ impl ClusterCache {
             Address::new(host, u16::try_from(port).unwrap_or_default())
         };
         let nodes = response.brokers.iter();
-        self.nodes = nodes.map(|node| (node.node_id, address(&node.host, node.port))).collect();
+        self.nodes =
+            nodes.map(|node| (node.node_id, address(&node.host, node.port))).collect_btree();
         self.controller = Some(response.controller_id).filter(|id| self.nodes.contains_key(id));
         self.cluster_id = response.cluster_id.as_deref().map(str::to_owned);
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::Request;
-use tokio::task::JoinSet;
 
 use super::{Cluster, ClusterError, SendTo};
 
@@ -22,7 +22,7 @@ impl Cluster {
         R: Request + Send + Sync + 'static,
         R::Response: Send + 'static,
     {
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::default();
         for (broker, request) in requests {
             let cluster = self.clone();
             tasks.spawn(
@@ -42,7 +42,7 @@ impl Cluster {
         R: Request + Send + Sync + 'static,
         R::Response: Send + 'static,
     {
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::default();
         for (broker, request) in requests {
             let cluster = self.clone();
             tasks.spawn(async move {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_common::sort::OrderBy as _;
 use bytes::Bytes;
 use protocol_codec::data::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_with_version,
@@ -352,7 +353,7 @@ fn assigned_partitions(
             partitions.extend(indexes.map(|index| TopicPartition::new(&*entry.topic, *index)));
         }
     }
-    partitions.sort();
+    partitions.order_by(Ord::cmp);
     Ok(partitions)
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use storage::TopicPartition;
 
@@ -53,7 +54,7 @@ pub async fn find(
         };
         (*id, offset)
     };
-    Ok(positions.iter().map(offset).collect())
+    Ok(positions.iter().map(offset).collect_btree())
 }
 
 /// Sends ListOffsets for timestamps or the special values `EARLIEST` and `LATEST`.
@@ -69,5 +70,5 @@ async fn list(
         queries.entry(topic.leader(number)?).or_default().push((partition, time));
     }
     let found = list_offsets::list(cluster, &queries, isolation).await?;
-    Ok(found.into_iter().map(|(key, offset)| (key.partition, offset)).collect())
+    Ok(found.into_iter().map(|(key, offset)| (key.partition, offset)).collect_btree())
 }

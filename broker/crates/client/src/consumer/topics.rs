@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::pattern::Pattern;
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, Uuid};
 use storage::TopicPartition;
@@ -44,7 +45,7 @@ impl Subscription {
             }
             Self::Pattern(pattern) => matching(&cluster.metadata(None).await?.topics, pattern),
         };
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.order_by(|a, b| a.name.cmp(&b.name));
         topics.dedup_by(|a, b| a.name == b.name);
         Ok(topics)
     }
@@ -83,7 +84,10 @@ pub(super) struct KnownTopics {
 impl KnownTopics {
     pub(super) fn new(topics: impl IntoIterator<Item = Topic>) -> Self {
         Self {
-            topics: topics.into_iter().map(|topic| (Arc::from(&*topic.name), topic)).collect(),
+            topics: topics
+                .into_iter()
+                .map(|topic| (Arc::from(&*topic.name), topic))
+                .collect_btree(),
             unknown_since: HashMap::new(),
             refreshed_at: Instant::now(),
         }

@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::Query;
 use broker_client::admin::acls::{self, AccessCheck, Acl, AuthorizerState, code_of};
 use broker_common::principal::Principal;
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use controller::acl::{AclBinding, OPERATIONS, RESOURCE_TYPES, WILDCARD};
 use serde::{Deserialize, Serialize};
@@ -91,7 +92,7 @@ pub(super) async fn list(
     else {
         return Ok(Json(AclList::default()));
     };
-    acls.sort_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
+    acls.order_by(|a, b| (&a.principal, a).cmp(&(&b.principal, b)));
     let (acls, counts) = query.page(acls.iter().map(Acl::from).collect(), ACLS_MAX, |acl: &Acl| {
         let Acl { principal, operation, resource, name, host, .. } = acl;
         let permission = if acl.allows { "allow" } else { "deny" };
@@ -99,7 +100,7 @@ pub(super) async fn list(
     });
     Ok(Json(AclList {
         authorizer: true,
-        super_users: super_users.map(|users| users.iter().map(ToString::to_string).collect()),
+        super_users: super_users.map(|users| users.iter().map(ToString::to_string).collect_btree()),
         allow_everyone_if_no_acl_found: everyone_if_no_acl_found,
         acls,
         counts,

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::extract::Query;
 use broker_client::admin::{groups, topics};
+use broker_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
@@ -45,7 +46,7 @@ pub(super) async fn find(
 fn best_matches(names: impl Iterator<Item = String>, text: &str) -> Vec<String> {
     let rank = |name: String| Some((name.to_lowercase().find(text)? > 0, name));
     let mut ranked: Vec<(bool, String)> = names.filter_map(rank).collect();
-    ranked.sort();
+    ranked.order_by(Ord::cmp);
     ranked.into_iter().take(RESULTS_MAX).map(|(_, name)| name).collect()
 }
 

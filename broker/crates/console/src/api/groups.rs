@@ -14,6 +14,7 @@ use broker_client::admin::offsets::{self, OffsetSpec};
 use broker_client::list_offsets::Position;
 use broker_common::clock::Clock;
 use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::sort::CollectBTree as _;
 use broker_config::table::Scope;
 use broker_security::{Operation, ResourceType};
 use broker_server::broker::Broker;
@@ -110,7 +111,7 @@ pub(super) async fn list(
     let (page, counts) = query.page(all, GROUPS_MAX, |entry| entry.group.clone());
     let names: Vec<String> = page.iter().map(|entry| entry.group.clone()).collect();
     let lags = groups::lag_available(&user.cluster, &names, RESPONSE_TIMEOUT).await?;
-    let mut lags: BTreeMap<String, _> = names.into_iter().zip(lags).collect();
+    let mut lags: BTreeMap<String, _> = names.into_iter().zip(lags).collect_btree();
     let row = |group: GroupListing| {
         let result = lags.remove(&group.group).transpose();
         let error = result.as_ref().err().map(ToString::to_string);

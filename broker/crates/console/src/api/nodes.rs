@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::admin::disks::{self, Disk};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_common::sort::CollectBTree as _;
+use broker_common::task::TaskSet;
 use protocol_codec::messages::{api_versions, describe_cluster, metadata};
 use serde::Serialize;
-use tokio::task::JoinSet;
 
 use super::deadline::{PART_TIMEOUT, within};
 
@@ -93,7 +94,7 @@ pub(super) async fn describe(
 /// Returns the unfenced brokers that do not respond. Only an active controller can fence a broker, so the metadata
 /// alone does not reveal the loss of a majority of the nodes.
 pub(super) async fn unreachable(cluster: &Cluster, metadata: &metadata::Response) -> BTreeSet<i32> {
-    let mut probes = JoinSet::new();
+    let mut probes = TaskSet::default();
     for id in metadata.brokers.iter().map(|broker| broker.node_id) {
         let cluster = cluster.monitoring().clone();
         probes.spawn(async move {
@@ -102,7 +103,7 @@ pub(super) async fn unreachable(cluster: &Cluster, metadata: &metadata::Response
             (!matches!(response, Some(Ok(_)))).then_some(id)
         });
     }
-    probes.join_all().await.into_iter().flatten().collect()
+    probes.join_all().await.into_iter().flatten().collect_btree()
 }
 
 fn count_replicas(metadata: &metadata::Response, nodes: &mut BTreeMap<i32, BrokerSummary>) {
@@ -130,7 +131,7 @@ fn registered_brokers(
         ..BrokerSummary::default()
     });
     let mut nodes: BTreeMap<i32, BrokerSummary> =
-        unfenced.map(|broker| (broker.id, broker)).collect();
+        unfenced.map(|broker| (broker.id, broker)).collect_btree();
     for broker in described.brokers {
         let node = nodes.entry(broker.broker_id).or_insert_with(|| BrokerSummary {
             id: broker.broker_id,

@@ -9,6 +9,7 @@ use broker_client::admin::placement;
 use broker_client::admin::placement::Reassignment;
 use broker_client::admin::{quorum, replicas};
 use broker_client::cluster::Cluster;
+use broker_common::sort::OrderBy as _;
 use broker_server::broker::Broker;
 use protocol_codec::messages::metadata;
 use serde::Serialize;
@@ -156,7 +157,7 @@ impl PartitionHealth {
     ) -> Self {
         let mut health = Self::default();
         let mut topics: Vec<_> = metadata.topics.iter().collect();
-        topics.sort_by_key(|topic| (topic.is_internal, &topic.name));
+        topics.order_by_key(|topic| (topic.is_internal, &topic.name));
         for topic in topics {
             let name = topic.name.as_deref().unwrap_or_default();
             for entry in &topic.partitions {

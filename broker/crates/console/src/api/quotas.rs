@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::Query;
 use broker_client::admin::quotas::{self, Entity, Quota};
+use broker_common::sort::OrderBy as _;
 use broker_security::Operation;
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +38,7 @@ pub(super) async fn list(
 ) -> Result<Json<QuotaList>, ApiError> {
     let all = quotas::find(&user.cluster, &[], false).await;
     let mut all = all.map_err(on_cluster(&user, Operation::DescribeConfigs))?;
-    all.sort_by(|a, b| a.entity.cmp(&b.entity));
+    all.order_by(|a, b| a.entity.cmp(&b.entity));
     let (quotas, counts) = query.page(all, QUOTAS_MAX, |quota| {
         let names = quota.entity.values().map(|name| name.as_deref().unwrap_or("default"));
         names.collect::<Vec<_>>().join(" ")

@@ -9,6 +9,7 @@ use broker_client::admin::balancer::{
     MoveStatus, PartitionName, Plan, PlanGoal, PlanRequest, PlannedMove,
 };
 use broker_client::admin::placement;
+use broker_common::sort::CollectBTree as _;
 use broker_security::Operation;
 use serde::{Deserialize, Serialize};
 
@@ -174,7 +175,7 @@ pub(super) async fn reassign(
     let selected =
         selection::partitions(&cluster, request.topic.as_deref(), &request.partitions).await?;
     let partitions: Option<BTreeSet<PartitionName>> =
-        selected.map(|all| all.iter().map(PartitionName::from).collect());
+        selected.map(|all| all.iter().map(PartitionName::from).collect_btree());
     let (goal, replication_factor) = match request.goal {
         Goal::Spread(brokers) if brokers.is_empty() => {
             let status = balancer::status(&cluster).await;

@@ -18,6 +18,7 @@ use broker_client::admin::offsets;
 use broker_client::admin::offsets::OffsetSpec;
 use broker_client::admin::topics;
 use broker_client::cluster::Cluster;
+use broker_common::sort::CollectBTree as _;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use storage::TopicPartition;
@@ -164,7 +165,7 @@ async fn resolve_cursor(
                 }
             }
             let everywhere =
-                |offset| partitions.iter().map(|entry| (entry.partition, offset)).collect();
+                |offset| partitions.iter().map(|entry| (entry.partition, offset)).collect_btree();
             match query.from.as_str() {
                 "" | "end" => Cursor::Backward(everywhere(i64::MAX)),
                 "start" => Cursor::Forward(everywhere(0)),
@@ -174,7 +175,9 @@ async fn resolve_cursor(
                         let spec = OffsetSpec::Time(number(time)?);
                         let found = offsets::find(cluster, &partitions, spec).await?;
                         let found = found.into_iter();
-                        Cursor::Forward(found.map(|(at, offset)| (at.partition, offset)).collect())
+                        Cursor::Forward(
+                            found.map(|(at, offset)| (at.partition, offset)).collect_btree(),
+                        )
                     }
                 },
             }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use broker_common::blocking;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::load_history::{GroupLags, RESOURCES_MAX};
+use broker_common::task::TaskSet;
 use broker_server::broker::Broker;
 use broker_server::run::{TopicProgress, group_progress};
 use controller::MetadataImage;
@@ -16,7 +17,6 @@ use protocol_codec::messages::offset_for_leader_epoch::{
     OffsetForLeaderPartition, OffsetForLeaderTopic, Request,
 };
 use protocol_codec::{BrokerId, Offset, StrBytes};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// The next measurement is delayed by one sample per this number of committed offsets, which bounds the CPU usage.
@@ -130,7 +130,7 @@ fn leader_requests(
 
 /// Sends the requests. Partitions whose leader fails or does not respond are omitted.
 async fn fetch_end_offsets(broker: &Broker, requests: Vec<(BrokerId, Request)>) -> EndOffsets {
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (leader, request) in requests {
         let Some(client) = broker.inter_broker_client(leader) else { continue };
         tasks.spawn(async move {

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use broker_client::admin::log_dirs::{self, DirectoryMove, DirectoryReplica, LogDirectory};
+use broker_common::sort::OrderBy as _;
 use broker_common::units::size;
 use serde::Serialize;
 use storage::TopicPartition;
@@ -108,7 +109,7 @@ impl MovePlan {
             .map(|dir| Destination::new(dir, &running, |entry| entry.from == *from))
             .collect();
         let mut replicas: Vec<&DirectoryReplica> = source.replicas.iter().collect();
-        replicas.sort_by_key(|replica| Reverse(replica.bytes));
+        replicas.order_by_key(|replica| Reverse(replica.bytes));
         let mut moves = Vec::new();
         for replica in replicas {
             // A repeated command must not restart the copies that are running.

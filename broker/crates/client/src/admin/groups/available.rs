@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use broker_common::sort::CollectBTree as _;
+use broker_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::messages::list_groups;
 use storage::TopicPartition;
-use tokio::task::JoinSet;
 
 use super::lag::{CONCURRENT_GROUPS, EndOffsets, describe_with_offsets, group_lag, joined};
 use super::share::GroupOffsets;
@@ -57,7 +58,7 @@ pub async fn lag_available(
     timeout: Duration,
 ) -> Result<Vec<Result<(GroupDescription, GroupLag), ClusterError>>, ClusterError> {
     let mut states: BTreeMap<usize, GroupState> = BTreeMap::new();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (index, group) in groups.iter().enumerate() {
         if tasks.len() == CONCURRENT_GROUPS {
             states.extend(tasks.join_next().await.map(joined).transpose()?);
@@ -95,7 +96,7 @@ async fn end_offsets(
     partitions: &BTreeSet<TopicPartition>,
     timeout: Duration,
 ) -> Result<EndOffsets, ClusterError> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|entry| &*entry.topic).collect();
+    let topics: BTreeSet<&str> = partitions.iter().map(|entry| &*entry.topic).collect_btree();
     let metadata = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
     let (mut queries, mut leaderless) = (OffsetQueries::new(), BTreeSet::new());
     for topic in &metadata.topics {

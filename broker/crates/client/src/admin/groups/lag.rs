@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_common::sort::CollectBTree as _;
+use broker_common::task::TaskSet;
 use protocol_codec::messages::offset_fetch;
 use serde::Serialize;
 use storage::TopicPartition;
-use tokio::task::JoinSet;
 
 use super::share::{self, GroupOffsets};
 use super::{DEAD, GroupDescription, GroupKind, MemberDescription, describe, with_group_context};
@@ -127,7 +128,7 @@ async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, Clust
 /// A request to a coordinator or partition leader fails.
 pub async fn lag(cluster: &Cluster, groups: &[String]) -> Result<Vec<GroupLag>, ClusterError> {
     let mut states: BTreeMap<usize, (GroupDescription, GroupOffsets)> = BTreeMap::new();
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (index, group) in groups.iter().enumerate() {
         if tasks.len() == CONCURRENT_GROUPS {
             states.extend(tasks.join_next().await.map(joined).transpose()?);
@@ -142,7 +143,7 @@ pub async fn lag(cluster: &Cluster, groups: &[String]) -> Result<Vec<GroupLag>, 
     }
     let assigned = states.values().flat_map(|(described, _)| described.assigned());
     let read = states.values().flat_map(|(_, progress)| progress.starts.keys().cloned());
-    let partitions: BTreeSet<TopicPartition> = assigned.chain(read).collect();
+    let partitions: BTreeSet<TopicPartition> = assigned.chain(read).collect_btree();
     let ends = EndOffsets::find(cluster, partitions).await?;
     Ok(states.values().map(|(described, progress)| group_lag(described, progress, &ends)).collect())
 }
@@ -165,7 +166,7 @@ impl EndOffsets {
         if partitions.is_empty() {
             return Ok(Self { known, leaderless: partitions });
         }
-        let topics = partitions.iter().map(|entry| &*entry.topic).collect::<BTreeSet<&str>>();
+        let topics = partitions.iter().map(|entry| &*entry.topic).collect_btree::<BTreeSet<&str>>();
         let metadata = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
         let existing = metadata.topics.iter().flat_map(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -174,7 +175,7 @@ impl EndOffsets {
                 .iter()
                 .map(move |entry| TopicPartition::new(name, entry.partition_index))
         });
-        let leaderless = existing.filter(|entry| partitions.contains(entry)).collect();
+        let leaderless = existing.filter(|entry| partitions.contains(entry)).collect_btree();
         Ok(Self { known, leaderless })
     }
 }
@@ -194,7 +195,7 @@ pub(super) fn group_lag(
     // A Kafka Streams task can have a partition number that some of its source topics lack.
     let exists =
         |entry: &TopicPartition| ends.known.contains_key(entry) || ends.leaderless.contains(entry);
-    let mut partitions: BTreeSet<TopicPartition> = group.assigned().filter(exists).collect();
+    let mut partitions: BTreeSet<TopicPartition> = group.assigned().filter(exists).collect_btree();
     partitions.extend(progress.starts.keys().cloned());
     let mut topics: Vec<TopicLag> = Vec::new();
     for entry in &partitions {

@@ -1,5 +1,6 @@
 //! Describes share groups (KIP-932), and reads and alters their start offsets.
 
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -40,7 +41,7 @@ pub(super) async fn describe(
         host: host(&entry.client_host),
         assigned: (entry.assignment.topic_partitions.into_iter())
             .map(|item| (item.topic_name.to_string(), item.partitions))
-            .collect(),
+            .collect_btree(),
     };
     Ok(GroupDescription {
         group: group.to_owned(),

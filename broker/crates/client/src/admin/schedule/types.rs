@@ -3,6 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_common::sort::OrderBy as _;
 use bytes::Bytes;
 use protocol_codec::messages::schedule;
 use serde::{Deserialize, Serialize};
@@ -125,7 +126,7 @@ impl TopicStatus {
     pub(crate) fn new(topic: BrokerTopic) -> Self {
         let BrokerTopic { topic, partition_count, target, target_partition_count, mut partitions } =
             topic;
-        partitions.sort_by_key(|status| status.partition);
+        partitions.order_by_key(|status| status.partition);
         partitions.dedup_by_key(|status| status.partition);
         let all = || partitions.iter().map(|status| &status.backlog);
         let backlog = Backlog {
@@ -168,7 +169,7 @@ impl Key {
 impl PendingRecord {
     /// Sorts `records` by delivery time, and keeps the first `limit`, or at most [`PENDING_RECORDS_MAX`].
     pub fn keep_soonest(records: &mut Vec<Self>, limit: usize) {
-        records.sort_by_key(|record| (record.delivery_ms, record.partition, record.offset));
+        records.order_by_key(|record| (record.delivery_ms, record.partition, record.offset));
         records.dedup();
         records.truncate(limit.min(PENDING_RECORDS_MAX));
     }

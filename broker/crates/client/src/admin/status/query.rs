@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use broker_common::address::Address;
 use broker_common::clock::Clock;
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use broker_common::task::TaskSet;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::{describe_cluster, list_offsets};
 use storage::TopicPartition;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{BrokerView, ClusterView, PartitionView};
@@ -55,7 +56,7 @@ fn broker(entry: describe_cluster::DescribeClusterBroker) -> BrokerView {
 async fn partitions(cluster: &Cluster) -> Result<Vec<PartitionView>, ClusterError> {
     let mut topics = cluster.metadata(None).await?.topics;
     // User topics come first because the output truncates long lists.
-    topics.sort_by_key(|topic| topic.is_internal);
+    topics.order_by_key(|topic| topic.is_internal);
     let names = Vec::from_iter(topics.iter().filter_map(|topic| topic.name.as_deref()));
     let min_isr = configs::describe_for_topics(cluster, &names, "min.insync.replicas").await?;
     let min_isr = |topic: &str| min_isr.get(topic)?.value.as_deref()?.parse().ok();
@@ -101,7 +102,7 @@ async fn measure_lag(cluster: &Cluster, partitions: &mut [PartitionView]) {
             continue;
         };
         let behind = entry.missing().filter_map(|id| Some((id, leader_end - end(&followers, id)?)));
-        entry.behind = behind.map(|(id, records)| (id, records.max(0))).collect();
+        entry.behind = behind.map(|(id, records)| (id, records.max(0))).collect_btree();
     }
 }
 
@@ -116,7 +117,7 @@ async fn log_ends(cluster: &Cluster, replicas: Vec<(i32, TopicPartition)>) -> Lo
     for (id, partition) in replicas.into_iter().filter(|(id, _)| serving.contains(id)) {
         wanted.entry(id).or_default().insert(partition);
     }
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (id, partitions) in wanted {
         let partitions = Vec::from_iter(partitions.into_iter().map(|entry| (entry, LATEST)));
         let request = crate::list_offsets::request(&partitions, Isolation::ReadUncommitted);

@@ -5,12 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use broker_common::task::TaskSet;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata::{self, MetadataResponsePartition, MetadataResponseTopic};
 use serde::Serialize;
 use storage::TopicPartition;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{PartitionDescription, TopicListing, existing, listing};
@@ -122,12 +123,12 @@ pub async fn summaries_without(
         Some(TopicSummary { topic, health, affected_partitions })
     };
     let mut topics: Vec<TopicSummary> = response.topics.iter().filter_map(summary).collect();
-    topics.sort_by(|a, b| a.topic.name.cmp(&b.topic.name));
+    topics.order_by(|a, b| a.topic.name.cmp(&b.topic.name));
     Ok(topics)
 }
 
 fn unfenced_brokers(response: &metadata::Response) -> BTreeSet<i32> {
-    response.brokers.iter().map(|broker| broker.node_id).collect()
+    response.brokers.iter().map(|broker| broker.node_id).collect_btree()
 }
 
 fn partition_health(
@@ -222,7 +223,7 @@ async fn describe_partitions(
             described.insert(partition, description);
         }
     }
-    let mut tasks = JoinSet::new();
+    let mut tasks = TaskSet::default();
     for (leader, led) in leaders {
         let cluster = cluster.clone();
         tasks.spawn(async move {

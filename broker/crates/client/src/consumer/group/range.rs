@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::StrBytes;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 
@@ -20,11 +21,11 @@ pub(super) fn assign(
     partitions: &BTreeMap<StrBytes, usize>,
 ) -> Vec<(StrBytes, Vec<TopicPartition>)> {
     let mut assignments: BTreeMap<&StrBytes, Vec<TopicPartition>> =
-        subscribers.iter().map(|member| (&member.id, Vec::new())).collect();
+        subscribers.iter().map(|member| (&member.id, Vec::new())).collect_btree();
     for (topic, count) in partitions {
         let mut readers: Vec<&Subscriber> =
             subscribers.iter().filter(|member| member.topics.contains(topic)).collect();
-        readers.sort_by_key(|member| (member.instance.is_none(), &member.instance, &member.id));
+        readers.order_by_key(|member| (member.instance.is_none(), &member.instance, &member.id));
         let (quota, remainder) = (count / readers.len().max(1), count % readers.len().max(1));
         let mut next = 0;
         for (index, reader) in readers.into_iter().enumerate() {

@@ -11,6 +11,7 @@ use broker_client::admin::topics;
 use broker_client::cluster::ClusterError;
 use broker_client::list_offsets::Position;
 use broker_common::clock::Clock;
+use broker_common::sort::CollectBTree as _;
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 use storage::TopicPartition;
@@ -92,7 +93,7 @@ pub(super) async fn delete(
     let target = |(partition, offset): (i32, u64)| {
         (TopicPartition::new(&*topic, partition), i64::try_from(offset).unwrap_or(i64::MAX))
     };
-    let targets: Offsets = request.offsets.into_iter().map(target).collect();
+    let targets: Offsets = request.offsets.into_iter().map(target).collect_btree();
     let explain = |error: ClusterError| match error.code() {
         Some(ErrorCode::PolicyViolation) => ApiError::bad_request(format!(
             "topic {topic} is compacted; set its cleanup.policy to compact,delete to allow deleting records"

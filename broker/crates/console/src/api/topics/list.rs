@@ -11,6 +11,7 @@ use axum::extract::{Path, Query};
 use broker_client::admin::load::{self, TopicRate};
 use broker_client::admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
 use broker_client::cluster::Cluster;
+use broker_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 
 use crate::api::nodes;
@@ -101,7 +102,7 @@ pub(super) async fn list(
         add_details(&cluster, &mut rows).await?;
     }
     // The sort is stable, so equal rows stay in the order of their names.
-    rows.sort_by(|a, b| if is_descending { compare(b, a) } else { compare(a, b) });
+    rows.order_by(|a, b| if is_descending { compare(b, a) } else { compare(a, b) });
     let mut topics: Vec<TopicRow> = rows.into_iter().skip(query.from).take(TOPICS_MAX).collect();
     if details && !sorts_by_detail {
         add_details(&cluster, &mut topics).await?;
