@@ -41,6 +41,7 @@ mod remote_deletion;
 mod repair;
 mod restore;
 mod run;
+mod runtime;
 mod schedule;
 mod session;
 mod storage;

@@ -21,6 +21,7 @@ use super::access::{BootstrapTarget, ClientAccess, NodesArgs, SecurityArgs};
 use super::failure::Failure;
 use super::listener;
 use super::local_node;
+use super::runtime::Runtime;
 use super::session::{CLIENT_ID, client_config};
 
 /// The node ID in an ApiVersions request that any node accepts.
@@ -92,7 +93,7 @@ impl HealthArgs {
         let target =
             address.parse::<Address>().map_err(|error| HealthError::NoTarget(error.to_string()))?;
         let timeout_after = Duration::from_millis(self.timeout);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = Runtime::current_thread();
         let runtime = runtime.map_err(|error| HealthError::NoTarget(error.to_string()))?;
         let config = client_config(timeout_after);
         let addresses = std::slice::from_ref(&target);

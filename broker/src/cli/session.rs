@@ -14,6 +14,7 @@ use super::access::{BootstrapTarget, NodesArgs};
 use super::failure::Failure;
 use super::listener;
 use super::local_node;
+use super::runtime::Runtime;
 use super::unreachable;
 
 /// The client ID of the CLI.
@@ -74,8 +75,7 @@ impl ClusterArgs {
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(self.work(work))
+        self.run_on(&Runtime::current_thread()?, work)
     }
 
     /// Like `run`, but with worker threads, so that connections stay alive while `work` blocks on stdin or stdout.
@@ -83,20 +83,17 @@ impl ClusterArgs {
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        let runtime = runtime.worker_threads(2).enable_all().build()?;
-        runtime.block_on(self.work(work))
+        self.run_on(&Runtime::threaded()?, work)
     }
 
-    async fn work<T>(
+    fn run_on<T>(
         &self,
+        runtime: &Runtime,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let cluster = self.connect().await?;
-        match work(cluster.clone()).await {
-            Err(failure) => Err(unreachable::explain(&cluster, failure).await),
-            done => done,
-        }
+        let cluster = runtime.block_on(self.connect())?;
+        let result = runtime.block_on(work(cluster.clone()));
+        result.map_err(|failure| runtime.block_on(unreachable::explain(&cluster, failure)))
     }
 
     /// Returns how long to wait for a response or for an offline broker.
@@ -175,7 +172,7 @@ async fn seeds(targets: &[BootstrapTarget], config: &ClientConfig) -> Result<Vec
 
 /// Runs `work`, which makes its own connections, on a new runtime.
 pub(super) fn block_on<T>(work: impl AsyncFnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work())
+    Runtime::current_thread()?.block_on(work())
 }
 
 /// Returns the client config for one command: a refused connection is not retried, and requests time out.

@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::ToolOptions;
 use super::nodes::{ClientProperties, RETRY_BACKOFF};
 use crate::cli::failure::Failure;
+use crate::cli::runtime::Runtime;
 use crate::cli::session::client_config;
 
 /// The timeout of one attempt, so that an unreachable address does not use up the whole wait.
@@ -74,7 +75,7 @@ impl ToolOptions for Cub {
             Ok(Seed { address, security: access.clone().security() })
         };
         let seeds = args.bootstrap.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = Runtime::current_thread()?;
         let result = runtime.block_on(args.wait(&seeds));
         // Do not wait for a DNS lookup that is still running.
         runtime.shutdown_background();

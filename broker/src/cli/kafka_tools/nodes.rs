@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::cli::access::ClientAccess;
 use crate::cli::failure::Failure;
+use crate::cli::runtime::Runtime;
 use crate::cli::session::client_config;
 
 /// How long Kafka's tools wait for a broker and for a response. Compose services that create topics rely on it, because
@@ -79,17 +80,20 @@ impl BootstrapArgs {
         properties: &ClientProperties,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
+        let seeds = self.seeds(properties)?;
+        let runtime = Runtime::threaded()?;
+        let cluster = runtime.block_on(connect(&seeds, timeout))?;
+        runtime.block_on(work(cluster))
+    }
+
+    fn seeds(&self, properties: &ClientProperties) -> Result<Vec<Seed>, Failure> {
         let access = properties.access()?;
         let seed = |text: &String| {
             let address =
                 text.parse::<Address>().map_err(|error| Failure::usage(error.to_string()))?;
             Ok(Seed { address, security: access.clone().security() })
         };
-        let seeds = self.bootstrap_server.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;
-        // Use worker threads so that connections stay alive while stdin or stdout blocks.
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        runtime.block_on(async { work(connect(&seeds, timeout).await?).await })
+        self.bootstrap_server.iter().map(seed).collect()
     }
 }
 
