@@ -11,12 +11,14 @@ mod tests;
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_common::address::Address;
 use broker_common::backoff::Backoff;
 use broker_common::task::TaskSet;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::{Request, api_versions, find_coordinator, metadata};
@@ -27,13 +29,19 @@ use tokio::time::Instant;
 use self::cache::ClusterCache;
 pub use self::error::{ClusterError, check};
 pub use self::fan_out::BrokerErrors;
-use super::{Client, ClientConfig, ClientError, Security};
+use super::{AnyRequest, Client, ClientConfig, ClientError, Security, decode};
 
 /// The backoff between the attempts of [`Cluster::retry`].
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 
 /// The last FindCoordinator version that takes a single key.
 const SINGLE_KEY_VERSION: i16 = 3;
+
+/// An operation on a cluster.
+///
+/// The body of an `async fn` is compiled in every crate that awaits it. Large operations that several crates use return
+/// this type instead, and are compiled once.
+pub type ClusterFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClusterError>> + Send + 'a>>;
 
 /// A bootstrap server and its security settings, which also apply to all brokers discovered through it.
 #[derive(Clone, Debug)]
@@ -95,6 +103,18 @@ struct Shared {
 pub struct Broker {
     client: Client,
     versions: Arc<OnceCell<HashMap<i16, RangeInclusive<i16>>>>,
+}
+
+/// A response that has not been decoded.
+struct RawResponse {
+    version: i16,
+    frame: Bytes,
+}
+
+impl RawResponse {
+    fn decode<R: Request>(self) -> Result<R::Response, ClusterError> {
+        Ok(decode::<R>(self.version, self.frame).map_err(ClientError::Decode)?)
+    }
 }
 
 impl Cluster {
@@ -167,48 +187,59 @@ impl Cluster {
     ///
     /// # Errors
     /// The broker is unknown or unreachable, or does not support the API.
-    pub async fn send<R: Request>(
+    pub async fn send<R: Request + Sync>(
         &self,
         to: SendTo<'_>,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
-        self.send_up_to(i16::MAX, to, request).await
+        self.exchange(i16::MAX, to, request).await?.decode::<R>()
     }
 
     /// Like [`Self::send`], but uses at most `version`.
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn send_up_to<R: Request>(
+    pub async fn send_up_to<R: Request + Sync>(
         &self,
         version: i16,
         to: SendTo<'_>,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
-        let id = match to {
-            SendTo::Any => None,
-            SendTo::Controller => self.0.cache.lock().controller,
-            SendTo::Broker(id) => Some(id),
-            SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
-        };
-        match id {
-            Some(id) => self.broker(id).await?.call_up_to(version, request).await,
-            None => self.send_to_any(version, request).await,
-        }
+        self.exchange(version, to, request).await?.decode::<R>()
     }
 
-    async fn send_to_any<R: Request>(
+    fn exchange<'a>(
+        &'a self,
+        version: i16,
+        to: SendTo<'a>,
+        request: &'a (dyn AnyRequest + Sync),
+    ) -> ClusterFuture<'a, RawResponse> {
+        Box::pin(async move {
+            let id = match to {
+                SendTo::Any => None,
+                SendTo::Controller => self.0.cache.lock().controller,
+                SendTo::Broker(id) => Some(id),
+                SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
+            };
+            match id {
+                Some(id) => self.broker(id).await?.exchange(version, request).await,
+                None => self.exchange_with_any(version, request).await,
+            }
+        })
+    }
+
+    async fn exchange_with_any(
         &self,
         version: i16,
-        request: &R,
-    ) -> Result<R::Response, ClusterError> {
+        request: &(dyn AnyRequest + Sync),
+    ) -> Result<RawResponse, ClusterError> {
         let seed = self.0.seed.clone();
         let others = self.0.cache.lock().addresses();
         let others = others.into_iter().map(|address| self.route(address));
         let others: Vec<Address> = others.filter(|address| *address != seed).collect();
         let mut failures = Vec::new();
         for address in [seed].into_iter().chain(others) {
-            match self.broker_at(address.clone()).call_up_to(version, request).await {
+            match self.broker_at(address.clone()).exchange(version, request).await {
                 Err(ClusterError::Call(error @ ClientError::Unreachable { .. })) => {
                     failures.push((address, error));
                 }
@@ -235,7 +266,7 @@ impl Cluster {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let response = self.send_to_any(i16::MAX, &request).await?;
+        let response = self.send(SendTo::Any, &request).await?;
         self.0.cache.lock().update(&response);
         Ok(response)
     }
@@ -283,7 +314,7 @@ impl Cluster {
         };
         // Later versions take a batch of keys.
         let request = find_coordinator::Request { key: key.into(), key_type, ..Default::default() };
-        let response = self.send_to_any(SINGLE_KEY_VERSION, &request).await?;
+        let response = self.send_up_to(SINGLE_KEY_VERSION, SendTo::Any, &request).await?;
         check(response.error_code, response.error_message.as_deref())
             .map_err(|error| error.with_context(&format!("{noun} {key}")))?;
         let id = response.node_id;
@@ -305,14 +336,20 @@ impl Cluster {
         loop {
             match attempt().await {
                 Err(error) if error.is_retriable() && backoff.ends_by(deadline) => {
-                    self.0.cache.lock().clear_coordinators();
-                    backoff.wait().await;
                     // A failed refresh is repeated after the next attempt.
-                    let _ignored = self.metadata(Some(&[])).await;
+                    let _ignored = self.refresh_after(&mut backoff).await;
                 }
                 result => return result,
             }
         }
+    }
+
+    fn refresh_after<'a>(&'a self, backoff: &'a mut Backoff) -> ClusterFuture<'a, ()> {
+        Box::pin(async move {
+            self.0.cache.lock().clear_coordinators();
+            backoff.wait().await;
+            self.metadata(Some(&[])).await.map(drop)
+        })
     }
 
     fn route(&self, advertised: Address) -> Address {
@@ -344,21 +381,33 @@ impl Broker {
     ///
     /// # Errors
     /// The call fails, or the broker does not support the API.
-    pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, ClusterError> {
-        self.call_up_to(i16::MAX, request).await
+    pub async fn call<R: Request + Sync>(&self, request: &R) -> Result<R::Response, ClusterError> {
+        self.exchange(i16::MAX, request).await?.decode::<R>()
     }
 
     /// Like [`Self::call`], but uses at most `version`.
     ///
     /// # Errors
     /// See [`Self::call`].
-    pub async fn call_up_to<R: Request>(
+    pub async fn call_up_to<R: Request + Sync>(
         &self,
         version: i16,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
-        let version = self.version(R::KEY, version).await?;
-        Ok(self.client.call(version, request).await?)
+        self.exchange(version, request).await?.decode::<R>()
+    }
+
+    fn exchange<'a>(
+        &'a self,
+        version: i16,
+        request: &'a (dyn AnyRequest + Sync),
+    ) -> ClusterFuture<'a, RawResponse> {
+        Box::pin(async move {
+            let version = self.version(request.api(), version).await?;
+            let (call, pending) = self.client.prepare(version, request)?;
+            self.client.enqueue(call).await?;
+            Ok(RawResponse { version, frame: pending.bytes().await? })
+        })
     }
 
     /// Returns the highest version of `api` that both sides support, up to `newest`.

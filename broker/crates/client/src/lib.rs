@@ -19,6 +19,7 @@ mod tests;
 pub mod topic;
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,10 +31,10 @@ use broker_security::tls::{ClientTls, NodeTls};
 use broker_transport::budget::MemoryBudget;
 use broker_transport::buffers::BufferPool;
 use bytes::{Bytes, BytesMut};
-use protocol_codec::frame;
 use protocol_codec::header::ResponseHeader;
 use protocol_codec::messages::{Message, Request};
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
+use protocol_codec::{ApiKey, frame};
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// A disconnected peer counts as lost when it refuses a new connection, or when none succeeds for this long. This
@@ -195,10 +196,43 @@ struct Call {
 #[derive(Debug)]
 #[must_use]
 pub struct PendingResponse<R> {
+    frame: PendingFrame,
+    version: i16,
+    request: PhantomData<fn() -> R>,
+}
+
+/// The part of a [`PendingResponse`] that is the same for all APIs.
+#[derive(Debug)]
+struct PendingFrame {
     response: oneshot::Receiver<Result<Bytes, ClientError>>,
     address: Address,
-    version: i16,
-    request: std::marker::PhantomData<fn() -> R>,
+}
+
+/// A request of any API. Code that takes it is compiled once instead of once per API.
+trait AnyRequest {
+    fn api(&self) -> ApiKey;
+
+    fn to_frame(
+        &self,
+        version: i16,
+        correlation_id: i32,
+        client_id: &str,
+    ) -> Result<Bytes, EncodeError>;
+}
+
+impl<R: Request> AnyRequest for R {
+    fn api(&self) -> ApiKey {
+        R::KEY
+    }
+
+    fn to_frame(
+        &self,
+        version: i16,
+        correlation_id: i32,
+        client_id: &str,
+    ) -> Result<Bytes, EncodeError> {
+        encode(version, correlation_id, client_id, self)
+    }
 }
 
 impl Client {
@@ -246,10 +280,8 @@ impl Client {
         request: &R,
     ) -> Result<PendingResponse<R>, ClientError> {
         let (call, pending) = self.prepare(version, request)?;
-        match self.shared.calls.send(call).await {
-            Ok(()) => Ok(pending),
-            Err(_) => Err(self.shutdown_error()),
-        }
+        self.enqueue(call).await?;
+        Ok(PendingResponse { frame: pending, version, request: PhantomData })
     }
 
     /// Sends a request that has no response, such as Produce with acks=0, and returns once it is sent. It is lost if
@@ -264,7 +296,7 @@ impl Client {
     ) -> Result<(), ClientError> {
         let (mut call, pending) = self.prepare(version, request)?;
         call.expects_response = false;
-        self.shared.calls.send(call).await.map_err(|_| self.shutdown_error())?;
+        self.enqueue(call).await?;
         pending.bytes().await.map(|_| ())
     }
 
@@ -279,7 +311,7 @@ impl Client {
     ) -> Result<PendingResponse<R>, ClientError> {
         let (call, pending) = self.prepare(version, request)?;
         match self.shared.calls.try_send(call) {
-            Ok(()) => Ok(pending),
+            Ok(()) => Ok(PendingResponse { frame: pending, version, request: PhantomData }),
             Err(mpsc::error::TrySendError::Full(_)) => {
                 Err(ClientError::Busy(self.shared.address.clone()))
             }
@@ -287,20 +319,21 @@ impl Client {
         }
     }
 
-    fn prepare<R: Request>(
+    async fn enqueue(&self, call: Call) -> Result<(), ClientError> {
+        self.shared.calls.send(call).await.map_err(|_| self.shutdown_error())
+    }
+
+    fn prepare(
         &self,
         version: i16,
-        request: &R,
-    ) -> Result<(Call, PendingResponse<R>), ClientError> {
+        request: &dyn AnyRequest,
+    ) -> Result<(Call, PendingFrame), ClientError> {
         let correlation_id = self.shared.correlation_id.fetch_add(1, Ordering::Relaxed);
-        let frame = encode(version, correlation_id, &self.shared.client_id, request)?;
+        let frame = request.to_frame(version, correlation_id, &self.shared.client_id)?;
         let (sender, response) = oneshot::channel();
         let address = self.shared.address.clone();
         let call = Call { frame, correlation_id, response: sender, expects_response: true };
-        Ok((
-            call,
-            PendingResponse { response, address, version, request: std::marker::PhantomData },
-        ))
+        Ok((call, PendingFrame { response, address }))
     }
 
     /// Returns the error for a connection task that has ended, which only happens at runtime shutdown.
@@ -316,10 +349,11 @@ impl<R: Request> PendingResponse<R> {
     /// # Errors
     /// The peer is unreachable, the connection closed, or the response cannot be decoded.
     pub async fn response(self) -> Result<R::Response, ClientError> {
-        let version = self.version;
-        Ok(decode::<R>(version, self.bytes().await?)?)
+        Ok(decode::<R>(self.version, self.frame.bytes().await?)?)
     }
+}
 
+impl PendingFrame {
     async fn bytes(self) -> Result<Bytes, ClientError> {
         let reason = || "this node is shutting down".into();
         let ended = |_| Err(ClientError::Disconnected { peer: self.address, reason: reason() });

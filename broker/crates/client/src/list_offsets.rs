@@ -22,7 +22,7 @@ pub async fn list(
 ) -> Result<BTreeMap<TopicPartition, i64>, ClusterError> {
     let requests = queries.iter().map(|(leader, led)| (*leader, request(led, isolation))).collect();
     let mut offsets = BTreeMap::new();
-    for response in cluster.send_to_each(requests).await.into_values() {
+    for (_, response) in cluster.send_to_each(requests).await {
         for topic in response?.topics {
             for entry in topic.partitions {
                 let partition = TopicPartition::new(&*topic.name, entry.partition_index);

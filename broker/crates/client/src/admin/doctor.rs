@@ -20,7 +20,7 @@ use std::time::Duration;
 use protocol_codec::ErrorCode;
 
 use super::status::{self, ClusterView};
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterFuture};
 
 pub use self::clocks::clock_request;
 pub use self::finding::{Check, Finding, Level, NotChecked, Report};
@@ -72,13 +72,13 @@ pub fn evaluate(view: &ClusterView) -> Report {
 /// Runs the checks that send requests to each broker. A check that fails or exceeds `timeout` is reported as skipped.
 pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
     let parts = tokio::join!(
-        limited(Check::Config, timeout, config_drift::check(cluster)),
-        limited(Check::Disks, timeout, disks::check(cluster)),
-        limited(Check::Balancer, timeout, balancer::check(cluster)),
-        limited(Check::Tier, timeout, tier::check(cluster)),
-        limited(Check::Schedule, timeout, schedule::check(cluster)),
-        limited(Check::Groups, timeout, groups::check(cluster)),
-        limited(Check::Clocks, timeout, clocks::check(cluster)),
+        limited(Check::Config, timeout, Box::pin(config_drift::check(cluster))),
+        limited(Check::Disks, timeout, Box::pin(disks::check(cluster))),
+        limited(Check::Balancer, timeout, Box::pin(balancer::check(cluster))),
+        limited(Check::Tier, timeout, Box::pin(tier::check(cluster))),
+        limited(Check::Schedule, timeout, Box::pin(schedule::check(cluster))),
+        limited(Check::Groups, timeout, Box::pin(groups::check(cluster))),
+        limited(Check::Clocks, timeout, Box::pin(clocks::check(cluster))),
     );
     let mut report = Report::default();
     for part in <[Report; 7]>::from(parts) {
@@ -87,11 +87,7 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
     report
 }
 
-async fn limited(
-    check: Check,
-    timeout: Duration,
-    work: impl Future<Output = Result<Report, ClusterError>>,
-) -> Report {
+async fn limited(check: Check, timeout: Duration, work: ClusterFuture<'_, Report>) -> Report {
     let reason = match tokio::time::timeout(timeout, work).await {
         Ok(Ok(report)) => return report,
         Ok(Err(error)) => error.to_string(),

@@ -113,7 +113,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<GroupListing>, ClusterError> 
         let request = list_groups::Request::default();
         let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
         let mut groups = BTreeMap::new();
-        for response in cluster.send_to_each(requests).await.into_values() {
+        for (_, response) in cluster.send_to_each(requests).await {
             let response = response?;
             check(response.error_code, None)?;
             // Two brokers may list a group whose coordinator has just moved.

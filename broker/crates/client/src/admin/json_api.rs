@@ -1,9 +1,9 @@
 //! The shared format of the Balancer, Tier and Schedule APIs, for both the client and the broker. A request is a JSON
 //! body, and a response is a JSON body or an error.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_common::sort::OrderBy as _;
 use broker_common::task::TaskSet;
 use bytes::Bytes;
 use controller::ApiError;
@@ -72,13 +72,14 @@ pub async fn call<T: DeserializeOwned, R: JsonRequest>(
     decode_response(&cluster.send(to, &message).await?)
 }
 
-/// Sends `request` to all `brokers` concurrently. The result of a broker is `None` after `timeout`.
+/// Sends `request` to all `brokers` concurrently and returns the results, ordered by broker ID. The result of a broker
+/// is `None` after `timeout`.
 pub(crate) async fn call_each<T: DeserializeOwned + Send + 'static, R: JsonRequest>(
     cluster: &Cluster,
     brokers: impl IntoIterator<Item = i32>,
     request: R,
     timeout: Duration,
-) -> BTreeMap<i32, Option<Result<T, ClusterError>>> {
+) -> Vec<(i32, Option<Result<T, ClusterError>>)> {
     let mut tasks = TaskSet::default();
     for id in brokers {
         let (cluster, request) = (cluster.clone(), request.clone());
@@ -87,7 +88,9 @@ pub(crate) async fn call_each<T: DeserializeOwned + Send + 'static, R: JsonReque
             (id, tokio::time::timeout(timeout, response).await.ok())
         });
     }
-    BTreeMap::from_iter(tasks.join_all().await)
+    let mut results = tasks.join_all().await;
+    results.order_by_key(|(id, _)| *id);
+    results
 }
 
 /// Builds the message for a request.

@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use broker_common::load_history::{SAMPLE_INTERVAL_MS, SAMPLES_MAX};
 use broker_common::sort::OrderBy as _;
-use broker_common::task::TaskSet;
 use protocol_codec::messages::describe_load::{LoadSample, Request, Response};
 use protocol_codec::messages::metadata;
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, SendTo};
+use crate::cluster::{Cluster, ClusterError};
 
 /// A broker that takes longer to respond is omitted.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -120,21 +119,16 @@ async fn collect(
     metadata: &metadata::Response,
     request: Request,
 ) -> (Vec<Response>, ClusterLoad) {
-    let mut tasks = TaskSet::default();
-    for id in metadata.brokers.iter().map(|broker| broker.node_id) {
-        let (cluster, request) = (cluster.monitoring().clone(), request.clone());
-        tasks.spawn(async move {
-            (id, tokio::time::timeout(TIMEOUT, cluster.send(SendTo::Broker(id), &request)).await)
-        });
-    }
+    let requests =
+        metadata.brokers.iter().map(|broker| (broker.node_id, request.clone())).collect();
     let (mut responses, mut load) = (Vec::new(), ClusterLoad::default());
-    for (id, result) in BTreeMap::from_iter(tasks.join_all().await) {
+    for (id, result) in cluster.monitoring().send_to_each_within(requests, TIMEOUT).await {
         match result {
-            Ok(Ok(response)) if response.is_sampling => responses.push(response),
-            Ok(Ok(_) | Err(ClusterError::Unsupported { .. })) => {
+            Ok(response) if response.is_sampling => responses.push(response),
+            Ok(_) | Err(ClusterError::Unsupported { .. }) => {
                 load.brokers_without_history.push(id);
             }
-            Ok(Err(_)) | Err(_) => load.unreachable_brokers.push(id),
+            Err(_) => load.unreachable_brokers.push(id),
         }
     }
     (responses, load)

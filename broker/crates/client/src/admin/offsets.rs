@@ -145,7 +145,7 @@ async fn trim_once(cluster: &Cluster, before: &Offsets) -> Result<Offsets, Clust
     let request = |(leader, led): (&i32, &Vec<TopicPartition>)| (*leader, delete(led, before));
     let requests = leaders.iter().map(request).collect();
     let mut starts = Offsets::new();
-    for response in cluster.send_to_each(requests).await.into_values() {
+    for (_, response) in cluster.send_to_each(requests).await {
         for topic in response?.topics {
             for entry in topic.partitions {
                 let partition = TopicPartition::new(&*topic.name, entry.partition_index);

@@ -197,7 +197,7 @@ async fn call_brokers<T: DeserializeOwned + Send + 'static>(
     request: ScheduleRequest,
 ) -> Result<Vec<T>, ClusterError> {
     let mut responses = Vec::new();
-    for response in call_each(cluster, brokers, request, BROKER_TIMEOUT).await.into_values() {
+    for (_, response) in call_each(cluster, brokers, request, BROKER_TIMEOUT).await {
         match response {
             Some(Ok(response)) => responses.push(response),
             Some(Err(error)) if error.code().is_some_and(|code| !code.is_retriable()) => {

@@ -276,7 +276,8 @@ pub async fn sizes(
     };
     let requests = leaders.iter().map(request).collect();
     let mut sizes = HashMap::new();
-    for response in cluster.send_to_each(requests).await.into_values().flatten() {
+    for (_, response) in cluster.send_to_each(requests).await {
+        let Ok(response) = response else { continue };
         for topic in response.results.into_iter().flat_map(|directory| directory.topics) {
             let current = topic.partitions.iter().filter(|item| !item.is_future_key);
             sizes.extend(current.map(|item| {

@@ -66,7 +66,7 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<TransactionListing>, ClusterE
         let request = list_transactions::Request { duration_filter: -1, ..Default::default() };
         let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
         let mut transactions = BTreeMap::new();
-        for response in cluster.send_to_each(requests).await.into_values() {
+        for (_, response) in cluster.send_to_each(requests).await {
             let response = response?;
             check(response.error_code, None)?;
             for entry in response.transaction_states {
@@ -241,7 +241,7 @@ async fn open_once(
     };
     let requests = leaders.iter().map(request).collect();
     let mut transactions = Vec::new();
-    for response in cluster.send_to_each(requests).await.into_values() {
+    for (_, response) in cluster.send_to_each(requests).await {
         for topic in response?.topics {
             for entry in topic.partitions {
                 let partition = TopicPartition::new(&*topic.name, entry.partition_index);

@@ -3,57 +3,62 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_common::sort::OrderBy as _;
 use broker_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::Request;
 
-use super::{Cluster, ClusterError, SendTo};
+use super::{Cluster, ClusterError, RawResponse, SendTo};
+use crate::AnyRequest;
 
 /// The error of each broker that did not return its part of a result, by broker ID.
 pub type BrokerErrors = BTreeMap<i32, ClusterError>;
 
+/// The result of each broker, ordered by broker ID.
+type Results<T> = Vec<(i32, Result<T, ClusterError>)>;
+
 impl Cluster {
-    /// Sends each request to its broker and returns the results by broker ID.
-    pub async fn send_to_each<R>(
+    /// Sends each request to its broker and returns the results, ordered by broker ID.
+    pub async fn send_to_each<R: Request + Send + Sync + 'static>(
         &self,
         requests: Vec<(i32, R)>,
-    ) -> BTreeMap<i32, Result<R::Response, ClusterError>>
-    where
-        R: Request + Send + Sync + 'static,
-        R::Response: Send + 'static,
-    {
-        let mut tasks = TaskSet::default();
-        for (broker, request) in requests {
-            let cluster = self.clone();
-            tasks.spawn(
-                async move { (broker, cluster.send(SendTo::Broker(broker), &request).await) },
-            );
-        }
-        tasks.join_all().await.into_iter().collect()
+    ) -> Results<R::Response> {
+        self.send_to_each_within(requests, Duration::MAX).await
     }
 
     /// Like [`Self::send_to_each`], but the result is `RequestTimedOut` for a broker that takes longer than `timeout`.
-    pub async fn send_to_each_within<R>(
+    pub async fn send_to_each_within<R: Request + Send + Sync + 'static>(
         &self,
         requests: Vec<(i32, R)>,
         timeout: Duration,
-    ) -> BTreeMap<i32, Result<R::Response, ClusterError>>
-    where
-        R: Request + Send + Sync + 'static,
-        R::Response: Send + 'static,
-    {
+    ) -> Results<R::Response> {
         let mut tasks = TaskSet::default();
         for (broker, request) in requests {
-            let cluster = self.clone();
-            tasks.spawn(async move {
-                let response = cluster.send(SendTo::Broker(broker), &request);
-                let result = tokio::time::timeout(timeout, response).await.unwrap_or_else(|_| {
-                    let message = Some(format!("no response within {timeout:?}"));
-                    Err(ClusterError::Refused { code: ErrorCode::RequestTimedOut, message })
-                });
-                (broker, result)
-            });
+            self.spawn_exchange(&mut tasks, broker, Box::new(request), timeout);
         }
-        tasks.join_all().await.into_iter().collect()
+        let mut results = tasks.join_all().await;
+        results.order_by_key(|(broker, _)| *broker);
+        results
+            .into_iter()
+            .map(|(id, result)| (id, result.and_then(RawResponse::decode::<R>)))
+            .collect()
+    }
+
+    fn spawn_exchange(
+        &self,
+        tasks: &mut TaskSet<(i32, Result<RawResponse, ClusterError>)>,
+        broker: i32,
+        request: Box<dyn AnyRequest + Send + Sync>,
+        timeout: Duration,
+    ) {
+        let cluster = self.clone();
+        tasks.spawn(async move {
+            let response = cluster.exchange(i16::MAX, SendTo::Broker(broker), &*request);
+            let result = tokio::time::timeout(timeout, response).await.unwrap_or_else(|_| {
+                let message = Some(format!("no response within {timeout:?}"));
+                Err(ClusterError::Refused { code: ErrorCode::RequestTimedOut, message })
+            });
+            (broker, result)
+        });
     }
 }

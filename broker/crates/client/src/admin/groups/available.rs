@@ -116,8 +116,9 @@ async fn end_offsets(
         .map(|(leader, led)| (*leader, list_offsets::request(led, Isolation::ReadUncommitted)))
         .collect();
     let responses = cluster.send_to_each_within(requests, timeout).await;
+    let responses = responses.into_iter().filter_map(|(_, response)| response.ok());
     let mut known = Offsets::new();
-    for topic in responses.into_values().flatten().flat_map(|response| response.topics) {
+    for topic in responses.flat_map(|response| response.topics) {
         for entry in topic.partitions.iter().filter(|entry| entry.error_code == 0) {
             let partition = TopicPartition::new(&*topic.name, entry.partition_index);
             leaderless.remove(&partition);

@@ -9,12 +9,10 @@ use std::time::Duration;
 use broker_common::address::Address;
 use broker_common::clock::Clock;
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
-use broker_common::task::TaskSet;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::{describe_cluster, list_offsets};
 use storage::TopicPartition;
-use tokio::time::timeout;
 
 use super::{BrokerView, ClusterView, PartitionView};
 use crate::admin::{brokers, configs, placement, quorum};
@@ -117,21 +115,18 @@ async fn log_ends(cluster: &Cluster, replicas: Vec<(i32, TopicPartition)>) -> Lo
     for (id, partition) in replicas.into_iter().filter(|(id, _)| serving.contains(id)) {
         wanted.entry(id).or_default().insert(partition);
     }
-    let mut tasks = TaskSet::default();
+    let mut requests = Vec::new();
     for (id, partitions) in wanted {
         let partitions = Vec::from_iter(partitions.into_iter().map(|entry| (entry, LATEST)));
         let request = crate::list_offsets::request(&partitions, Isolation::ReadUncommitted);
         // With this replica ID, followers also respond, and they return their log end offset.
         let request = list_offsets::Request { replica_id: DEBUGGING_CONSUMER, ..request };
-        let cluster = cluster.clone();
-        tasks.spawn(async move {
-            (id, timeout(LOG_ENDS_TIMEOUT, cluster.send(SendTo::Broker(id), &request)).await)
-        });
+        requests.push((id, request));
     }
     let mut ends = LogEnds::new();
-    for (id, response) in tasks.join_all().await {
+    for (id, response) in cluster.send_to_each_within(requests, LOG_ENDS_TIMEOUT).await {
         // The lag on an unresponsive broker stays unknown.
-        let Ok(Ok(response)) = response else { continue };
+        let Ok(response) = response else { continue };
         for topic in response.topics {
             let known =
                 topic.partitions.iter().filter(|entry| entry.error_code == 0 && entry.offset >= 0);
