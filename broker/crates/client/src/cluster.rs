@@ -253,22 +253,24 @@ impl Cluster {
     ///
     /// # Errors
     /// No broker is reachable, or the request fails.
-    pub async fn metadata(
-        &self,
-        topics: Option<&[&str]>,
-    ) -> Result<metadata::Response, ClusterError> {
-        let named = |name: &&str| metadata::MetadataRequestTopic {
-            name: Some(StrBytes::from(*name)),
-            ..Default::default()
-        };
-        let request = metadata::Request {
-            topics: topics.map(|topics| topics.iter().map(named).collect()),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        };
-        let response = self.send(SendTo::Any, &request).await?;
-        self.0.cache.lock().update(&response);
-        Ok(response)
+    pub fn metadata<'a>(
+        &'a self,
+        topics: Option<&'a [&'a str]>,
+    ) -> ClusterFuture<'a, metadata::Response> {
+        Box::pin(async move {
+            let named = |name: &&str| metadata::MetadataRequestTopic {
+                name: Some(StrBytes::from(*name)),
+                ..Default::default()
+            };
+            let request = metadata::Request {
+                topics: topics.map(|topics| topics.iter().map(named).collect()),
+                allow_auto_topic_creation: false,
+                ..Default::default()
+            };
+            let response = self.send(SendTo::Any, &request).await?;
+            self.0.cache.lock().update(&response);
+            Ok(response)
+        })
     }
 
     /// Returns the broker with this ID, refreshing the metadata if it is unknown.

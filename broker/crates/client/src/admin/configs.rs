@@ -15,7 +15,7 @@ use protocol_codec::messages::incremental_alter_configs::{AlterConfigsResource, 
 use protocol_codec::messages::{describe_configs, incremental_alter_configs};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, SendTo, check};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
 
 /// The maximum number of topics in one DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 1_000;
@@ -137,26 +137,29 @@ impl ConfigValueSource {
 ///
 /// # Errors
 /// The DescribeConfigs request failed.
-pub async fn describe(
-    cluster: &Cluster,
-    resource: &ConfigTarget,
-) -> Result<Vec<Config>, ClusterError> {
-    let (resource_type, resource_name) = resource.code();
-    let wanted = DescribeConfigsResource { resource_type, resource_name, configuration_keys: None };
-    let request = describe_configs::Request { resources: vec![wanted], ..Default::default() };
-    let attempt = || async {
-        let response = cluster.send(resource.destination(), &request).await?;
-        let mut configs = Vec::new();
-        for result in response.results {
-            check(result.error_code, result.error_message.as_deref())
-                .map_err(|error| error.with_context(resource))?;
-            configs.extend(result.configs.into_iter().map(config));
-        }
+pub fn describe<'a>(
+    cluster: &'a Cluster,
+    resource: &'a ConfigTarget,
+) -> ClusterFuture<'a, Vec<Config>> {
+    Box::pin(async move {
+        let (resource_type, resource_name) = resource.code();
+        let wanted =
+            DescribeConfigsResource { resource_type, resource_name, configuration_keys: None };
+        let request = describe_configs::Request { resources: vec![wanted], ..Default::default() };
+        let attempt = || async {
+            let response = cluster.send(resource.destination(), &request).await?;
+            let mut configs = Vec::new();
+            for result in response.results {
+                check(result.error_code, result.error_message.as_deref())
+                    .map_err(|error| error.with_context(resource))?;
+                configs.extend(result.configs.into_iter().map(config));
+            }
+            Ok(configs)
+        };
+        let mut configs = cluster.retry(attempt).await?;
+        configs.order_by(|a, b| a.name.cmp(&b.name));
         Ok(configs)
-    };
-    let mut configs = cluster.retry(attempt).await?;
-    configs.order_by(|a, b| a.name.cmp(&b.name));
-    Ok(configs)
+    })
 }
 
 fn config(entry: DescribeConfigsResourceResult) -> Config {

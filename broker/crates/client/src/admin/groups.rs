@@ -15,7 +15,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check};
 
 pub use self::available::{lag_available, list_available};
 pub use self::changes::{commit, delete};
@@ -140,27 +140,29 @@ fn listing(entry: &list_groups::ListedGroup) -> GroupListing {
 ///
 /// # Errors
 /// The coordinator is unreachable or rejects the request.
-pub async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription, ClusterError> {
-    let mut described = cluster.retry(|| describe_consumer(cluster, group)).await;
-    if is_wrong_type(&described) {
-        described = cluster.retry(|| describe_classic(cluster, group)).await;
-    }
-    if is_wrong_type(&described) {
-        described = cluster.retry(|| share::describe(cluster, group)).await;
-    }
-    if is_wrong_type(&described) {
-        described = cluster.retry(|| streams::describe(cluster, group)).await;
-    }
-    if is_wrong_type(&described) {
-        return Ok(GroupDescription {
-            group: group.to_owned(),
-            kind: None,
-            state: DEAD.to_owned(),
-            assignor: String::new(),
-            members: Vec::new(),
-        });
-    }
-    described
+pub fn describe<'a>(cluster: &'a Cluster, group: &'a str) -> ClusterFuture<'a, GroupDescription> {
+    Box::pin(async move {
+        let mut described = cluster.retry(|| describe_consumer(cluster, group)).await;
+        if is_wrong_type(&described) {
+            described = cluster.retry(|| describe_classic(cluster, group)).await;
+        }
+        if is_wrong_type(&described) {
+            described = cluster.retry(|| share::describe(cluster, group)).await;
+        }
+        if is_wrong_type(&described) {
+            described = cluster.retry(|| streams::describe(cluster, group)).await;
+        }
+        if is_wrong_type(&described) {
+            return Ok(GroupDescription {
+                group: group.to_owned(),
+                kind: None,
+                state: DEAD.to_owned(),
+                assignor: String::new(),
+                members: Vec::new(),
+            });
+        }
+        described
+    })
 }
 
 /// Returns whether the describe call failed because the group has another type or the cluster lacks the API.

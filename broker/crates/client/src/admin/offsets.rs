@@ -9,7 +9,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use storage::TopicPartition;
 
 use super::grouping::{by_leader, by_topic};
-use crate::cluster::{Cluster, ClusterError, check};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, check};
 use crate::list_offsets::{Isolation, Position, list};
 
 /// An offset for each partition.
@@ -32,19 +32,21 @@ pub enum OffsetSpec {
 ///
 /// # Errors
 /// A Metadata or ListOffsets request fails.
-pub async fn find(
-    cluster: &Cluster,
-    partitions: &[TopicPartition],
+pub fn find<'a>(
+    cluster: &'a Cluster,
+    partitions: &'a [TopicPartition],
     spec: OffsetSpec,
-) -> Result<Offsets, ClusterError> {
-    let mut found = cluster.retry(|| find_once(cluster, partitions, spec)).await?;
-    let is_older =
-        |(partition, offset): (&TopicPartition, &i64)| (*offset < 0).then(|| partition.clone());
-    let older: Vec<TopicPartition> = found.iter().filter_map(is_older).collect();
-    if !older.is_empty() {
-        found.extend(cluster.retry(|| find_once(cluster, &older, OffsetSpec::End)).await?);
-    }
-    Ok(found)
+) -> ClusterFuture<'a, Offsets> {
+    Box::pin(async move {
+        let mut found = cluster.retry(|| find_once(cluster, partitions, spec)).await?;
+        let is_older =
+            |(partition, offset): (&TopicPartition, &i64)| (*offset < 0).then(|| partition.clone());
+        let older: Vec<TopicPartition> = found.iter().filter_map(is_older).collect();
+        if !older.is_empty() {
+            found.extend(cluster.retry(|| find_once(cluster, &older, OffsetSpec::End)).await?);
+        }
+        Ok(found)
+    })
 }
 
 /// Makes one attempt. The offset is -1 if all records are older than the given time.

@@ -13,7 +13,7 @@ use storage::TopicPartition;
 use super::TIMEOUT_MS;
 use super::balancer::{DrainStatus, PartitionName};
 use super::grouping::by_topic;
-use crate::cluster::{Cluster, ClusterError, SendTo, check};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
 
 /// The replicas of each partition, preferred leader first.
 pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
@@ -97,42 +97,45 @@ pub async fn available_brokers(
 ///
 /// # Errors
 /// The ListPartitionReassignments request fails.
-pub async fn list_reassignments(
+pub fn list_reassignments(
     cluster: &Cluster,
-) -> Result<BTreeMap<TopicPartition, Reassignment>, ClusterError> {
-    let request = list_partition_reassignments::Request { timeout_ms: TIMEOUT_MS, topics: None };
-    let send_to = async |to| {
-        let response = cluster.send(to, &request).await?;
-        check(response.error_code, response.error_message.as_deref())?;
-        Ok(response.topics)
-    };
-    // Any broker can respond, except before Kafka 4, where the request must go to the controller.
-    let attempt = || async {
-        match send_to(SendTo::Any).await {
-            Err(ClusterError::Refused { code: ErrorCode::NotController, .. }) => {
-                send_to(SendTo::Controller).await
+) -> ClusterFuture<'_, BTreeMap<TopicPartition, Reassignment>> {
+    Box::pin(async move {
+        let request =
+            list_partition_reassignments::Request { timeout_ms: TIMEOUT_MS, topics: None };
+        let send_to = async |to| {
+            let response = cluster.send(to, &request).await?;
+            check(response.error_code, response.error_message.as_deref())?;
+            Ok(response.topics)
+        };
+        // Any broker can respond, except before Kafka 4, where the request must go to the controller.
+        let attempt = || async {
+            match send_to(SendTo::Any).await {
+                Err(ClusterError::Refused { code: ErrorCode::NotController, .. }) => {
+                    send_to(SendTo::Controller).await
+                }
+                result => result,
             }
-            result => result,
+        };
+        let mut reassignments = BTreeMap::new();
+        for topic in cluster.retry(attempt).await? {
+            for entry in topic.partitions {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                // The response lists all current replicas, including those being removed.
+                let mut replicas = entry.replicas;
+                replicas.retain(|id| !entry.removing_replicas.contains(id));
+                let reassignment = Reassignment {
+                    topic: topic.name.to_string(),
+                    partition: entry.partition_index,
+                    replicas,
+                    adding: entry.adding_replicas,
+                    removing: entry.removing_replicas,
+                };
+                reassignments.insert(partition, reassignment);
+            }
         }
-    };
-    let mut reassignments = BTreeMap::new();
-    for topic in cluster.retry(attempt).await? {
-        for entry in topic.partitions {
-            let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-            // The response lists all current replicas, including those being removed.
-            let mut replicas = entry.replicas;
-            replicas.retain(|id| !entry.removing_replicas.contains(id));
-            let reassignment = Reassignment {
-                topic: topic.name.to_string(),
-                partition: entry.partition_index,
-                replicas,
-                adding: entry.adding_replicas,
-                removing: entry.removing_replicas,
-            };
-            reassignments.insert(partition, reassignment);
-        }
-    }
-    Ok(reassignments)
+        Ok(reassignments)
+    })
 }
 
 /// The type of a leader election.

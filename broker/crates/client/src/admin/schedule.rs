@@ -19,7 +19,7 @@ pub use self::types::{
 };
 use super::browse::read_record;
 use super::json_api::{call, call_each};
-use crate::cluster::{Cluster, ClusterError, SendTo};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
 use crate::producer::{ProduceError, Producer, ProducerConfig, ProducerRecord};
 use crate::topic::Topic;
 
@@ -182,12 +182,14 @@ pub async fn cancel(
 }
 
 /// Returns the schedule topics in the metadata of any broker.
-async fn known_topics(
-    cluster: &Cluster,
-    topic: Option<&str>,
-) -> Result<Vec<BrokerTopic>, ClusterError> {
-    let request = ScheduleRequest::Status { topic: topic.map(str::to_owned) };
-    cluster.retry(|| call(cluster, SendTo::Any, &request)).await
+fn known_topics<'a>(
+    cluster: &'a Cluster,
+    topic: Option<&'a str>,
+) -> ClusterFuture<'a, Vec<BrokerTopic>> {
+    Box::pin(async move {
+        let request = ScheduleRequest::Status { topic: topic.map(str::to_owned) };
+        cluster.retry(|| call(cluster, SendTo::Any, &request)).await
+    })
 }
 
 /// Returns the successful responses of `brokers`. Callers report the partitions of the others as unavailable.

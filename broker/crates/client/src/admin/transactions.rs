@@ -17,7 +17,9 @@ use serde::Serialize;
 use storage::TopicPartition;
 
 use super::grouping::{by_leader, by_topic};
-use crate::cluster::{BrokerErrors, Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use crate::cluster::{
+    BrokerErrors, Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check,
+};
 
 /// A transactional ID in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -87,19 +89,21 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<TransactionListing>, ClusterE
 ///
 /// # Errors
 /// The ID is unknown or the request fails.
-pub async fn describe(cluster: &Cluster, id: &str) -> Result<Transaction, ClusterError> {
-    let request = describe_transactions::Request { transactional_ids: vec![id.into()] };
-    let attempt = || async {
-        let to = SendTo::Coordinator(CoordinatorKeyType::TransactionalId, id);
-        let response = cluster.send(to, &request).await?.transaction_states.pop();
-        let empty_response =
-            ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
-        let entry = response.ok_or(empty_response)?;
-        check(entry.error_code, None)
-            .map_err(|error| error.with_context(&format!("transactional id {id}")))?;
-        Ok(entry)
-    };
-    Ok(transaction(cluster.retry(attempt).await?))
+pub fn describe<'a>(cluster: &'a Cluster, id: &'a str) -> ClusterFuture<'a, Transaction> {
+    Box::pin(async move {
+        let request = describe_transactions::Request { transactional_ids: vec![id.into()] };
+        let attempt = || async {
+            let to = SendTo::Coordinator(CoordinatorKeyType::TransactionalId, id);
+            let response = cluster.send(to, &request).await?.transaction_states.pop();
+            let empty_response =
+                ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
+            let entry = response.ok_or(empty_response)?;
+            check(entry.error_code, None)
+                .map_err(|error| error.with_context(&format!("transactional id {id}")))?;
+            Ok(entry)
+        };
+        Ok(transaction(cluster.retry(attempt).await?))
+    })
 }
 
 /// Returns the transactions that have begun and not completed, oldest first, from the coordinators that respond
@@ -226,37 +230,40 @@ pub async fn open(
     Ok(transactions)
 }
 
-async fn open_once(
-    cluster: &Cluster,
-    partitions: &[TopicPartition],
-) -> Result<Vec<OpenTransaction>, ClusterError> {
-    let leaders = by_leader(cluster, partitions).await?;
-    let topic = |(name, partition_indexes): (&str, Vec<i32>)| TopicRequest {
-        name: name.into(),
-        partition_indexes,
-    };
-    let request = |(leader, led): (&i32, &Vec<TopicPartition>)| {
-        let topics = by_topic(led).into_iter().map(topic).collect();
-        (*leader, describe_producers::Request { topics })
-    };
-    let requests = leaders.iter().map(request).collect();
-    let mut transactions = Vec::new();
-    for (_, response) in cluster.send_to_each(requests).await {
-        for topic in response?.topics {
-            for entry in topic.partitions {
-                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                check(entry.error_code, entry.error_message.as_deref())
-                    .map_err(|error| error.with_context(&partition))?;
-                let open = entry
-                    .active_producers
-                    .iter()
-                    .filter(|entry| entry.current_txn_start_offset >= 0);
-                transactions.extend(open.map(|producer| open_transaction(&partition, producer)));
+fn open_once<'a>(
+    cluster: &'a Cluster,
+    partitions: &'a [TopicPartition],
+) -> ClusterFuture<'a, Vec<OpenTransaction>> {
+    Box::pin(async move {
+        let leaders = by_leader(cluster, partitions).await?;
+        let topic = |(name, partition_indexes): (&str, Vec<i32>)| TopicRequest {
+            name: name.into(),
+            partition_indexes,
+        };
+        let request = |(leader, led): (&i32, &Vec<TopicPartition>)| {
+            let topics = by_topic(led).into_iter().map(topic).collect();
+            (*leader, describe_producers::Request { topics })
+        };
+        let requests = leaders.iter().map(request).collect();
+        let mut transactions = Vec::new();
+        for (_, response) in cluster.send_to_each(requests).await {
+            for topic in response?.topics {
+                for entry in topic.partitions {
+                    let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                    check(entry.error_code, entry.error_message.as_deref())
+                        .map_err(|error| error.with_context(&partition))?;
+                    let open = entry
+                        .active_producers
+                        .iter()
+                        .filter(|entry| entry.current_txn_start_offset >= 0);
+                    transactions
+                        .extend(open.map(|producer| open_transaction(&partition, producer)));
+                }
             }
         }
-    }
-    transactions.order_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    Ok(transactions)
+        transactions.order_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(transactions)
+    })
 }
 
 fn open_transaction(partition: &TopicPartition, producer: &ProducerState) -> OpenTransaction {

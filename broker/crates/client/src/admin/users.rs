@@ -11,7 +11,7 @@ use protocol_codec::messages::alter_user_scram_credentials::{
 use protocol_codec::messages::describe_user_scram_credentials::{self, UserName};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, SendTo, check};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
 
 /// The hash iterations of a new credential. Kafka's tools use the same default.
 pub const DEFAULT_ITERATIONS: NonZeroU32 =
@@ -35,31 +35,33 @@ pub struct Credential {
 ///
 /// # Errors
 /// The DescribeUserScramCredentials request fails.
-pub async fn list(cluster: &Cluster, name: Option<&str>) -> Result<Vec<User>, ClusterError> {
-    let users = name.map(|name| vec![UserName { name: name.into() }]);
-    let request = describe_user_scram_credentials::Request { users };
-    let attempt = || async {
-        let response = cluster.send(SendTo::Any, &request).await?;
-        check(response.error_code, response.error_message.as_deref())?;
-        Ok(response.results)
-    };
-    let credential = |entry: &describe_user_scram_credentials::CredentialInfo| Credential {
-        mechanism: ScramMechanism::from_code(entry.mechanism)
-            .map_or("UNKNOWN", ScramMechanism::name)
-            .to_owned(),
-        iterations: entry.iterations,
-    };
-    // An unknown user is returned with a per-user error code.
-    let found = cluster.retry(attempt).await?.into_iter().filter(|entry| entry.error_code == 0);
-    let user = |entry: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
-        let mut credentials: Vec<_> = entry.credential_infos.iter().map(credential).collect();
-        // Apache Kafka returns the credentials in arbitrary order.
-        credentials.order_by(|a, b| a.mechanism.cmp(&b.mechanism));
-        User { name: entry.user.to_string(), credentials }
-    };
-    let mut users: Vec<User> = found.map(user).collect();
-    users.order_by(|a, b| a.name.cmp(&b.name));
-    Ok(users)
+pub fn list<'a>(cluster: &'a Cluster, name: Option<&'a str>) -> ClusterFuture<'a, Vec<User>> {
+    Box::pin(async move {
+        let users = name.map(|name| vec![UserName { name: name.into() }]);
+        let request = describe_user_scram_credentials::Request { users };
+        let attempt = || async {
+            let response = cluster.send(SendTo::Any, &request).await?;
+            check(response.error_code, response.error_message.as_deref())?;
+            Ok(response.results)
+        };
+        let credential = |entry: &describe_user_scram_credentials::CredentialInfo| Credential {
+            mechanism: ScramMechanism::from_code(entry.mechanism)
+                .map_or("UNKNOWN", ScramMechanism::name)
+                .to_owned(),
+            iterations: entry.iterations,
+        };
+        // An unknown user is returned with a per-user error code.
+        let found = cluster.retry(attempt).await?.into_iter().filter(|entry| entry.error_code == 0);
+        let user = |entry: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
+            let mut credentials: Vec<_> = entry.credential_infos.iter().map(credential).collect();
+            // Apache Kafka returns the credentials in arbitrary order.
+            credentials.order_by(|a, b| a.mechanism.cmp(&b.mechanism));
+            User { name: entry.user.to_string(), credentials }
+        };
+        let mut users: Vec<User> = found.map(user).collect();
+        users.order_by(|a, b| a.name.cmp(&b.name));
+        Ok(users)
+    })
 }
 
 /// Sets a user's password for a mechanism. The password is salted locally and never sent to the cluster.
@@ -132,16 +134,18 @@ pub async fn remove(cluster: &Cluster, user: &User) -> Result<(), ClusterError> 
 }
 
 /// Sends one change, because Kafka allows only one per user in a request.
-async fn alter(
+fn alter(
     cluster: &Cluster,
     upsertions: Vec<ScramCredentialUpsertion>,
     deletions: Vec<ScramCredentialDeletion>,
-) -> Result<(), ClusterError> {
-    let request = alter_user_scram_credentials::Request { deletions, upsertions };
-    let attempt = || async {
-        let response = cluster.send(SendTo::Controller, &request).await?;
-        let mut all = response.results.iter();
-        all.try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))
-    };
-    cluster.retry(attempt).await
+) -> ClusterFuture<'_, ()> {
+    Box::pin(async move {
+        let request = alter_user_scram_credentials::Request { deletions, upsertions };
+        let attempt = || async {
+            let response = cluster.send(SendTo::Controller, &request).await?;
+            let mut all = response.results.iter();
+            all.try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))
+        };
+        cluster.retry(attempt).await
+    })
 }

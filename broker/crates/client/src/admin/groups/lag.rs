@@ -11,7 +11,7 @@ use storage::TopicPartition;
 use super::share::{self, GroupOffsets};
 use super::{DEAD, GroupDescription, GroupKind, MemberDescription, describe, with_group_context};
 use crate::admin::offsets::{self, OffsetSpec, Offsets};
-use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check};
 
 /// The maximum number of groups queried concurrently.
 pub(super) const CONCURRENT_GROUPS: usize = 100;
@@ -76,14 +76,16 @@ impl TopicLag {
 ///
 /// # Errors
 /// The coordinator is unreachable or rejects the request.
-pub async fn committed(
-    cluster: &Cluster,
-    group: &GroupDescription,
-) -> Result<Offsets, ClusterError> {
-    match group.kind {
-        Some(GroupKind::Share) => Ok(share::fetch_offsets(cluster, &group.group).await?.starts),
-        _ => cluster.retry(|| committed_once(cluster, &group.group)).await,
-    }
+pub fn committed<'a>(
+    cluster: &'a Cluster,
+    group: &'a GroupDescription,
+) -> ClusterFuture<'a, Offsets> {
+    Box::pin(async move {
+        match group.kind {
+            Some(GroupKind::Share) => Ok(share::fetch_offsets(cluster, &group.group).await?.starts),
+            _ => cluster.retry(|| committed_once(cluster, &group.group)).await,
+        }
+    })
 }
 
 /// Fetches a group's description and offsets.
@@ -126,26 +128,31 @@ async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, Clust
 ///
 /// # Errors
 /// A request to a coordinator or partition leader fails.
-pub async fn lag(cluster: &Cluster, groups: &[String]) -> Result<Vec<GroupLag>, ClusterError> {
-    let mut states: BTreeMap<usize, (GroupDescription, GroupOffsets)> = BTreeMap::new();
-    let mut tasks = TaskSet::default();
-    for (index, group) in groups.iter().enumerate() {
-        if tasks.len() == CONCURRENT_GROUPS {
-            states.extend(tasks.join_next().await.map(joined).transpose()?);
+pub fn lag<'a>(cluster: &'a Cluster, groups: &'a [String]) -> ClusterFuture<'a, Vec<GroupLag>> {
+    Box::pin(async move {
+        let mut states: BTreeMap<usize, (GroupDescription, GroupOffsets)> = BTreeMap::new();
+        let mut tasks = TaskSet::default();
+        for (index, group) in groups.iter().enumerate() {
+            if tasks.len() == CONCURRENT_GROUPS {
+                states.extend(tasks.join_next().await.map(joined).transpose()?);
+            }
+            let (cluster, group) = (cluster.clone(), group.clone());
+            tasks.spawn(async move {
+                describe_with_offsets(&cluster, &group).await.map(|state| (index, state))
+            });
         }
-        let (cluster, group) = (cluster.clone(), group.clone());
-        tasks.spawn(async move {
-            describe_with_offsets(&cluster, &group).await.map(|state| (index, state))
-        });
-    }
-    while let Some(result) = tasks.join_next().await {
-        states.extend([joined(result)?]);
-    }
-    let assigned = states.values().flat_map(|(described, _)| described.assigned());
-    let read = states.values().flat_map(|(_, progress)| progress.starts.keys().cloned());
-    let partitions: BTreeSet<TopicPartition> = assigned.chain(read).collect_btree();
-    let ends = EndOffsets::find(cluster, partitions).await?;
-    Ok(states.values().map(|(described, progress)| group_lag(described, progress, &ends)).collect())
+        while let Some(result) = tasks.join_next().await {
+            states.extend([joined(result)?]);
+        }
+        let assigned = states.values().flat_map(|(described, _)| described.assigned());
+        let read = states.values().flat_map(|(_, progress)| progress.starts.keys().cloned());
+        let partitions: BTreeSet<TopicPartition> = assigned.chain(read).collect_btree();
+        let ends = EndOffsets::find(cluster, partitions).await?;
+        Ok(states
+            .values()
+            .map(|(described, progress)| group_lag(described, progress, &ends))
+            .collect())
+    })
 }
 
 /// The end offsets of a set of partitions.

@@ -16,7 +16,7 @@ use storage::TopicPartition;
 
 use super::{BrokerView, ClusterView, PartitionView};
 use crate::admin::{brokers, configs, placement, quorum};
-use crate::cluster::{Cluster, ClusterError, SendTo};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
 use crate::list_offsets::Isolation;
 
 /// The timeout for fetching log end offsets from one broker.
@@ -29,16 +29,18 @@ type LogEnds = HashMap<(i32, TopicPartition), i64>;
 ///
 /// # Errors
 /// A request fails, for example because the broker cannot reach the active controller.
-pub async fn describe(cluster: &Cluster) -> Result<ClusterView, ClusterError> {
-    let response = brokers::describe(cluster).await?;
-    let mut partitions = partitions(cluster).await?;
-    // Query the quorum last, so that a node that has lost the active controller cannot report a healthy cluster.
-    let quorum = quorum::read(cluster.send(SendTo::Any, &quorum::request()).await?)?;
-    let ahead_ms = quorum.clock_ms.map(|clock_ms| clock_ms - Clock::new().wall_ms());
-    measure_lag(cluster, &mut partitions).await;
-    let brokers = response.brokers.into_iter().map(broker).collect();
-    let cluster_id = response.cluster_id.to_string();
-    Ok(ClusterView { cluster_id, brokers, quorum, ahead_ms, partitions })
+pub fn describe(cluster: &Cluster) -> ClusterFuture<'_, ClusterView> {
+    Box::pin(async move {
+        let response = brokers::describe(cluster).await?;
+        let mut partitions = partitions(cluster).await?;
+        // Query the quorum last, so that a node that has lost the active controller cannot report a healthy cluster.
+        let quorum = quorum::read(cluster.send(SendTo::Any, &quorum::request()).await?)?;
+        let ahead_ms = quorum.clock_ms.map(|clock_ms| clock_ms - Clock::new().wall_ms());
+        measure_lag(cluster, &mut partitions).await;
+        let brokers = response.brokers.into_iter().map(broker).collect();
+        let cluster_id = response.cluster_id.to_string();
+        Ok(ClusterView { cluster_id, brokers, quorum, ahead_ms, partitions })
+    })
 }
 
 fn broker(entry: describe_cluster::DescribeClusterBroker) -> BrokerView {
