@@ -19,6 +19,7 @@ mod permissions;
 mod quotas;
 mod reassignments;
 mod records;
+mod routing;
 mod selection;
 mod tiered_storage;
 mod topics;
@@ -33,8 +34,8 @@ use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_response_with_state};
 use axum::response::Response;
-use axum::routing::{get, post};
 
+use self::routing::{get, post};
 use super::HttpState;
 use super::connections::ConnectionAddrs;
 use super::error::{ApiError, errors_as_json};
@@ -48,18 +49,21 @@ pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
         .route("/logout", post(login::log_out))
         .route_layer(from_fn(small_body));
     // `write` limits the body itself, because the limit depends on the user's permissions.
-    let records = get(records::page).post(write::write);
+    let records = get(records::page).merge(post(write::write));
     Router::new()
         .route("/search", get(find::find))
         .route("/cluster", get(cluster::cluster))
         .route("/overview", get(overview::overview))
         .route("/load", get(diagnostics::load))
         .merge(topics::routes())
-        .route("/topics/{topic}/configs", get(configs::describe_topic).post(configs::alter_topic))
+        .route(
+            "/topics/{topic}/configs",
+            get(configs::describe_topic).merge(post(configs::alter_topic)),
+        )
         .route("/topics/{topic}/records/{partition}/{offset}/{part}", get(records::download_field))
         .route(
             "/brokers/{broker}/configs",
-            get(configs::describe_broker).post(configs::alter_broker),
+            get(configs::describe_broker).merge(post(configs::alter_broker)),
         )
         .merge(admin_routes())
         .route_layer(from_fn(deadline::limit_reads))
@@ -80,18 +84,18 @@ fn admin_routes() -> Router<HttpState> {
         .route("/group", get(groups::describe))
         .route("/group/reset-offsets", post(groups::reset_offsets))
         .route("/group/delete", post(groups::delete))
-        .route("/users", get(users::list).post(users::create))
+        .route("/users", get(users::list).merge(post(users::create)))
         .route("/users/password", post(users::change_password))
         .route("/users/delete", post(users::delete))
-        .route("/acls", get(acls::list).post(acls::create))
+        .route("/acls", get(acls::list).merge(post(acls::create)))
         .route("/acls/delete", post(acls::delete))
         .route("/acls/check", get(acls::check))
-        .route("/quotas", get(quotas::list).post(quotas::alter))
+        .route("/quotas", get(quotas::list).merge(post(quotas::alter)))
         .route("/transactions", get(transactions::list))
         .route("/transactions/abort", post(transactions::abort))
         .route("/transactions/hanging", get(transactions::list_hanging))
         .route("/transactions/hanging/abort", post(transactions::abort_hanging))
-        .route("/reassignments", get(reassignments::status).post(reassignments::reassign))
+        .route("/reassignments", get(reassignments::status).merge(post(reassignments::reassign)))
         .route("/reassignments/cancel", post(reassignments::cancel))
         .route("/tiered-storage", get(tiered_storage::status))
         .route("/drains", post(reassignments::drain))

@@ -8,7 +8,6 @@ mod schedule;
 use std::collections::BTreeMap;
 
 use axum::extract::Path;
-use axum::routing::{get, post};
 use axum::{Json, Router};
 use broker_client::admin::configs::units;
 use broker_client::admin::topics;
@@ -18,6 +17,7 @@ use broker_client::admin::topics::{
 use serde::Deserialize;
 
 use super::ApiError;
+use super::routing::{get, post};
 use crate::HttpState;
 use crate::user::{ConsoleUser, Editor};
 
@@ -44,16 +44,16 @@ struct AddPartitionsRequest {
 /// Returns the routes for topics, except those for their configs and records.
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
-        .route("/topics", get(list::list).post(create))
+        .route("/topics", get(list::list).merge(post(create)))
         .route("/topics/{topic}", get(describe))
         .route("/topics/{topic}/summary", get(list::summary))
         .route("/topics/{topic}/consumers", get(consumers::consumers))
         .route("/topics/{topic}/schedule", get(schedule::status))
         .route("/topics/{topic}/schedule/pending", get(schedule::pending))
-        .route("/topics/{topic}/partitions", get(partitions).post(add_partitions))
+        .route("/topics/{topic}/partitions", get(partitions).merge(post(add_partitions)))
         .route(
             "/topics/{topic}/delete-records",
-            get(delete_records::preview).post(delete_records::delete),
+            get(delete_records::preview).merge(post(delete_records::delete)),
         )
         .route("/topics/{topic}/delete", post(delete))
 }
