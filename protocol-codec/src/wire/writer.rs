@@ -5,7 +5,7 @@
 //!
 //! The generated encoders call these methods in thousands of places, so inlining them would multiply the code size.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 use super::{EncodeError, Records, varint};
 use crate::Uuid;
@@ -89,7 +89,7 @@ impl Writer {
 
     /// Reserves the length prefix of a frame, which [`Writer::end_frame`] fills in.
     pub fn begin_frame(&mut self) {
-        self.buf.put_i32(0);
+        self.i32(0);
     }
 
     /// Fills in the length prefix. The frame must span the whole buffer.
@@ -108,65 +108,65 @@ impl Writer {
     /// Writes a signed byte.
     #[inline(never)]
     pub fn i8(&mut self, value: i8) {
-        self.buf.put_i8(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a signed 16-bit integer.
     #[inline(never)]
     pub fn i16(&mut self, value: i16) {
-        self.buf.put_i16(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a signed 32-bit integer.
     #[inline(never)]
     pub fn i32(&mut self, value: i32) {
-        self.buf.put_i32(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a signed 64-bit integer.
     #[inline(never)]
     pub fn i64(&mut self, value: i64) {
-        self.buf.put_i64(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes an unsigned 16-bit integer.
     #[inline(never)]
     pub fn u16(&mut self, value: u16) {
-        self.buf.put_u16(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes an unsigned 32-bit integer.
     #[inline(never)]
     pub fn u32(&mut self, value: u32) {
-        self.buf.put_u32(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a 64-bit floating point number.
     #[inline(never)]
     pub fn f64(&mut self, value: f64) {
-        self.buf.put_f64(value);
+        self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Writes a boolean.
     #[inline(never)]
     pub fn bool(&mut self, value: bool) {
-        self.buf.put_u8(u8::from(value));
+        self.buf.extend_from_slice(&[u8::from(value)]);
     }
 
     /// Writes a UUID.
     #[inline(never)]
     pub fn uuid(&mut self, value: Uuid) {
-        self.buf.put_slice(value.as_bytes());
+        self.buf.extend_from_slice(value.as_bytes());
     }
 
     /// Writes an unsigned varint.
     #[inline(never)]
     pub fn unsigned_varint(&mut self, value: u32) {
         if let Ok(byte @ ..0x80) = u8::try_from(value) {
-            return self.buf.put_u8(byte);
+            return self.buf.extend_from_slice(&[byte]);
         }
         let (bytes, length) = varint::write_u32(value);
-        self.buf.put_slice(bytes.get(..length).unwrap_or_default());
+        self.buf.extend_from_slice(bytes.get(..length).unwrap_or_default());
     }
 
     /// Writes a string.
@@ -182,7 +182,7 @@ impl Writer {
             self.check_limit()?;
             self.i16(short);
         }
-        self.buf.put_slice(value.as_bytes());
+        self.buf.extend_from_slice(value.as_bytes());
         Ok(())
     }
 
@@ -211,7 +211,7 @@ impl Writer {
     #[inline(never)]
     pub fn bytes(&mut self, value: &[u8], flexible: bool) -> Result<(), EncodeError> {
         self.length(value.len(), flexible)?;
-        self.buf.put_slice(value);
+        self.buf.extend_from_slice(value);
         Ok(())
     }
 
@@ -311,7 +311,7 @@ impl Writer {
     #[inline(never)]
     pub fn begin_tags(&mut self) -> OpenTags {
         let at = self.buf.len();
-        self.buf.put_u8(0);
+        self.buf.extend_from_slice(&[0]);
         OpenTags { at, count: 0 }
     }
 
@@ -333,7 +333,7 @@ impl Writer {
         let size = wire_length(end.saturating_sub(tag.at))?;
         let (bytes, length) = varint::write_u32(size.unsigned_abs());
         let bytes = bytes.get(..length).unwrap_or_default();
-        self.buf.put_slice(bytes);
+        self.buf.extend_from_slice(bytes);
         self.buf.copy_within(tag.at..end, tag.at + length);
         if let Some(slot) = self.buf.get_mut(tag.at..tag.at + length) {
             slot.copy_from_slice(bytes);
@@ -351,7 +351,7 @@ impl Writer {
     /// Writes an empty set of tagged fields.
     #[inline(never)]
     pub fn no_tags(&mut self) {
-        self.buf.put_u8(0);
+        self.buf.extend_from_slice(&[0]);
     }
 }
 
