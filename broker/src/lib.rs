@@ -3,6 +3,8 @@
 //! The server itself is in the crates below `broker/crates/`. ARCHITECTURE.md describes them.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+#[cfg(target_os = "linux")]
+pub mod allocator;
 pub mod cli;
 #[cfg(test)]
 mod compatibility;

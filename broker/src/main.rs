@@ -11,7 +11,7 @@ use broker_server::run;
 
 #[cfg(target_os = "linux")]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: broker::allocator::Allocator = broker::allocator::Allocator;
 
 /// The exit code for an invalid configuration: `EX_CONFIG` of `sysexits.h`. The systemd unit does not restart after it.
 const INVALID_CONFIG: u8 = 78;
