@@ -215,6 +215,8 @@ mod tests {
     }
 
     async fn listen_with(router: Router) -> SocketAddr {
+        // These tests hold more connections than the default limit of macOS allows.
+        broker_common::rlimit::raise_open_files();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener, None, router));
