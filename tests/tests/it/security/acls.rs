@@ -50,6 +50,7 @@ fn deny_acl_applies_until_it_is_removed() {
 
 /// `barnabas acl check` works against any Kafka-compatible cluster.
 #[test]
+#[ignore = "needs Java; run ./test full"]
 fn acl_check_explains_a_denial() {
     // Broker configs that Kafka does not expose are irrelevant for a topic that has ACLs.
     compare_with_acls(|bootstrap| {
