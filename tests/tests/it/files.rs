@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::kafka::Kafka;
@@ -261,6 +261,8 @@ fn storage_info_shows_features_without_modifying_files() {
     let mut broker = node.start();
     // The stopped process still holds its locks but cannot write.
     broker.process().signal(Signal::STOP);
+    let pid = Pid::from_raw(broker.process().pid().cast_signed());
+    waitpid(pid, WaitOptions::UNTRACED).expect("all threads stop");
     let before = state_of(&metadata);
     let (text, json) = info(&node);
     assert!(text.ok().contains("features       not read while the directory is in use\n"));
