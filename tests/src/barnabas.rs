@@ -29,7 +29,9 @@ impl Node {
     /// Creates a node with an empty data directory and default configs, except for no initial rebalance delay.
     #[must_use]
     pub fn new() -> Self {
-        let directory = tempfile::tempdir().expect("the temporary directory is writable");
+        // The broker reports resolved paths, and the temporary directory of macOS is below a symbolic link.
+        let parent = std::env::temp_dir().canonicalize().expect("the temporary directory exists");
+        let directory = tempfile::tempdir_in(parent).expect("the temporary directory is writable");
         let data = directory.path().join("data");
         let address = format!("127.0.0.1:{}", free_port());
         let node = Self {

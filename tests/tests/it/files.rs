@@ -207,8 +207,8 @@ fn a_path_without_logs_is_an_error() {
     let other = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(other.path().join("letter.txt"), "Dear Mr. Land Surveyor").expect("writable");
     std::fs::create_dir(other.path().join("folder")).expect("writable");
-    let missing = empty.path().join("missing");
-    for path in [empty.path(), other.path(), &missing] {
+    let [empty, other] = [&empty, &other].map(|dir| dir.path().canonicalize().expect("it exists"));
+    for path in [&empty, &other, &empty.join("missing")] {
         for command in [
             ["log", "verify"],
             ["log", "dump"],

@@ -33,7 +33,9 @@ fn assert_exits(node: &Node, exit_code: i32, expected: &[&str]) {
     for part in expected {
         assert!(output.contains(part), "{part:?} is not in: {output}");
     }
-    assert!(output.trim().lines().count() <= 3, "expected a short message, found: {output}");
+    // Every startup on macOS logs this warning.
+    let lines = output.trim().lines().filter(|line| !line.contains("for development only"));
+    assert!(lines.count() <= 3, "expected a short message, found: {output}");
 }
 
 #[test]

@@ -96,6 +96,7 @@ fn a_pattern_follows_created_and_recreated_topics() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn a_share_group_member_acknowledges_only_printed_records() {
     let node = Node::new()
         .with("offsets.topic.num.partitions", "1")

@@ -40,6 +40,7 @@ fn interrupt(child: &mut Child) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn each_record_goes_to_exactly_one_worker() {
     let node = Node::new().with("group.initial.rebalance.delay.ms", "0");
     let broker = node.start();

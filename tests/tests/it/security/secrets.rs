@@ -146,6 +146,7 @@ fn a_command_sends_no_file_to_a_server_in_another_mount_namespace() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
 fn dynamic_passwords_appear_in_no_log_line_response_or_command_output() {
     let secured = Secured::new("SASL_PLAINTEXT").with("barnabas.log.level", "trace");
     let node = secured.node().run_by(&["sh", "-c", r#"exec "$@" 2>log"#, "sh"]);
