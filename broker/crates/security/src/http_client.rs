@@ -12,8 +12,9 @@ use std::time::Duration;
 use std::{env, io, panic, thread};
 
 use broker_config::tls::StoreConfig;
-use reqwest::header::{ACCEPT, AUTHORIZATION};
-use reqwest::{Client, NoProxy, Proxy, RequestBuilder};
+use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, NoProxy, Proxy, RequestBuilder, Response, Url};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::tls::{TlsSetupError, trusted_cas};
@@ -22,9 +23,12 @@ use super::tls::{TlsSetupError, trusted_cas};
 const PROXY_VARIABLES: [&str; 6] =
     ["ALL_PROXY", "all_proxy", "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 
+/// The limit that ends a redirect loop. It is also the default of `reqwest`.
+const REDIRECTS_MAX: usize = 10;
+
 /// A client for infrequent requests, each of which opens its own connection.
 ///
-/// It follows up to ten redirects, and does not send credentials to another origin.
+/// It follows up to ten redirects, without the `Authorization` header.
 #[derive(Debug)]
 pub struct HttpClient {
     roots: Arc<RootCertStore>,
@@ -39,6 +43,10 @@ pub enum HttpError {
     Status(u16),
     #[error("the response exceeds {0} bytes")]
     TooLarge(usize),
+    #[error("the request timed out after {0:?}")]
+    Timeout(Duration),
+    #[error("the server redirected more than {REDIRECTS_MAX} times")]
+    TooManyRedirects,
     #[error("{}", with_causes(.0))]
     Request(reqwest::Error),
     #[error(transparent)]
@@ -78,7 +86,7 @@ impl HttpClient {
         self.send(request)
     }
 
-    /// Posts a URL-encoded form, asks for JSON, and returns the body of the response.
+    /// Posts a URL-encoded form, and returns the body of the response, which is requested as JSON.
     ///
     /// # Errors
     /// The same as for [`Self::get`].
@@ -100,8 +108,7 @@ impl HttpClient {
             .with_no_client_auth();
         let mut builder = Client::builder()
             .tls_backend_preconfigured(tls)
-            .timeout(self.timeout)
-            .referer(false)
+            .redirect(Policy::none())
             .user_agent(concat!("barnabas/", env!("CARGO_PKG_VERSION")));
         if let Some(proxy) =
             PROXY_VARIABLES.iter().find_map(|name| Proxy::all(env::var(name).ok()?).ok())
@@ -115,10 +122,12 @@ impl HttpClient {
     fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
         let run = || -> Result<Vec<u8>, HttpError> {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let body = runtime.block_on(self.exchange(request));
+            let body = runtime.block_on(async {
+                tokio::time::timeout(self.timeout, self.exchange(request)).await
+            });
             // Dropping the runtime would wait for a DNS lookup that has exceeded the timeout.
             runtime.shutdown_background();
-            body
+            body.unwrap_or(Err(HttpError::Timeout(self.timeout)))
         };
         thread::scope(|scope| {
             let thread =
@@ -128,7 +137,7 @@ impl HttpClient {
     }
 
     async fn exchange(&self, request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
-        let mut response = request.send().await?;
+        let mut response = follow_redirects(request).await?;
         if !response.status().is_success() {
             return Err(HttpError::Status(response.status().as_u16()));
         }
@@ -140,6 +149,29 @@ impl HttpClient {
             body.extend_from_slice(&chunk);
         }
         Ok(body)
+    }
+}
+
+/// The redirect policies of `reqwest` 0.13 leak credentials: they remove the `Authorization` header for another origin,
+/// but send it again if that origin redirects to itself.
+async fn follow_redirects(request: RequestBuilder) -> Result<Response, HttpError> {
+    let (client, request) = request.build_split();
+    let mut request = request?;
+    for _ in 0..=REDIRECTS_MAX {
+        let is_get = request.method() == Method::GET;
+        let response = client.execute(request).await?;
+        let Some(url) = redirect_target(&response, is_get) else { return Ok(response) };
+        request = client.get(url).build()?;
+    }
+    Err(HttpError::TooManyRedirects)
+}
+
+/// Returns the URL for the next GET request. The statuses 307 and 308 forbid a change of method (RFC 9110).
+fn redirect_target(response: &Response, is_get: bool) -> Option<Url> {
+    let location = response.headers().get(LOCATION)?.to_str().ok()?;
+    match (response.status().as_u16(), is_get) {
+        (301..=303, _) | (307 | 308, true) => response.url().join(location).ok(),
+        _ => None,
     }
 }
 

@@ -37,6 +37,10 @@ fn serve(responses: &[&str]) -> (String, Receiver<String>) {
     (url, requests)
 }
 
+fn redirect(to: &str) -> String {
+    format!("HTTP/1.1 302 Found\r\nLocation: {to}\r\nConnection: close\r\n\r\n")
+}
+
 fn client(timeout: Duration) -> HttpClient {
     HttpClient::new("http://127.0.0.1", None, timeout, "body".len()).unwrap()
 }
@@ -66,11 +70,6 @@ fn the_timeout_covers_the_body() {
 
 #[test]
 fn redirects_to_another_origin_drop_the_credentials() {
-    let redirect = |to: &str| {
-        format!(
-            "HTTP/1.1 302 Found\r\nLocation: {to}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-        )
-    };
     let (other, redirected) = serve(&[&redirect("/again"), OK]);
     let (url, requests) = serve(&[&redirect(&other)]);
     assert_eq!(client(TIMEOUT).get(&format!("{url}?secret"), Some("secret")).unwrap(), b"body");
@@ -78,6 +77,12 @@ fn redirects_to_another_origin_drop_the_credentials() {
     for request in redirected {
         assert!(request.starts_with("GET") && !request.contains("secret"), "{request}");
     }
+}
+
+#[test]
+fn a_redirect_loop_fails() {
+    let (url, _) = serve(&[redirect("/").as_str(); REDIRECTS_MAX + 1]);
+    assert!(matches!(client(TIMEOUT).get(&url, None), Err(HttpError::TooManyRedirects)));
 }
 
 #[test]
