@@ -35,7 +35,7 @@ fn every_ignored_test_states_its_needs_and_its_command() {
 fn exactly_the_ecosystem_tests_name_that_command() {
     let (ecosystem, ignored) =
         (libtest(&["--list", "ecosystem::"]), libtest(&["--list", "--ignored"]));
-    // Libtest prints a reason only when it is asked to run the test.
+    // Libtest prints a reason only in a run, not in a list.
     let mut arguments = vec!["--exact"];
     arguments.extend(ignored.lines().filter_map(|line| line.strip_suffix(": test")));
     assert!(arguments.len() > 1, "no test is ignored");
