@@ -24,6 +24,8 @@ pub struct MetadataDelta {
     /// The deleted topics with their last state. A recreated topic appears here under its old ID and in
     /// [`MetadataDelta::topics_created`] under its new one.
     pub topics_deleted: BTreeMap<Uuid, Arc<TopicImage>>,
+    /// Whether any topic was deleted, including one that the previous image did not have yet.
+    pub has_deletions: bool,
     /// Partitions that are new or changed, by topic.
     pub partitions_changed: BTreeMap<Uuid, BTreeSet<i32>>,
     /// Names of configs that were set, changed or removed, by resource.
@@ -47,6 +49,7 @@ impl MetadataDelta {
     pub fn between(previous: &Arc<MetadataImage>, image: &MetadataImage) -> MetadataDelta {
         let mut delta = MetadataDelta {
             previous: previous.clone(),
+            has_deletions: !image.topics.has_same_deletions(&previous.topics),
             voters_changed: previous.voters != image.voters
                 || previous.controllers != image.controllers,
             features_changed: previous.features != image.features,
@@ -106,6 +109,7 @@ impl MetadataDelta {
             && self.partitions_changed.is_empty()
             && self.configs_changed.is_empty()
             && self.brokers_changed.is_empty()
+            && !self.has_deletions
             && !self.voters_changed
             && !self.features_changed
             && !self.producer_ids_changed

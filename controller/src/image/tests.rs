@@ -62,6 +62,17 @@ fn changed<K: Ord + Clone, V: PartialEq>(
     old.keys().chain(new.keys()).filter(|key| old.get(key) != new.get(key)).cloned().collect()
 }
 
+#[test]
+fn a_topic_that_is_created_and_deleted_between_two_images_is_a_change() {
+    let topic_id = Uuid::from_bytes([3; 16]);
+    let records = [
+        MetadataRecord::Topic { name: "a".into(), topic_id },
+        MetadataRecord::RemoveTopic { topic_id },
+    ];
+    let old = Arc::new(MetadataImage::default());
+    assert!(!MetadataDelta::between(&old, &replay_all(&old, &records)).is_empty());
+}
+
 proptest! {
     #[test]
     fn delta_reports_exactly_the_changes(

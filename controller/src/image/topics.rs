@@ -226,6 +226,11 @@ impl TopicsImage {
         !self.by_id.contains_key(id) && self.deleted.contains(id)
     }
 
+    /// Returns whether no topic was deleted since `earlier`. Takes constant time.
+    pub(crate) fn has_same_deletions(&self, earlier: &Self) -> bool {
+        self.deleted.len() == earlier.deleted.len() && self.deleted.back() == earlier.deleted.back()
+    }
+
     pub(super) fn deleted_ids(&self) -> impl Iterator<Item = Uuid> {
         self.deleted.iter().copied()
     }
