@@ -35,16 +35,12 @@ jobs:
           fetch-depth: 0 # The upgrade test builds the previous release.
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add rustfmt clippy
-      # The tests of the release artifacts and of MinIO need micromamba and npm. `tests/clients/run` installs its own Go.
+      # The tests of the release artifacts and of MinIO need micromamba. `tests/clients/run` installs Go and Node.js.
       - if: matrix.command == './test ecosystem'
         uses: mamba-org/setup-micromamba@v2.0.4
         with:
           init-shell: none
           generate-run-shell: false
-      - if: matrix.command == './test ecosystem'
-        uses: actions/setup-node@v6.0.0
-        with:
-          node-version: 24
       - run: ${{ matrix.command }}
 
   # The counts in `tests/instructions.txt` are for this architecture and this compiler.
