@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Instant;
 
-use broker_common::logging::LogLevels;
+use broker_common::logging::{self, LogLevels};
 use broker_config::{BrokerConfig, Sources};
 use tempfile::TempDir;
 
@@ -53,6 +53,8 @@ impl TestNode {
         let overrides = own.into_iter().chain(overrides.iter().map(|o| (*o).to_owned())).collect();
         let sources = Sources { overrides, ..Sources::default() };
         let config = BrokerConfig::load(&sources).unwrap().config;
+        // The test harness does not capture direct writes to stdout.
+        logging::disable_announcements();
         let levels = LogLevels::detached("info");
         let guards = guards(&config);
         let mut node = startup::start(config, levels, guards, http).await.unwrap();
