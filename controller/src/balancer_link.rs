@@ -2,7 +2,7 @@
 //!
 //! Calls to the balancer travel like commands. In the other direction, the response to every forwarded command carries
 //! the balancer's current [`UsageRequest`], so a broker receives it with its next heartbeat. Neither direction needs a
-//! connection from the controller to a broker, and a controller of release 0.1.0 is never sent a call.
+//! connection from the controller to a broker, and a controller without a balancer is never sent a call.
 
 use std::sync::OnceLock;
 

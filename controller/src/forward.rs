@@ -45,7 +45,7 @@ pub struct ForwardResponse {
     /// The index of a log entry. An image that has applied it includes the outcome.
     pub applied: u64,
     pub result: Result<CommandOutcome, ControllerError>,
-    /// The request of the balancer. `None` from release 0.1.0, which has no balancer.
+    /// The request of the balancer. `None` from a build that has no balancer.
     #[serde(default)]
     pub usage_request: Option<UsageRequest>,
 }

@@ -161,7 +161,7 @@ impl Node {
             self.address,
             self.data().display()
         );
-        // Tests of reassignments must not depend on how full this machine's disk is. Release 0.1.0 lacks the key.
+        // Tests of reassignments must not depend on how full this machine's disk is. Older builds lack the key.
         let is_in_cluster =
             self.properties.iter().any(|(key, _)| key.starts_with("controller.quorum."));
         if is_in_cluster && self.binary.is_none() {

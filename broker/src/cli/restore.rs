@@ -94,7 +94,7 @@ fn failure(error: ClusterError) -> Failure {
     match error {
         ClusterError::Unsupported { broker, .. } => Failure::new(format!(
             "the broker at {broker} cannot restore a cluster, because it runs Apache Kafka or \
-             Barnabas 0.1.0; upgrade it"
+             an older build of Barnabas; upgrade it"
         )),
         ClusterError::Refused { code: ErrorCode::InvalidRequest, message: Some(message) } => {
             Failure::new(message)

@@ -12,8 +12,8 @@
 //!
 //! Invariants:
 //!
-//! - At most one directory has the partition's name, and it holds the complete log. This also holds for release 0.1.0,
-//!   which ignores the other two names.
+//! - At most one directory has the partition's name, and it holds the complete log. This also holds for a build
+//!   without moves, which ignores the other two names.
 //! - A copy becomes the log only together with the `-moved` directory of the same ID, which never becomes a log again.
 //! - Until step 5, the source keeps the `-moved` directory and the log's recovery point. If the destination is offline
 //!   at startup, the partition is therefore offline instead of being recreated empty in the source.

@@ -23,7 +23,7 @@ use storage::inspect::kafka_metadata::KafkaRecord;
 use crate::ImportErrors;
 use crate::fingerprint::FINGERPRINT_FILE;
 
-/// Starts the line of `meta.properties` that holds the options. Kafka and release 0.1.0 ignore the key.
+/// Starts the line of `meta.properties` that holds the options. Kafka ignores the key.
 const LINE_PREFIX: &str = "barnabas.format.options=";
 
 const FILE_BYTES_MAX: u64 = 64 << 10;

@@ -18,7 +18,7 @@ pub(super) struct PlanArgs {
     /// Proceed even if a partition ends up in fewer racks than before.
     #[arg(long)]
     pub(super) allow_fewer_racks: bool,
-    /// Release 0.1.0 had this option. It is parsed only to name its replacement.
+    /// `kafka-reassign-partitions.sh` has this option. It is parsed only to name its replacement.
     #[arg(long = "throttle", id = "throttle", hide = true, value_parser = reject_throttle)]
     _throttle: Option<String>,
 }

@@ -181,7 +181,7 @@ fn tiering_needs_a_bucket_on_every_broker() {
     cluster.run("register 3");
     assert!(cluster.run(CREATE).contains("Broker 3 has no barnabas.tier.url"));
     assert_eq!(cluster.claim(None, OWNER, 1), ErrorCode::UnsupportedVersion);
-    // Release 0.1.0 can still read everything that this cluster has written.
+    // A build without tiered storage can still read everything that this cluster has written.
     assert!(!cluster.log.iter().flatten().any(|record| matches!(record, MetadataRecord::Tier(_))));
     assert_eq!(cluster.image.features.level(TIER_VERSION), 0);
 }

@@ -141,7 +141,7 @@ impl LogManager {
     ) -> Result<(), MoveFailure> {
         let partition = log_move.partition();
         let failed = |dir: &ManagedDir| MoveFailure::Checkpoint(dir.log_dir().path().to_owned());
-        // Release 0.1.0 needs this entry to detect that the partition directory is missing.
+        // A build without moves needs this entry to detect that the partition directory is missing.
         if !source.has_recovery_point(partition)
             && !self.write_recovery_points(log_move.source, source)
         {
@@ -217,7 +217,7 @@ impl LogManager {
         self.record_commit(log_move, moved_path);
         frozen.resume_appends();
         if !source.has_recovery_point(partition) {
-            // An empty log has no recovery point, but release 0.1.0 must not recreate it once it has records.
+            // An empty log has no recovery point, but an older build must not recreate it once it has records.
             source.write_checkpoint(RECOVERY_POINT_CHECKPOINT, |previous| {
                 let is_kept = self.logs.read().keeps_entry(partition, log_move.source);
                 let mut offsets = previous.clone();

@@ -1,7 +1,7 @@
 //! Controls the balancer, which runs on the active controller: plans, the queue of moves, drains and the status.
 //!
 //! These functions use the Balancer API, which only Barnabas serves. They fail with [`ClusterError::Unsupported`] on
-//! Apache Kafka and on release 0.1.0. `docs/operate/balancing.md` describes the behaviour.
+//! Apache Kafka. `docs/operate/balancing.md` describes the behaviour.
 
 mod types;
 

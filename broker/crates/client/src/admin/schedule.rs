@@ -1,7 +1,7 @@
 //! Describes and cancels delayed deliveries. `docs/develop/delayed-delivery.md` describes the behaviour.
 //!
 //! Only Barnabas serves the Schedule API. Each broker reports the partitions that it leads, and the functions here
-//! combine the responses. They fail with [`ClusterError::Unsupported`] on Apache Kafka and on release 0.1.0.
+//! combine the responses. They fail with [`ClusterError::Unsupported`] on Apache Kafka.
 
 mod types;
 
@@ -75,7 +75,7 @@ pub async fn require_schedule_topic(cluster: &Cluster, topic: &str) -> Result<()
 }
 
 /// Returns the schedule topics that the user may describe, from the metadata of one broker. Unlike the other functions,
-/// it returns an empty list on Apache Kafka and on release 0.1.0.
+/// it returns an empty list on Apache Kafka.
 ///
 /// # Errors
 /// The request fails.

@@ -1,7 +1,6 @@
 //! Operates tiered storage through the Tier API, which carries its requests and responses as JSON.
 //!
-//! Only Barnabas serves this API. The functions fail with [`ClusterError::Unsupported`] on Apache Kafka and on release
-//! 0.1.0.
+//! Only Barnabas serves this API. The functions fail with [`ClusterError::Unsupported`] on Apache Kafka.
 
 pub mod status;
 

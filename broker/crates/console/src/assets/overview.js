@@ -150,7 +150,7 @@ function coverageNotices({ history, unreachable_brokers: unreachable, brokers_wi
     withoutHistory.length > 0 &&
       notice(
         "neutral",
-        `${omitted(withoutHistory)}. A broker records its load only if it has an HTTP listener (barnabas.http.listeners) and is newer than release 0.1.0.`,
+        `${omitted(withoutHistory)}. A broker records its load only if it has an HTTP listener (barnabas.http.listeners).`,
       ),
   ];
 }

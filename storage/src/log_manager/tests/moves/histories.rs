@@ -156,13 +156,13 @@ fn check_log(manager: &LogManager, expected: &Expected) -> Result<Option<()>, St
 fn check_image(image: MemFs, expected: &Expected, random: &mut Random) -> Result<(), String> {
     let machine = machine_with(image);
     let count_logs = || copies(&machine).iter().filter(|name| DIRS.contains(&&***name)).count();
-    // Release 0.1.0 knows only the plain name. Without it, the checkpoint must keep the partition offline.
+    // An older build knows only the plain name. Without it, the checkpoint must keep the partition offline.
     let assigned = Path::new(DIRS[expected.assigned]);
     let checkpoint = offsets::read(&machine.mem, assigned, RECOVERY_POINT_CHECKPOINT).unwrap();
     let is_in_assigned = machine.mem.exists(&assigned.join("orders-0")).unwrap();
     let is_safe = is_in_assigned || checkpoint.contains_key(&partition(0));
     if count_logs() > 1 || !is_safe && !expected.required.is_empty() {
-        return Err(format!("release 0.1.0 would misread {:?}", copies(&machine)));
+        return Err(format!("an older build would misread {:?}", copies(&machine)));
     }
 
     let path_contains = format!("{}/", DIRS[random.dir()]);

@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, ClusterError};
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     match balancer::status(cluster).await {
         Ok(status) => Ok(evaluate(&status).into()),
-        // Apache Kafka and release 0.1.0 have no balancer.
+        // Apache Kafka has no balancer.
         Err(ClusterError::Unsupported { .. }) => Ok(Report::default()),
         Err(error) => Err(error),
     }

@@ -9,7 +9,7 @@ const LATENESS_MS_MAX: u64 = 60_000;
 
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let topics = match schedule::describe(cluster, None).await {
-        // Apache Kafka and release 0.1.0 have no schedule topics.
+        // Apache Kafka has no schedule topics.
         Err(ClusterError::Unsupported { .. }) => Vec::new(),
         other => other?,
     };
