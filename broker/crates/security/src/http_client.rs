@@ -28,7 +28,7 @@ const REDIRECTS_MAX: usize = 10;
 
 /// A client for infrequent requests, each of which opens its own connection.
 ///
-/// It follows up to ten redirects, without the `Authorization` header.
+/// It follows up to ten redirects, without the `Authorization` header and never from HTTPS to HTTP.
 #[derive(Debug)]
 pub struct HttpClient {
     roots: Arc<RootCertStore>,
@@ -47,6 +47,10 @@ pub enum HttpError {
     Timeout(Duration),
     #[error("the server redirected more than {REDIRECTS_MAX} times")]
     TooManyRedirects,
+    #[error(
+        "the server redirected from HTTPS to an unencrypted URL; configure the final HTTPS URL"
+    )]
+    InsecureRedirect,
     #[error("{}", with_causes(.0))]
     Request(reqwest::Error),
     #[error(transparent)]
@@ -161,6 +165,10 @@ async fn follow_redirects(request: RequestBuilder) -> Result<Response, HttpError
         let is_get = request.method() == Method::GET;
         let response = client.execute(request).await?;
         let Some(url) = redirect_target(&response, is_get) else { return Ok(response) };
+        // Anyone on the network path could replace the response, and with it the keys that verify tokens.
+        if response.url().scheme() == "https" && url.scheme() != "https" {
+            return Err(HttpError::InsecureRedirect);
+        }
         request = client.get(url).build()?;
     }
     Err(HttpError::TooManyRedirects)

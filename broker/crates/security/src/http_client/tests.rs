@@ -86,7 +86,7 @@ fn a_redirect_loop_fails() {
 }
 
 #[test]
-fn https_requires_a_trusted_certificate() {
+fn https_requires_a_trusted_certificate_and_cannot_be_downgraded() {
     let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (own, other) = (generate(), generate());
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
@@ -96,18 +96,22 @@ fn https_requires_a_trusted_certificate() {
         .unwrap()
         .with_no_client_auth();
     let config = Arc::new(config.with_single_cert(vec![own.cert.der().clone()], key).unwrap());
-    let get = |trusted: String| {
+    let get = |trusted: String, response: String| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}/", listener.local_addr().unwrap());
         let tls = ServerConnection::new(config.clone()).unwrap();
-        thread::spawn(move || respond(StreamOwned::new(tls, listener.accept().unwrap().0), OK));
+        thread::spawn(move || {
+            respond(StreamOwned::new(tls, listener.accept().unwrap().0), &response)
+        });
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, trusted).unwrap();
         let source = StoreSource::File(file.path().to_owned());
         let truststore = StoreConfig { source, password: None, key_password: None };
         HttpClient::new(&url, Some(&truststore), TIMEOUT, 4).unwrap().get(&url, None)
     };
-    assert_eq!(get(own.cert.pem()).unwrap(), b"body");
-    let error = get(other.cert.pem()).unwrap_err();
+    assert_eq!(get(own.cert.pem(), OK.to_owned()).unwrap(), b"body");
+    let error = get(other.cert.pem(), OK.to_owned()).unwrap_err();
     assert!(error.to_string().contains("invalid peer certificate"), "{error}");
+    let downgraded = get(own.cert.pem(), redirect(&serve(&[OK]).0));
+    assert!(matches!(downgraded, Err(HttpError::InsecureRedirect)), "{downgraded:?}");
 }
