@@ -7,6 +7,7 @@ mod cloud;
 mod diagnosis;
 mod directory;
 mod error;
+mod http;
 mod open;
 mod probe;
 #[cfg(any(test, feature = "testing"))]

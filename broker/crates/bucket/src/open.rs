@@ -12,7 +12,8 @@ use broker_config::secret::Secret;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, RetryConfig};
+use reqwest::Certificate;
 use url::Url;
 
 use crate::bucket::Bucket;
@@ -20,6 +21,7 @@ use crate::cloud::{Client, Cloud};
 use crate::diagnosis::Diagnosis;
 use crate::directory::Directory;
 use crate::error::{BucketError, ErrorKind};
+use crate::http::Connector;
 
 /// Environment variables by name. None has an empty value.
 pub(crate) type Environment = BTreeMap<String, String>;
@@ -165,8 +167,9 @@ fn open_s3(
         .with_virtual_hosted_style_request(!path_style)
         .with_retry(RETRIES);
     let ca_file = config.ca_file.as_deref().or_else(|| env.get("AWS_CA_BUNDLE").map(Path::new));
-    let store =
-        build(&endpoint, ca_file, |http| builder.clone().with_client_options(http).build())?;
+    let store = build(&endpoint, ca_file, |options, http| {
+        builder.clone().with_client_options(options).with_http_connector(http).build()
+    })?;
     let diagnosis = Diagnosis {
         endpoint,
         credential_sources: "barnabas.tier.s3.access.key.id and barnabas.tier.s3.secret.access.key, \
@@ -195,8 +198,9 @@ fn open_gcs(
     let builder =
         builder.with_bucket_name(&config.name).with_base_url(&endpoint).with_retry(RETRIES);
     let ca_file = config.ca_file.as_deref();
-    let store =
-        build(&endpoint, ca_file, |http| builder.clone().with_client_options(http).build())?;
+    let store = build(&endpoint, ca_file, |options, http| {
+        builder.clone().with_client_options(options).with_http_connector(http).build()
+    })?;
     let diagnosis = Diagnosis {
         endpoint,
         credential_sources: "barnabas.tier.gcs.credentials.file or GOOGLE_APPLICATION_CREDENTIALS",
@@ -238,8 +242,9 @@ fn open_azure(
         .with_endpoint(endpoint.clone())
         .with_retry(RETRIES);
     let ca_file = config.ca_file.as_deref();
-    let store =
-        build(&endpoint, ca_file, |http| builder.clone().with_client_options(http).build())?;
+    let store = build(&endpoint, ca_file, |options, http| {
+        builder.clone().with_client_options(options).with_http_connector(http).build()
+    })?;
     let keys = [AzureConfigKey::AccessKey, AzureConfigKey::SasKey, AzureConfigKey::ClientSecret];
     let diagnosis = Diagnosis {
         endpoint,
@@ -259,7 +264,7 @@ fn open_azure(
 fn build<T>(
     endpoint: &str,
     ca_file: Option<&Path>,
-    builder: impl Fn(ClientOptions) -> object_store::Result<T>,
+    builder: impl Fn(ClientOptions, Connector) -> object_store::Result<T>,
 ) -> Result<T, String> {
     // The crate panics when it sends a request to an invalid URL.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/[]".contains(&byte);
@@ -267,17 +272,15 @@ fn build<T>(
         return Err(format!("{endpoint} is not a valid URL; correct the endpoint or the region"));
     }
     let is_http = endpoint.starts_with("http://");
-    // The crate's timeout limits the whole request, so it would fail large transfers. `Bucket` has its own.
-    let mut options = ClientOptions::new().with_timeout_disabled().with_allow_http(is_http);
-    for certificate in ca_file.map(read_certificates).transpose()?.into_iter().flatten() {
-        options = options.with_root_certificate(certificate);
-    }
+    let options = ClientOptions::new().with_allow_http(is_http);
+    let certificates = ca_file.map(read_certificates).transpose()?.unwrap_or_default();
+    let connector = Connector { certificates, trusts_system_cas: true };
     let lacks_system_certificates = |error: &object_store::Error| {
         format!("{error:?}").contains("No CA certificates were loaded")
     };
-    let built = match builder(options.clone()) {
+    let built = match builder(options.clone(), connector.clone()) {
         Err(error) if lacks_system_certificates(&error) && is_http => {
-            builder(options.with_no_system_certificates(true))
+            builder(options, Connector { trusts_system_cas: false, ..connector })
         }
         other => other,
     };

@@ -19,7 +19,7 @@ const KEYS: &str = ".s3.access.key.id=config-id .s3.secret.access.key=config-sec
 const STALL: u16 = 0;
 
 /// Serves requests without a body. `respond` maps the request line and the headers to a status and a body. Returns the
-/// server's URL.
+/// server's URL. The body of a redirect is also its location.
 async fn serve(mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -31,9 +31,14 @@ async fn serve(mut respond: impl FnMut(&str) -> (u16, String) + Send + 'static) 
             let (status, body) = respond(&request);
             let (sent, length) =
                 if status == STALL { (200, 2 * body.len()) } else { (status, body.len()) };
+            let header = match status {
+                206 => format!("content-range: bytes 0-{}/1000\r\n", length - 1),
+                302..=308 => format!("location: {body}\r\n"),
+                _ => String::new(),
+            };
             let response = format!(
                 "HTTP/1.1 {sent} X\r\nconnection: close\r\ncontent-length: {length}\r\netag: \"1\"\r\n\
-                 last-modified: Tue, 14 Nov 2023 22:13:20 GMT\r\n\r\n{body}"
+                 last-modified: Tue, 14 Nov 2023 22:13:20 GMT\r\n{header}\r\n{body}"
             );
             socket.write_all(response.as_bytes()).await.unwrap();
             if status == STALL {
@@ -179,6 +184,44 @@ async fn expired_credentials_are_refreshed() {
         *current.lock() = token;
         let expected = token.map(|_| Bytes::from("data")).ok_or(ErrorKind::Credentials);
         assert_eq!(bucket.get("k").await.map_err(|error| error.kind()), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_redirected_download_keeps_its_range_but_no_credentials() {
+    let other = serve(|request| {
+        assert!(!request.contains("hunter2") && !request.contains("authorization"), "{request}");
+        assert!(request.contains("range: bytes=0-3"), "{request}");
+        if request.starts_with("GET / ") { (307, "/again".into()) } else { (206, "data".into()) }
+    })
+    .await;
+    let url = serve(move |_| (302, other.replace("127.0.0.1", "localhost"))).await;
+    for store in [
+        &format!(".url=s3://b {KEYS}"),
+        &format!(".url=s3://b {KEYS} .s3.session.token=hunter2"),
+        ".url=az://c .azure.account.name=a .azure.sas.token=sig=hunter2",
+    ] {
+        let bucket = open(&format!("{store} .endpoint={url}"), &[]).unwrap();
+        assert_eq!(bucket.get_range("k", 0..4).await.unwrap(), "data");
+    }
+}
+
+#[tokio::test]
+async fn a_redirected_upload_fails() {
+    let page = serve(|_| (200, "a maintenance page".to_owned())).await;
+    let url = serve(move |_| (303, page.clone())).await;
+    let bucket = open(&format!(".url=s3://b .endpoint={url} {KEYS}"), &[]).unwrap();
+    let error = bucket.put("k", Bytes::new()).await.unwrap_err();
+    assert!(error.to_string().contains("303 See Other"), "{error}");
+}
+
+#[tokio::test]
+async fn a_redirect_loop_or_an_invalid_location_fails() {
+    for location in ["/", "mailto:a", "http://["] {
+        let url = serve(move |_| (302, location.to_owned())).await;
+        let bucket = open(&format!(".url=s3://b .endpoint={url} {KEYS}"), &[]).unwrap();
+        let error = bucket.get("k").await.unwrap_err();
+        assert!(error.to_string().contains("302 Found"), "{error}");
     }
 }
 

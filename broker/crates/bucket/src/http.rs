@@ -1,0 +1,111 @@
+//! The HTTP client of the cloud backends. It differs from that of `object_store` in how it follows redirects.
+//!
+//! That client passes credentials on to other hosts: S3's session token, Azure's SAS token in `Referer`, and
+//! `Authorization` from the second redirect on. It also turns an upload into a GET request after the status 303, and
+//! reports the success of that request. This client follows only the redirects of GET requests, which gateways use to
+//! serve downloads from a CDN, and passes on only the `Range` header.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use broker_common::sort::OrderBy as _;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
+};
+use object_store::{ClientConfigKey, ClientOptions};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::header::{LOCATION, RANGE};
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, Method};
+use url::Url;
+
+/// The limit that ends a redirect loop. It is also the default of `reqwest`.
+const REDIRECTS_MAX: usize = 10;
+
+/// Creates the clients for a store and for its token services.
+///
+/// The clients do not limit the duration of a request, because that would fail large transfers. `Bucket` has its own
+/// timeout.
+#[derive(Clone, Debug)]
+pub(crate) struct Connector {
+    /// The CAs of the configured file.
+    pub(crate) certificates: Vec<Certificate>,
+    pub(crate) trusts_system_cas: bool,
+}
+
+impl HttpConnector for Connector {
+    /// Applies the two options that `object_store` changes for token services: plain HTTP and the connect timeout.
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let option = |key| options.get_config_value(&key);
+        let mut builder = Client::builder()
+            .redirect(Policy::none())
+            .https_only(option(ClientConfigKey::AllowHttp).as_deref() != Some("true"))
+            // HTTP/2 would limit all transfers to the throughput of one connection.
+            .http1_only()
+            .dns_resolver(RandomOrder)
+            .user_agent(concat!("barnabas/", env!("CARGO_PKG_VERSION")));
+        if let Some(timeout) = option(ClientConfigKey::ConnectTimeout) {
+            builder =
+                builder.connect_timeout(humantime::parse_duration(&timeout).map_err(setup_error)?);
+        }
+        let certificates = self.certificates.clone();
+        let builder = if self.trusts_system_cas {
+            builder.tls_certs_merge(certificates)
+        } else {
+            builder.tls_certs_only(certificates)
+        };
+        Ok(HttpClient::new(Service(builder.build().map_err(setup_error)?)))
+    }
+}
+
+fn setup_error(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
+    object_store::Error::Generic { store: "HTTP client", source: Box::new(error) }
+}
+
+#[derive(Debug)]
+struct Service(Client);
+
+#[async_trait::async_trait]
+impl HttpService for Service {
+    /// Returns a redirect that it does not follow, which `object_store` reports as an error.
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if request.method() == Method::GET {
+            for _ in 0..REDIRECTS_MAX {
+                let response = self.0.call(request.clone()).await?;
+                let Some(next) = redirected(&request, &response) else { return Ok(response) };
+                request = next;
+            }
+        }
+        self.0.call(request).await
+    }
+}
+
+/// Returns the next GET request if `response` is a valid redirect.
+fn redirected(request: &HttpRequest, response: &HttpResponse) -> Option<HttpRequest> {
+    if !matches!(response.status().as_u16(), 301..=303 | 307 | 308) {
+        return None;
+    }
+    let location = response.headers().get(LOCATION)?.to_str().ok()?;
+    let url = Url::parse(&request.uri().to_string()).ok()?.join(location).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    let mut next = HttpRequest::new(HttpRequestBody::empty());
+    *next.uri_mut() = url.as_str().parse().ok()?;
+    if let Some(range) = request.headers().get(RANGE) {
+        next.headers_mut().insert(RANGE, range.clone());
+    }
+    Some(next)
+}
+
+/// Spreads the connections over all addresses of a store.
+struct RandomOrder;
+
+impl Resolve for RandomOrder {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let mut addresses: Vec<_> =
+                tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
+            let random = RandomState::new();
+            addresses.order_by_key(|address| random.hash_one(address));
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
+}
