@@ -14,7 +14,7 @@ use std::{env, io, panic, thread};
 use broker_config::tls::StoreConfig;
 use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Method, NoProxy, Proxy, RequestBuilder, Response, Url};
+use reqwest::{Client, ClientBuilder, Method, NoProxy, Proxy, RequestBuilder, Response, Url};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::tls::{TlsSetupError, trusted_cas};
@@ -110,16 +110,11 @@ impl HttpClient {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(self.roots.clone())
             .with_no_client_auth();
-        let mut builder = Client::builder()
+        let builder = Client::builder()
             .tls_backend_preconfigured(tls)
             .redirect(Policy::none())
             .user_agent(concat!("barnabas/", env!("CARGO_PKG_VERSION")));
-        if let Some(proxy) =
-            PROXY_VARIABLES.iter().find_map(|name| Proxy::all(env::var(name).ok()?).ok())
-        {
-            builder = builder.proxy(proxy.no_proxy(NoProxy::from_env()));
-        }
-        Ok(builder.build()?)
+        Ok(with_proxy(builder, |name| env::var(name).ok()).build()?)
     }
 
     /// Uses a new thread, because the calling thread may already be running a runtime.
@@ -153,6 +148,22 @@ impl HttpClient {
             body.extend_from_slice(&chunk);
         }
         Ok(body)
+    }
+}
+
+/// Applies the first of the [`PROXY_VARIABLES`] that names an HTTP proxy. SOCKS is not supported.
+fn with_proxy(builder: ClientBuilder, variable: impl Fn(&str) -> Option<String>) -> ClientBuilder {
+    let urls = PROXY_VARIABLES.into_iter().filter_map(&variable);
+    let proxy = urls
+        .filter(|url| url.split_once("://").is_none_or(|(scheme, _)| !scheme.starts_with("socks")))
+        .find_map(|url| Proxy::all(url).ok());
+    let exempt = variable("NO_PROXY").or_else(|| variable("no_proxy")).unwrap_or_default();
+    // `reqwest` does not apply `*` to IP addresses, and understands `*.example.com` only as `.example.com`.
+    match proxy.filter(|_| exempt.split(',').all(|host| host.trim() != "*")) {
+        Some(proxy) => {
+            builder.proxy(proxy.no_proxy(NoProxy::from_string(&exempt.replace("*.", "."))))
+        }
+        None => builder.no_proxy(),
     }
 }
 

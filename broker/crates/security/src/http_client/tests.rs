@@ -86,6 +86,29 @@ fn a_redirect_loop_fails() {
 }
 
 #[test]
+fn the_environment_selects_the_proxy() {
+    for (host, variables, expected) in [
+        ("127.0.0.1", "ALL_PROXY=socks5://127.0.0.1:1", "body"),
+        ("127.0.0.1", "ALL_PROXY=socks5://127.0.0.1:1 http_proxy=URL", "prox"),
+        ("127.0.0.1", "http_proxy=URL NO_PROXY=*", "body"),
+        ("idp.example.com", "http_proxy=URL no_proxy=a,*.example.com", "body"),
+        ("idp.example.com", "http_proxy=URL no_proxy=a,*.example.org", "prox"),
+    ] {
+        let url = serve(&[OK]).0.replace("127.0.0.1", host);
+        let proxy = serve(&[&OK.replace("body", "prox")]).0;
+        let variable = |name: &str| {
+            let value =
+                variables.split(' ').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
+            Some(value?.replace("URL", &proxy))
+        };
+        let builder =
+            Client::builder().tls_certs_only([]).resolve(host, ([127, 0, 0, 1], 0).into());
+        let request = with_proxy(builder, variable).build().unwrap().get(url);
+        assert_eq!(client(TIMEOUT).send(request).unwrap(), expected.as_bytes(), "{variables}");
+    }
+}
+
+#[test]
 fn https_requires_a_trusted_certificate_and_cannot_be_downgraded() {
     let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (own, other) = (generate(), generate());
