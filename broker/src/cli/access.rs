@@ -38,6 +38,11 @@ const DEFAULT_ADDRESS: &str = "localhost:9092";
 fn default_targets(proc: &Path, default_address: &str) -> Result<Vec<BootstrapTarget>, String> {
     local_node::cluster(proc).or_else(|reason| match TcpStream::connect(default_address) {
         Ok(_) => Ok(vec![local_node::target_at(proc, default_address)]),
+        // macOS has no /proc.
+        Err(_) if reason == local_node::NO_LOCAL_SERVER || !proc.exists() => Err(format!(
+            "no broker is listening on {default_address}; start one with barnabas server, or specify \
+             another address with --bootstrap HOST:PORT"
+        )),
         Err(_) => {
             Err(format!("{reason}, and no broker is listening on {default_address}; specify one with --bootstrap"))
         }
@@ -305,6 +310,10 @@ mod tests {
             default_targets(proc.path(), &default_address).unwrap()[0].address,
             default_address
         );
-        assert!(default_targets(proc.path(), "127.0.0.1:1").unwrap_err().contains("--bootstrap"));
+        for proc in [proc.path().to_owned(), proc.path().join("missing")] {
+            let message = default_targets(&proc, "127.0.0.1:1").unwrap_err();
+            let expected = "no broker is listening on 127.0.0.1:1; start one";
+            assert!(message.starts_with(expected) && message.contains("--bootstrap"), "{message}");
+        }
     }
 }

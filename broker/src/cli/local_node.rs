@@ -194,7 +194,7 @@ fn are_one_cluster(nodes: &[LocalNode]) -> bool {
     listing.iter().all(|node| node.controller.quorum == *quorum) && alone.iter().all(is_listed)
 }
 
-const NO_LOCAL_SERVER: &str =
+pub(super) const NO_LOCAL_SERVER: &str =
     "no barnabas server is running as this user in this mount and network namespace";
 
 /// The setuid and setgid mode bits.
