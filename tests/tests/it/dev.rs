@@ -219,6 +219,7 @@ fn rejects_bad_input_and_leaves_nothing() {
         ("--override num.partitions", "KEY=VALUE"),
         ("--override num.partitions=many", "num.partitions=many"),
         ("--override num.partitons=3", "did you mean num.partitions?"),
+        ("--override retention.ms=5", "is a topic config; set log.retention.ms"),
         ("--override colour=red", "colour is unknown"),
         ("--override log.dirs=/srv/kafka", "set TMPDIR"),
     ] {

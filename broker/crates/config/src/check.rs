@@ -72,6 +72,10 @@ fn unknown_key_warning(name: &str, setting: &Setting) -> String {
     if let Some(reason) = ignore_reason(name) {
         return format!("{origin}: {name} is ignored: {reason}");
     }
+    let topic_key = table::find(Scope::Topic, name);
+    if let Some(default) = topic_key.and_then(|key| key.broker_defaults.first()) {
+        return format!("{origin}: {name} is a topic config; set {default} to change its default");
+    }
     let candidates = table::keys(Scope::Broker).map(|key| key.name);
     match hint::nearest(name, candidates) {
         Some(suggestion) => format!("{origin}: {name} is unknown; did you mean {suggestion}?"),
