@@ -8,13 +8,21 @@ use tests::environment::workspace;
 use super::{assert_no_offenders, read};
 
 /// In a guide, each of these texts precedes the name of a file or directory that the reader creates.
-const CREATED_AFTER: [&str; 7] =
-    ["barnabas certificate ", "cat >", "cat > ", "json >", "properties >", "mkdir ", "log.dirs="];
+const CREATED_AFTER: [&str; 8] = [
+    "barnabas certificate ",
+    "cat >",
+    "cat > ",
+    "json >",
+    "properties >",
+    "mkdir ",
+    "log.dirs=",
+    "--cookie-jar ",
+];
 
 /// Returns the names that the guides create in the current directory.
 fn created_by_guides() -> BTreeSet<String> {
     let mut text = read("README.md");
-    for section in ["docs/start", "docs/develop", "docs/operate"] {
+    for section in ["docs/start", "docs/develop", "docs/operate", "docs/reference"] {
         for page in fs::read_dir(workspace().join(section)).unwrap() {
             text += &fs::read_to_string(page.unwrap().path()).unwrap();
         }
