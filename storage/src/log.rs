@@ -25,6 +25,7 @@
 //! | `role.rs` | leader or follower role, and its epoch |
 //! | `high_watermark.rs` | the high watermark and its waiters |
 //! | `durable.rs` | durability by fsyncing the log's own files |
+//! | `finish_queue.rs` | writing indexes and leader epochs without delaying commits |
 //! | `commit.rs` | durability of many logs with one journal write |
 //! | `group_commit.rs` | sharing one fsync between the appends of a request |
 //! | `deferred_wakes.rs` | waking each waiting task after the whole commit |
@@ -61,6 +62,7 @@ pub(crate) mod copy;
 pub(crate) mod deferred_wakes;
 pub(crate) mod durable;
 pub mod export;
+mod finish_queue;
 mod flush;
 pub mod flush_timer;
 pub mod follow;
@@ -196,6 +198,9 @@ pub struct Log {
     replicas_in_sync: AtomicBool,
     /// The log is in its directory's list of changed logs.
     is_changed: AtomicBool,
+    /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
+    /// Taken before `sync_lock`.
+    maintenance_lock: Mutex<()>,
     /// Held during an fsync and by operations that must not overlap one. Taken before `writer`.
     sync_lock: Mutex<()>,
     /// Held while segment files are fsynced, because the kernel reports an error to only one caller. Taken after
@@ -300,6 +305,7 @@ impl Log {
             first_dirty_offset: AtomicI64::new(-1),
             replicas_in_sync: AtomicBool::new(true),
             is_changed: AtomicBool::new(false),
+            maintenance_lock: Mutex::new(()),
             sync_lock: Mutex::new(()),
             file_lock: Mutex::new(()),
             writer: IoMutex::new(writer),

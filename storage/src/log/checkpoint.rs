@@ -69,7 +69,7 @@ impl Log {
         let Some(draft) = self.draft() else { return Ok(()) };
         self.flush()?;
         // Prevent truncation and deletion while the state is saved.
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         self.check_writable()?;
         let mut checkpointed = self.checkpointed.lock();
         if checkpointed.truncations != truncations || self.recovery_point() < draft.offset {

@@ -96,7 +96,7 @@ impl Log {
     /// is not writable.
     pub(crate) fn sync_partition_dir(&self) -> bool {
         // The lock also prevents the deletion of the partition.
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         if self.lock_to_write().is_err() {
             return false;
         }
@@ -179,7 +179,7 @@ impl Log {
         next: &Segment,
     ) -> Result<(), ReplaceError> {
         // The lock also prevents the partition from being deleted and recreated.
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         if self.lock_to_write()?.producers.is_empty() {
             return Ok(());
         }

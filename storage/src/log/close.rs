@@ -52,6 +52,7 @@ impl Log {
     /// The first phase of closing many logs together: rejects further appends and writes all files without an fsync.
     /// Returns `None` if already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
     pub(crate) fn begin_close(self: &Arc<Self>) -> Result<Option<FlushPlan>, CloseError> {
+        let _maintenance = self.maintenance_lock.lock();
         let _no_sync = self.sync_lock.lock();
         self.check_writable().map_err(NotDurable::from)?;
         let mut writer = self.lock_writer();
@@ -98,6 +99,7 @@ impl Log {
     /// Closes the log for deletion: rejects appends, detaches it from its files and fails all waiters.
     pub fn mark_deleted(self: &Arc<Self>) {
         {
+            let _maintenance = self.maintenance_lock.lock();
             let _no_sync = self.sync_lock.lock();
             self.lock_writer().close();
             // Bypass `fail`, which would log an error.

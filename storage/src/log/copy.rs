@@ -154,7 +154,8 @@ impl SegmentCopy {
 }
 
 impl Log {
-    /// Captures the segments for a pass. The caller holds `sync_lock`, so that no segment is being sealed or changed.
+    /// Captures the segments for a pass. The caller holds `maintenance_lock` and `sync_lock`, so that no segment is being
+    /// sealed or changed.
     fn begin_pass(&self, writer: &Writer) -> Pass {
         let list = self.segments.load_full();
         let copy = |(segment, next_base): (&Arc<Segment>, Option<Offset>)| SegmentCopy {
@@ -237,6 +238,7 @@ impl LogCopy {
     }
 
     fn capture(&self) -> Result<Pass, CopyError> {
+        let _maintenance = self.log.maintenance_lock.lock();
         let _no_sync = self.log.sync_lock.lock();
         let writer = self.log.lock_to_write()?;
         Ok(self.log.begin_pass(&writer))

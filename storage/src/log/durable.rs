@@ -55,6 +55,13 @@ impl Log {
     /// # Errors
     /// Fails if the log is not writable or an fsync fails.
     pub fn flush(self: &Arc<Self>) -> Result<Durable, NotDurable> {
+        let (end, truncations) = self.flush_records()?;
+        self.finish_flush(end, truncations);
+        Ok(Durable::synced(self.durable_end()))
+    }
+
+    /// Runs steps 1 to 3, and returns the arguments for [`Log::finish_flush`].
+    pub(super) fn flush_records(self: &Arc<Self>) -> Result<(Offset, u64), NotDurable> {
         let (published, end, truncations) = {
             let _sync_guard = self.sync_lock.lock();
             self.check_writable()?;
@@ -68,8 +75,7 @@ impl Log {
             (published, end, truncations)
         };
         published.call(self);
-        self.finish_flush(end, truncations);
-        Ok(Durable::synced(self.durable_end()))
+        Ok((end, truncations))
     }
 
     /// Fsyncs the files. Returns the plan and the last journal frame that it covers. The caller holds `sync_lock`.
@@ -156,10 +162,21 @@ impl Log {
     /// Writes the indexes and leader epochs after a flush up to `end`, and advances the recovery point. Does nothing if
     /// the log has been truncated since.
     pub(super) fn finish_flush(&self, end: Offset, truncations: u64) {
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         if self.check_writable().is_ok() && self.lock_writer().truncations == truncations {
             self.advance_recovery_point(end);
         }
+    }
+
+    /// Like [`Log::finish_flush`], but returns `false` instead of writing a file or waiting for other maintenance.
+    pub(super) fn try_finish_flush(&self, end: Offset, truncations: u64) -> bool {
+        let Some(_maintenance) = self.maintenance_lock.try_lock() else { return false };
+        let writer = self.lock_writer();
+        let is_complete = writer.rolled.unsealed.is_empty() && !writer.epochs_unwritten;
+        if is_complete && writer.truncations == truncations && self.check_writable().is_ok() {
+            self.recovery_point.fetch_max(end, Ordering::AcqRel);
+        }
+        is_complete
     }
 
     /// With a full disk or no file descriptor, the work is retried later and the recovery point stays behind.

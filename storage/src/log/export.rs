@@ -164,7 +164,7 @@ impl Log {
         bytes_target: u64,
     ) -> Result<Option<Export>, ReadError> {
         // Wait for a compaction that was replacing segments when tiering was enabled.
-        drop(self.sync_lock.lock());
+        drop(self.maintenance_lock.lock());
         let until = until.min(self.uploadable_end());
         self.with_segments(|segments| {
             self.check_readable(from, self.log_end_offset())?;

@@ -7,7 +7,7 @@ use super::Log;
 pub(crate) enum FreeLocks {
     /// The writer lock or a segment's lock is held.
     Few,
-    /// Only `sync_lock` or `file_lock` is held.
+    /// Only `maintenance_lock`, `sync_lock` or `file_lock` is held.
     AllButSync,
     All,
 }
@@ -18,7 +18,9 @@ impl Log {
         if is_written || self.segments.load().iter().any(|segment| segment.is_locked()) {
             return FreeLocks::Few;
         }
-        let is_synced = self.sync_lock.try_lock().is_none() || self.file_lock.try_lock().is_none();
+        let is_synced = self.maintenance_lock.is_locked()
+            || self.sync_lock.is_locked()
+            || self.file_lock.is_locked();
         if is_synced { FreeLocks::AllButSync } else { FreeLocks::All }
     }
 }

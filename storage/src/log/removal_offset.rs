@@ -54,7 +54,7 @@ impl Log {
         offset: Offset,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let created = self.create_active_file(&mut writer);
         drop(writer);
@@ -69,7 +69,7 @@ impl Log {
     /// Creates the file of a replicated log if it is missing. Call it before the first dirty offset advances, which a
     /// startup would otherwise use instead, so that each lagging follower would discard its log.
     pub(crate) fn store_removal_offset(&self) {
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         let path = self.path().join(REMOVAL_OFFSET_FILE);
         if self.is_replicated.load(Ordering::Acquire)
             && self.lock_to_write().is_ok()
@@ -80,7 +80,7 @@ impl Log {
         }
     }
 
-    /// Durably raises the removal offset. The caller holds `sync_lock`, which excludes a move and the deletion.
+    /// Durably raises the removal offset. The caller holds `maintenance_lock`, which excludes a move and the deletion.
     pub(super) fn raise_removal_offset(&self, offset: Offset) -> io::Result<()> {
         let offset = offset.max(self.removal_offset());
         replace_file(self.fs(), &self.path().join(REMOVAL_OFFSET_FILE), &encode(offset))?;

@@ -57,7 +57,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<ReplaceOutcome, ReplaceError> {
         // Exclude other renames in the partition directory, and sealing.
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         // The directory of a deleted partition may already belong to another topic.
         drop(self.lock_to_write()?);
         // Invalidate the old checksums first. The new segment is checksummed later.
@@ -93,11 +93,13 @@ impl Log {
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
     ) -> Result<ReplaceOutcome, ReplaceError> {
+        // A running fsync has taken its segments out of `rolled`.
+        let no_sync = self.sync_lock.lock();
         let writer = self.lock_to_write()?;
         if writer.rolled.has_any_of(old) || self.is_tiered() {
             return Ok(ReplaceOutcome::SegmentsChanged);
         }
-        drop(writer);
+        drop((writer, no_sync));
         let Some(index) = self.index_of_segments(old) else {
             return Ok(ReplaceOutcome::SegmentsChanged);
         };
@@ -111,7 +113,9 @@ impl Log {
         // Journal replay must not write bytes of the old segments into the new one.
         let below =
             old.last().map_or(Offset::ZERO, |last| Offset(last.base_offset().0.saturating_add(1)));
+        let no_sync = self.sync_lock.lock();
         self.invalidate_replaced(below)?;
+        drop(no_sync);
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
         if let Some(offset) = cleaned.removal_offset {
             self.raise_removal_offset(offset).map_err(failed)?;

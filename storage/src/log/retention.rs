@@ -7,7 +7,7 @@
 //! that slow readers can finish. On a full disk they are removed at once.
 //!
 //! The next segment's directory entry and the producer snapshot must be durable first. They are fsynced without the
-//! writer lock, so appends continue. `storage/examples/retention_cost.rs` measures the cost.
+//! locks that appends and commits need. `storage/examples/retention_cost.rs` measures the cost.
 
 use std::io;
 use std::path::PathBuf;
@@ -141,7 +141,7 @@ impl Log {
         }
         // Exclude a flush, which would write the indexes of deleted segments; a truncation or compaction, which would
         // change the selection; and a recreation of the partition, whose new files would be renamed.
-        let _no_sync = self.sync_lock.lock();
+        let _maintenance = self.maintenance_lock.lock();
         let mut deletable = self.deletable(&config, now)?;
         match self.delete(&deletable, now.latest_ms, config.file_delete_delay_ms) {
             // Only the last segment needs a new file as its successor.
@@ -205,7 +205,7 @@ impl Log {
         Ok(())
     }
 
-    /// Deletes the selected segments. The caller has held `sync_lock` since selecting them.
+    /// Deletes the selected segments. The caller has held `maintenance_lock` since selecting them.
     pub(super) fn delete(
         self: &Arc<Self>,
         deletable: &DeletableSegments,
@@ -221,6 +221,7 @@ impl Log {
         if let Some(first) = self.segments.load().get(count).filter(|_| has_producers) {
             self.persist_producers(&deletable.segments, first)?;
         }
+        let no_sync = self.sync_lock.lock();
         let mut writer = self.lock_to_write()?;
         let segments = Vec::clone(&self.segments.load());
         let Some((old, kept @ [first, ..])) = segments.split_at_checked(count) else {
@@ -231,8 +232,13 @@ impl Log {
         }
         self.move_start(&mut writer, first.base_offset());
         self.segments.store(Arc::new(kept.to_vec()));
-        writer.rolled.remove(old);
-        writer.names.mark_changed();
+        // An unflushed segment could reappear with a hole after a power failure, and hide the records after it. The
+        // next commit must then wait for the renames and fsync them.
+        let no_sync = writer.rolled.has_any_of(old).then_some(no_sync);
+        if no_sync.is_some() {
+            writer.rolled.remove(old);
+            writer.names.mark_changed();
+        }
         drop(writer);
         // A power failure may undo only some renames. The checksums would then report the others as lost segments.
         let is_old = |base| base < first.base_offset();
@@ -249,6 +255,12 @@ impl Log {
             if keeps_checksums {
                 self.fs().sync_dir(self.path()).map_err(|source| self.retention_error(source))?;
             }
+        }
+        if no_sync.is_none()
+            && let Err((error, operation)) = self.sync_dir(self.path())
+        {
+            self.handle_sync_error(&error, &operation);
+            self.check_writable()?;
         }
         Ok(old.len())
     }

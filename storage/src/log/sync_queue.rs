@@ -17,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Log;
 use super::commit::{CommitOutcome, GroupCommit, commit};
+use super::finish_queue::FinishQueue;
 use super::flush_timer::FlushTimer;
 use super::group_commit::defer_sync;
 use crate::isolate::isolated;
@@ -50,6 +51,7 @@ pub struct SyncQueue {
 struct QueueShared {
     journal: Option<Arc<Journal>>,
     timer: FlushTimer,
+    unfinished: FinishQueue,
     queue: Mutex<PendingSyncs>,
     wake_commit: Condvar,
     wake_files: Condvar,
@@ -298,12 +300,16 @@ impl SyncQueue {
     fn run_task(&self, work: SyncTask) {
         match work {
             SyncTask::Sync(log) => {
-                if let Some(Err(_)) = log.isolated("synced", || log.flush()) {
+                let flushed = log.isolated("synced", || log.flush_records());
+                if let Some(Err(_)) = flushed {
                     log.fail_waiters();
                 }
-                let moved = self.finish(&mut self.shared.queue.lock(), log);
+                let moved = self.finish(&mut self.shared.queue.lock(), Arc::clone(&log));
                 if let Some(log) = moved {
                     log.sync_queue().push(&log);
+                }
+                if let Some(Ok((end, truncations))) = flushed {
+                    self.shared.unfinished.finish(&log, end, truncations);
                 }
             }
             SyncTask::FlushDirty(log) => {

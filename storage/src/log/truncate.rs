@@ -62,6 +62,7 @@ impl Log {
         offset: Offset,
         leader_epoch: LeaderEpoch,
     ) -> Result<bool, TruncateError> {
+        let maintenance = self.maintenance_lock.lock();
         let sync_lock = self.sync_lock.lock();
         if !self.is_longer_than(offset, leader_epoch)? {
             return Ok(false);
@@ -80,6 +81,7 @@ impl Log {
             drop(checksums_guard);
             drop(file_guard);
             drop(sync_lock);
+            drop(maintenance);
             self.truncate_fully_and_start_at(offset, leader_epoch)?;
             return Ok(true);
         }
@@ -183,6 +185,7 @@ impl Log {
         leader_epoch: Option<LeaderEpoch>,
         inherited: Option<InheritedState>,
     ) -> Result<(), TruncateError> {
+        let _maintenance = self.maintenance_lock.lock();
         let _no_sync = self.sync_lock.lock();
         drop(self.lock_to_follow(leader_epoch)?);
         self.check_space_to_truncate()?;
@@ -250,7 +253,7 @@ impl Log {
         bases.find(|base| *base <= offset).unwrap_or_default()
     }
 
-    /// Durably lowers the recovery point to `limit`. The caller holds `sync_lock`, so that no flush raises it again.
+    /// Durably lowers the recovery point to `limit`. The caller holds `maintenance_lock`, so no flush raises it again.
     fn lower_recovery_point(&self, limit: Offset) -> Result<(), TruncateError> {
         self.recovery_point.fetch_min(limit, Ordering::AcqRel);
         let lowered = [(self.topic_partition.clone(), limit)];

@@ -1,5 +1,6 @@
 //! Log manager tests on the in-memory file system, with power failures and injected faults.
 
+mod background;
 mod checkpoints;
 mod cleaners;
 mod clock;

@@ -48,6 +48,7 @@ pub(crate) struct FrozenLog<'a> {
     writer: Option<WriterGuard<'a>>,
     _file_guard: MutexGuard<'a, ()>,
     _no_sync: MutexGuard<'a, ()>,
+    _maintenance: MutexGuard<'a, ()>,
 }
 
 impl LogCopy {
@@ -57,6 +58,7 @@ impl LogCopy {
         let log = Arc::clone(&self.log);
         log.flush()?;
         let (pass, prepared) = {
+            let _maintenance = log.maintenance_lock.lock();
             let _no_sync = log.sync_lock.lock();
             let writer = log.lock_to_write()?;
             let pass = log.begin_pass(&writer);
@@ -135,6 +137,7 @@ impl LogCopy {
         if !self.catch_up(prepared)? {
             return Ok(None);
         }
+        let _maintenance = log.maintenance_lock.lock();
         let no_sync = log.sync_lock.lock();
         let file_guard = log.file_lock.lock();
         let writer = log.lock_to_write()?;
@@ -171,7 +174,15 @@ impl LogCopy {
         }
         locations.switches.fetch_add(1, Ordering::SeqCst);
         let (writer, _file_guard, _no_sync) = (Some(writer), file_guard, no_sync);
-        Ok(Some(FrozenLog { log, locations, segments, writer, _file_guard, _no_sync }))
+        Ok(Some(FrozenLog {
+            log,
+            locations,
+            segments,
+            writer,
+            _file_guard,
+            _no_sync,
+            _maintenance,
+        }))
     }
 
     /// Makes the log use the copy. The caller has renamed the copy to the partition directory of the destination.

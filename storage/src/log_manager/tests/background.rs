@@ -1,0 +1,78 @@
+//! Tests that background work needs few fsyncs and does not block commits.
+
+use std::thread;
+use std::time::Duration;
+
+use super::*;
+use crate::fs::Op;
+
+fn without_sync_threads() -> Machine {
+    let mut machine = Machine::new(&["/a"]);
+    machine.config.sync_threads_per_data_dir = 0;
+    machine
+}
+
+fn fsyncs(machine: &Machine) -> usize {
+    machine.faulty.count(Op::SyncData) + machine.faulty.count(Op::SyncDir)
+}
+
+fn commit(log: &Arc<Log>, records: usize) {
+    log.append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
+    log.sync_queue().run_pending();
+    assert_eq!(log.durable_end(), log.log_end_offset());
+}
+
+/// Commits on another thread during each fsync of `work` that finds the log durable. Returns the number of those fsyncs.
+fn commit_during(machine: &Machine, log: &Arc<Log>, work: impl FnOnce()) -> usize {
+    let (worker, log, (count, counted)) =
+        (thread::current().id(), Arc::clone(log), mpsc::channel());
+    machine.faulty.on_each_sync(move || {
+        if thread::current().id() == worker && log.durable_end() == log.log_end_offset() {
+            let (log, (done, is_done)) = (Arc::clone(&log), mpsc::channel());
+            thread::spawn(move || {
+                commit(&log, 1);
+                done.send(()).unwrap();
+            });
+            is_done.recv_timeout(Duration::from_secs(60)).expect("the commit is not blocked");
+            count.send(()).unwrap();
+        }
+    });
+    work();
+    machine.faulty.on_each_sync(|| {});
+    counted.try_iter().count()
+}
+
+#[test]
+fn commits_continue_while_epochs_and_indexes_are_written() {
+    for journal_bytes_max in [None, Some(1 << 20)] {
+        let mut machine = without_sync_threads();
+        machine.config.journal_bytes_max = journal_bytes_max;
+        let (manager, _) = machine.start();
+        let log = create(&manager, 0);
+        assert_eq!(commit_during(&machine, &log, || commit(&log, 1)), 2);
+        let base_offset = log.roll().unwrap();
+        assert_eq!(commit_during(&machine, &log, || commit(&log, 1)), 3);
+        assert!(log.recovery_point() > base_offset);
+        machine.crash(manager);
+        assert_eq!(machine.start().0.get(&partition(0)).unwrap().log_end_offset(), Offset(7));
+    }
+}
+
+#[test]
+fn commits_continue_during_retention() {
+    let machine = without_sync_threads();
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    commit(&log, 1);
+    log.roll().unwrap();
+    commit(&log, 1);
+    log.delete_records_before(Offset(1)).unwrap();
+    let delete = || assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    assert_eq!(commit_during(&machine, &log, delete), 1);
+    let before = fsyncs(&machine);
+    commit(&log, 1);
+    assert_eq!(fsyncs(&machine) - before, 1);
+    machine.crash(manager);
+    let log = machine.start().0.get(&partition(0)).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(1), Offset(4)));
+}
