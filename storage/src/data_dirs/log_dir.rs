@@ -35,6 +35,10 @@ pub struct LogDir {
     io: Arc<IoWatch>,
     /// Bytes appended since the recovery points were last advanced.
     appended: AtomicU64,
+    /// The number of partition directories that were created. Those that existed at startup count as one.
+    created_dirs: AtomicU64,
+    /// The value of `created_dirs` that the last fsync of this directory has covered.
+    synced_dirs: Mutex<u64>,
     truncations_below_high_watermark: AtomicU64,
     /// The first reason for which the directory went offline.
     offline_reason: OnceLock<String>,
@@ -54,6 +58,8 @@ impl LogDir {
             space_budget: SpaceBudget::new(),
             cordoned: AtomicBool::new(false),
             io: Arc::default(),
+            created_dirs: AtomicU64::new(1),
+            synced_dirs: Mutex::new(0),
             appended: AtomicU64::new(0),
             truncations_below_high_watermark: AtomicU64::new(0),
             offline_reason: OnceLock::new(),
@@ -202,6 +208,25 @@ impl LogDir {
             tracing::error!(dir = %self.path.display(), reason, "Log directory is taken offline");
             reason.to_owned()
         });
+    }
+
+    pub(crate) fn note_dir_created(&self) {
+        self.created_dirs.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Calls `sync` to fsync this directory, unless an earlier call has covered all partition directories.
+    pub(crate) fn sync_created_dirs<E>(
+        &self,
+        sync: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let needed = self.created_dirs.load(Ordering::SeqCst);
+        let mut synced = self.synced_dirs.lock();
+        if *synced < needed {
+            let covered = self.created_dirs.load(Ordering::SeqCst);
+            sync()?;
+            *synced = covered;
+        }
+        Ok(())
     }
 
     pub(crate) fn note_appended(&self, bytes: u64) {

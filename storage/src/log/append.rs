@@ -370,6 +370,7 @@ impl Log {
     pub(super) fn ensure_dir(&self, writer: &mut Writer) -> io::Result<()> {
         if writer.names.is_dir_missing() {
             self.create_dir()?;
+            self.dir().note_dir_created();
             writer.names.mark_dir_created();
         }
         Ok(())

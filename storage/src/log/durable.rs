@@ -118,7 +118,14 @@ impl Log {
             self.sync_dir(self.path())?;
         }
         if plan.names.folder {
-            self.sync_dir(self.context().dir.path())?;
+            self.dir().sync_created_dirs(|| {
+                // A log that has waited for a failed fsync must not repeat it.
+                if let Some(reason) = self.dir().offline_reason() {
+                    return Err((io::Error::other(reason), "the directory is offline".to_owned()));
+                }
+                let synced = self.sync_dir(self.dir().path());
+                synced.inspect_err(|(error, operation)| self.handle_sync_error(error, operation))
+            })?;
         }
         Ok(())
     }

@@ -76,3 +76,18 @@ fn commits_continue_during_retention() {
     let log = machine.start().0.get(&partition(0)).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(1), Offset(4)));
 }
+
+#[test]
+fn new_partitions_share_the_fsync_of_the_log_directory() {
+    let machine = without_sync_threads();
+    let (manager, _) = machine.start();
+    for numbers in [0..10, 10..20] {
+        let logs: Vec<_> = numbers.map(|number| create(&manager, number)).collect();
+        logs.iter().for_each(|log| append(log, 1));
+        let before = fsyncs(&machine);
+        logs.iter().for_each(|log| assert!(log.flush().is_ok()));
+        assert_eq!(fsyncs(&machine) - before, 10 * 5 + 1);
+    }
+    machine.crash(manager);
+    assert_eq!(machine.start().1.logs, 20);
+}
