@@ -52,7 +52,7 @@
 
 pub mod append;
 mod atomic_offset;
-mod checkpoint;
+pub(crate) mod checkpoint;
 pub(crate) mod cleaning;
 pub(crate) mod close;
 mod commit;

@@ -23,6 +23,7 @@
 //! | `truncate.rs` | truncating many logs at once |
 //! | `tick.rs` | periodic work and its thread |
 //! | `checkpoint.rs` | checkpoint files |
+//! | `writeback.rs` | writing back dirty pages, and scheduling the checkpoints of logs |
 //! | `cleaning.rs`, `cleaner_threads.rs` | compaction scheduling and the cleaner threads |
 //! | `describe.rs` | DescribeLogDirs and disk space |
 //! | `shutdown.rs` | clean shutdown |
@@ -46,6 +47,7 @@ mod shutdown;
 mod tests;
 mod tick;
 mod truncate;
+mod writeback;
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};

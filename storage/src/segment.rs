@@ -263,6 +263,11 @@ impl Segment {
         self.log.sync()
     }
 
+    /// See [`File::write_back_step`]. A closed file has no dirty pages.
+    pub(crate) fn write_back_step(&self) -> io::Result<bool> {
+        self.log.write_back_step()
+    }
+
     /// Fsyncs the whole file, including bytes that an earlier process wrote.
     pub(crate) fn sync_whole(&self, fs: &dyn Fs) -> io::Result<()> {
         self.open(fs)?.sync_data()

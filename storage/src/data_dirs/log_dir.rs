@@ -33,7 +33,7 @@ pub struct LogDir {
     space_budget: SpaceBudget,
     cordoned: AtomicBool,
     io: Arc<IoWatch>,
-    /// Bytes appended since the recovery points were last advanced.
+    /// Bytes appended since startup.
     appended: AtomicU64,
     /// The number of partition directories that were created. Those that existed at startup count as one.
     created_dirs: AtomicU64,
@@ -236,11 +236,6 @@ impl LogDir {
 
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
-    }
-
-    /// Resets the counter before the recovery points are advanced.
-    pub(crate) fn reset_appended(&self) {
-        self.appended.store(0, Ordering::Relaxed);
     }
 
     /// Marks the disk as full, or as having space again.

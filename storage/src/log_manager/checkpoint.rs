@@ -1,12 +1,10 @@
 //! Writes the checkpoint files of each log directory. A file is rewritten only if its contents change.
 
-use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::parallel::for_each;
 use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::Offsets;
@@ -14,69 +12,12 @@ use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
-use crate::log::Log;
-
-/// Bytes appended to a log directory that trigger a checkpoint before the interval ends. This bounds recovery time.
-const DIR_BYTES_MAX: u64 = 256 << 20;
-/// Total bytes of small logs that a checkpoint leaves to recovery, to avoid an fsync for each of them.
-const SKIPPED_DIR_BYTES_MAX: u64 = 64 << 20;
-/// A log with at least this many new bytes is always checkpointed.
-const SKIPPED_LOG_BYTES_MAX: u64 = 1 << 20;
-const CHECKPOINT_THREADS: usize = 4;
 
 impl LogManager {
-    /// Advances the recovery points in the log directories that are due at `now_ms`.
-    pub(super) fn checkpoint_logs_if_due(&self, now_ms: i64) {
-        let is_due = self.schedule.lock().checkpoints.is_due(now_ms);
-        for (index, dir) in self.dirs.iter().enumerate() {
-            if is_due || dir.log_dir().appended_bytes() >= DIR_BYTES_MAX {
-                self.checkpoint_logs_in(index, dir);
-            }
-        }
-    }
-
     /// Returns whether a checkpoint file is being written.
     #[cfg(test)]
     pub(crate) fn is_checkpointing(&self) -> bool {
         self.dirs.iter().any(ManagedDir::is_checkpointing)
-    }
-
-    /// Checkpoints the logs that would take long to recover, then writes all recovery points. Blocks on disk I/O.
-    pub fn checkpoint_logs(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
-            self.checkpoint_logs_in(index, dir);
-        }
-    }
-
-    fn checkpoint_logs_in(&self, index: usize, dir: &ManagedDir) {
-        if self.is_closed() || !dir.is_online() {
-            return;
-        }
-        dir.log_dir().reset_appended();
-        let mut logs: Vec<(u64, Arc<Log>)> = {
-            let logs = self.logs.read();
-            let in_dir = logs.by_partition.values().filter(|entry| entry.dir == index);
-            in_dir
-                .map(|entry| (entry.log.bytes_since_checkpoint(), Arc::clone(&entry.log)))
-                .filter(|(bytes, _)| *bytes > 0)
-                .collect()
-        };
-        logs.sort_by_key(|(bytes, _)| Reverse(*bytes));
-        let mut remaining: u64 = logs.iter().map(|(bytes, _)| *bytes).sum();
-        logs.retain(|(bytes, _)| {
-            let is_due = *bytes >= SKIPPED_LOG_BYTES_MAX || remaining > SKIPPED_DIR_BYTES_MAX;
-            remaining -= bytes;
-            is_due
-        });
-        for_each(logs, CHECKPOINT_THREADS, |(_, log)| {
-            if let Err(error) = log.checkpoint() {
-                tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
-            }
-        });
-        // A follower sets its first dirty offset without the cleaner when it fetches compacted records.
-        if self.write_recovery_points(index, dir) {
-            self.write_cleaner_offsets(index, dir);
-        }
     }
 
     /// Writes the recovery points of all logs.

@@ -10,6 +10,7 @@ use std::{io, mem};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::writeback::Writeback;
 use super::{LogManager, LogManagerConfig, ManagedDir};
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::LogDir;
@@ -17,7 +18,7 @@ use crate::isolate::catch_panic;
 use crate::log::Log;
 
 /// Interval between ticks of the background thread. This is also the precision of `flush.ms`.
-const TICK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const SPACE_INTERVAL_MS: i64 = 10_000;
 /// Maximum delay of the first retention check after startup, as in Kafka. Otherwise a node that restarts more often
 /// than the check interval would never delete segments.
@@ -36,7 +37,6 @@ pub struct TickReport {
 #[derive(Debug)]
 pub(super) struct TickSchedule {
     recovery_points: IntervalTimer,
-    pub(super) checkpoints: IntervalTimer,
     log_start_offsets: IntervalTimer,
     high_watermarks: IntervalTimer,
     retention: IntervalTimer,
@@ -53,7 +53,7 @@ pub(super) struct IntervalTimer {
 }
 
 impl IntervalTimer {
-    fn new(interval_ms: i64) -> Self {
+    pub(super) fn new(interval_ms: i64) -> Self {
         Self { interval_ms, first_after_ms: interval_ms, last_ms: None }
     }
 
@@ -78,7 +78,6 @@ impl TickSchedule {
     pub(super) fn new(config: &LogManagerConfig) -> Self {
         Self {
             recovery_points: IntervalTimer::new(config.recovery_point_checkpoint_interval_ms),
-            checkpoints: IntervalTimer::new(config.recovery_point_checkpoint_interval_ms),
             log_start_offsets: IntervalTimer::new(config.log_start_checkpoint_interval_ms),
             high_watermarks: IntervalTimer::new(config.high_watermark_checkpoint_interval_ms),
             retention: IntervalTimer::new(config.retention_check_interval_ms)
@@ -211,8 +210,8 @@ impl LogManager {
         TickReport { all_offline: self.all_offline(), newly_offline }
     }
 
-    /// Starts a thread that calls `tick` about once a second until the manager is closed or dropped. A second thread
-    /// checkpoints the logs, because that can block on the disk for long.
+    /// Starts a thread that calls `tick` about once a second until the manager is closed or dropped. One more thread
+    /// per log directory writes back and checkpoints its logs, because that can block on the disk for long.
     ///
     /// `on_report` receives every non-empty report.
     ///
@@ -230,15 +229,18 @@ impl LogManager {
         drop(previous);
         let stop = Arc::new(StopSignal::default());
         let mut ticker = Ticker { stop: Arc::clone(&stop), threads: Vec::new() };
-        let checkpoint_clock = clock.clone();
+        for index in 0..self.dirs.len() {
+            let (clock, mut writeback) = (clock.clone(), Writeback::new(self, index));
+            ticker.start("log-writeback", self, move |manager| {
+                writeback.run(manager, clock().monotonic_ms)
+            })?;
+        }
         ticker.start("log-manager", self, move |manager| {
             let report = manager.tick(clock());
             if report.all_offline || !report.newly_offline.is_empty() {
                 on_report(report);
             }
-        })?;
-        ticker.start("log-checkpoint", self, move |manager| {
-            manager.checkpoint_logs_if_due(checkpoint_clock().monotonic_ms);
+            TICK_INTERVAL
         })?;
         let previous = self.ticker.lock().replace(ticker);
         // Stop the threads of a previous call, if any.
@@ -265,15 +267,15 @@ pub(super) struct Ticker {
 }
 
 impl Ticker {
-    /// Starts a thread that runs `work` about once a second.
+    /// Starts a thread that runs `work` repeatedly. `work` returns the time until its next run.
     fn start(
         &mut self,
         name: &str,
         manager: &Arc<LogManager>,
-        work: impl Fn(&LogManager) + Send + 'static,
+        mut work: impl FnMut(&LogManager) -> Duration + Send + 'static,
     ) -> io::Result<()> {
         let (stop, manager) = (Arc::clone(&self.stop), Arc::downgrade(manager));
-        let run = move || work_until_stopped(&manager, &stop, &work);
+        let run = move || work_until_stopped(&manager, &stop, &mut work);
         self.threads.push(thread::Builder::new().name(name.to_owned()).spawn(run)?);
         Ok(())
     }
@@ -299,12 +301,17 @@ impl Drop for Ticker {
     }
 }
 
-fn work_until_stopped(manager: &Weak<LogManager>, stop: &StopSignal, work: &dyn Fn(&LogManager)) {
+fn work_until_stopped(
+    manager: &Weak<LogManager>,
+    stop: &StopSignal,
+    work: &mut dyn FnMut(&LogManager) -> Duration,
+) {
+    let mut delay = TICK_INTERVAL;
     loop {
         {
             let mut stopped = stop.stopped.lock();
             if !*stopped {
-                stop.wake.wait_for(&mut stopped, TICK_INTERVAL);
+                stop.wake.wait_for(&mut stopped, delay);
             }
             if *stopped {
                 return;
@@ -313,7 +320,8 @@ fn work_until_stopped(manager: &Weak<LogManager>, stop: &StopSignal, work: &dyn 
         let Some(manager) = manager.upgrade() else {
             return;
         };
-        catch_panic("the log manager's periodic work", || work(&manager));
+        delay = catch_panic("the log manager's periodic work", || work(&manager))
+            .unwrap_or(TICK_INTERVAL);
     }
 }
 

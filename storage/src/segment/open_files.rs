@@ -267,6 +267,12 @@ impl Handle {
         file.map_or(Ok(()), |file| file.sync_data())
     }
 
+    /// See [`File::write_back_step`]. This does not count as a use of the file.
+    pub(crate) fn write_back_step(&self) -> io::Result<bool> {
+        let open = self.slot.get().and_then(|slot| slot.open.load_full());
+        open.map_or(Ok(false), |open| open.file.write_back_step())
+    }
+
     /// Closes the file without an fsync, because its data is no longer needed.
     pub(crate) fn close(&self) {
         if let Some(slot) = self.slot.get() {

@@ -138,7 +138,14 @@ pub trait File: Debug + Send + Sync + 'static {
     /// Waits until the disk has nearly caught up with the writes, if the file is in a log directory. A background task
     /// calls this to write no faster than the disk. An error counts as a failed fsync.
     fn write_back(&self) -> io::Result<()> {
+        // Concurrent appends are included, because an fsync would submit them too. The size of a segment therefore
+        // bounds the loop.
+        while self.write_back_step()? {}
         Ok(())
+    }
+    /// Performs one step of [`File::write_back`]. Returns `false` if no step was needed.
+    fn write_back_step(&self) -> io::Result<bool> {
+        Ok(false)
     }
     /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::fs::Op;
+use crate::log_manager::writeback::Writeback;
 
 fn without_sync_threads() -> Machine {
     let mut machine = Machine::new(&["/a"]);
@@ -90,4 +91,54 @@ fn new_partitions_share_the_fsync_of_the_log_directory() {
     }
     machine.crash(manager);
     assert_eq!(machine.start().1.logs, 20);
+}
+
+fn append_kib(log: &Arc<Log>, kib: usize) {
+    let mut builder = BatchBuilder::new();
+    builder.append(0, None, Some(&vec![0; kib << 10]), &[]).unwrap();
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
+}
+
+#[test]
+fn a_checkpoint_waits_for_a_flush_instead_of_fsyncing() {
+    let machine = without_sync_threads();
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    let is_saved = || machine.names("/a/orders-0").contains(&"barnabas-active".to_owned());
+    (0..2).for_each(|_| append_kib(&log, 512));
+    assert_eq!((log.advance_checkpoint(1 << 20), is_saved()), (Some(0), false));
+    log.flush().unwrap();
+    append(&log, 1);
+    let before = fsyncs(&machine);
+    assert_eq!((log.advance_checkpoint(1 << 20), is_saved()), (None, true));
+    assert_eq!((fsyncs(&machine), log.bytes_since_checkpoint()), (before, batch(1).size() as u64));
+
+    // A truncation discards the draft, although the log passes its offset again.
+    (0..2).for_each(|_| append_kib(&log, 512));
+    assert_eq!(log.advance_checkpoint(1 << 20), Some(0));
+    log.force_truncate_to(1).unwrap();
+    append(&log, 10);
+    log.flush().unwrap();
+    assert_eq!((log.advance_checkpoint(1 << 20), is_saved()), (None, false));
+}
+
+#[test]
+fn equally_busy_logs_are_flushed_a_few_at_a_time() {
+    let machine = without_sync_threads();
+    let (manager, _) = machine.start();
+    let logs: Vec<_> = (0..32).map(|number| create(&manager, number)).collect();
+    logs.iter().for_each(|log| commit(log, 1));
+    let mut writeback = Writeback::new(&manager, 0);
+    // Each log has a share of 4 MiB, and is due after two shares.
+    let mut pass = || {
+        let before = fsyncs(&machine);
+        logs.iter().for_each(|log| append_kib(log, 512));
+        writeback.run(&manager, 0);
+        fsyncs(&machine) - before
+    };
+    assert!((0..15).all(|_| pass() == 0));
+    // The file with the recovery points needs two fsyncs.
+    assert_eq!([pass(), pass()], [3 + 2, 3]);
+    assert_eq!(logs.iter().filter(|log| log.bytes_since_checkpoint() < 1 << 20).count(), 6);
 }

@@ -1,4 +1,4 @@
-//! Splits a large flush into steps that each occupy the disk for about 100 ms.
+//! Splits a large flush into steps that each occupy the disk for about 10 ms.
 //!
 //! An fsync submits all dirty pages of its file at once. Every other request to the disk then waits behind them,
 //! including the file system's journal and therefore the appends to other files. With steps, it waits for one step.
@@ -9,7 +9,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-const STEP_MICROS: u64 = 100_000;
+const STEP_MICROS: u64 = 10_000;
 const STEP_BYTES_MIN: u64 = 1 << 20;
 
 /// This bounds the delay if a fast disk suddenly becomes slow.
@@ -54,23 +54,21 @@ impl UnwrittenRange {
         self.start.store(self.end.load(Relaxed), Relaxed);
     }
 
-    /// Calls `write` until at most one step remains. Concurrent appends are included, because an fsync would submit
-    /// them too. The size of a segment therefore bounds the loop.
+    /// Calls `write` for one step, unless at most one step remains. Returns whether it wrote.
     pub(super) fn write_back(
         &self,
         step: &StepSize,
-        mut write: impl FnMut(u64, u64) -> io::Result<Option<Duration>>,
-    ) -> io::Result<()> {
-        loop {
-            let (start, bytes) = (self.start.load(Relaxed), step.bytes());
-            if self.end.load(Relaxed).saturating_sub(start) <= bytes {
-                return Ok(());
-            }
-            let Some(elapsed) = write(start, bytes)? else { return Ok(()) };
-            step.adapt(bytes, elapsed);
-            // This fails if another thread has advanced or restarted the range.
-            let _ = self.start.compare_exchange(start, start + bytes, Relaxed, Relaxed);
+        write: impl FnOnce(u64, u64) -> io::Result<Option<Duration>>,
+    ) -> io::Result<bool> {
+        let (start, bytes) = (self.start.load(Relaxed), step.bytes());
+        if self.end.load(Relaxed).saturating_sub(start) <= bytes {
+            return Ok(false);
         }
+        let Some(elapsed) = write(start, bytes)? else { return Ok(false) };
+        step.adapt(bytes, elapsed);
+        // This fails if another thread has advanced or restarted the range.
+        let _ = self.start.compare_exchange(start, start + bytes, Relaxed, Relaxed);
+        Ok(true)
     }
 }
 
@@ -83,12 +81,12 @@ mod tests {
         let (range, mut sizes) = (UnwrittenRange::default(), Vec::new());
         range.record_write(500, 100_000_000);
         range.record_write(100_000_500, 100_000_000);
-        let write = |position: u64, bytes: u64| {
+        let mut write = |position: u64, bytes: u64| {
             assert_eq!(position, 500 + sizes.iter().sum::<u64>());
             sizes.push(bytes);
             Ok(Some(Duration::from_micros(bytes / megabytes_per_second)))
         };
-        range.write_back(step, write).unwrap();
+        while range.write_back(step, &mut write).unwrap() {}
         assert!(200_000_000 - sizes.iter().sum::<u64>() <= step.bytes());
         sizes
     }
@@ -96,8 +94,8 @@ mod tests {
     #[test]
     fn the_step_follows_the_speed_of_the_disk_and_restarts_after_clean_pages() {
         let step = StepSize::default();
-        assert_eq!(steps(&step, 1_000).last(), Some(&STEP_BYTES_MAX));
-        assert!(steps(&step, 20)[1..].iter().all(|bytes| bytes / 1_000 == 2_000));
+        assert_eq!(steps(&step, 5_000).last(), Some(&STEP_BYTES_MAX));
+        assert!(steps(&step, 200)[1..].iter().all(|bytes| bytes / 1_000 == 2_000));
         assert!(steps(&step, 1_000_000)[1..].iter().all(|bytes| *bytes == STEP_BYTES_MIN));
     }
 

@@ -121,7 +121,7 @@ impl File for WatchedFile {
         self.watch.call(Long, || self.inner.sync_data())
     }
 
-    fn write_back(&self) -> io::Result<()> {
+    fn write_back_step(&self) -> io::Result<bool> {
         self.unwritten.write_back(&self.watch.step, |position, bytes| {
             self.watch.call(Long, || self.inner.write_back_range(position, bytes))
         })

@@ -1,0 +1,145 @@
+//! Keeps the dirty pages of a log directory few and its recovery short, at the pace of the appends.
+//!
+//! One thread per directory does this work with one disk request at a time, so a commit never queues behind a burst.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::tick::{IntervalTimer, TICK_INTERVAL};
+use super::{LogManager, ManagedDir};
+use crate::isolate::catch_panic;
+use crate::log::Log;
+use crate::log::checkpoint::SAVE_BYTES_MIN;
+
+/// The time between two checks for new bytes while the directory is busy.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+/// The appended bytes that start a pass.
+const PASS_BYTES: u64 = 4 << 20;
+/// A pass visits every log, so each log adds this much to [`PASS_BYTES`].
+const PASS_BYTES_PER_LOG: u64 = 2 << 10;
+/// The most writeback steps for one log in a pass, so that checkpoints continue on an overloaded disk.
+const PASS_STEPS_MAX: usize = 32;
+/// The busy logs divide these bytes among them. A log drafts a checkpoint after one share, and is flushed if it grows by
+/// another share without a flush.
+const SHARED_BYTES: u64 = 128 << 20;
+/// The appended bytes after which the recovery points are written, so that recovery skips newly sealed segments.
+const RECOVERY_POINT_BYTES: u64 = 256 << 20;
+
+/// The state of the thread of one log directory.
+#[derive(Debug)]
+pub(super) struct Writeback {
+    index: usize,
+    timer: IntervalTimer,
+    /// The directory's count of appended bytes at the last call, the last pass and the last write of the recovery points.
+    at_call: u64,
+    at_pass: u64,
+    at_recovery_points: u64,
+    is_behind: bool,
+}
+
+impl Writeback {
+    pub(super) fn new(manager: &LogManager, index: usize) -> Self {
+        let timer = IntervalTimer::new(manager.config.recovery_point_checkpoint_interval_ms);
+        Self { index, timer, at_call: 0, at_pass: 0, at_recovery_points: 0, is_behind: false }
+    }
+
+    /// Runs a pass if one is due, and returns the time until the next call.
+    pub(super) fn run(&mut self, manager: &LogManager, now_ms: i64) -> Duration {
+        let Some(dir) = manager.dirs.get(self.index) else { return TICK_INTERVAL };
+        let (appended, is_periodic) = (dir.log_dir().appended_bytes(), self.timer.is_due(now_ms));
+        let new_bytes = appended - self.at_pass;
+        let count = manager.logs.read().counts.get(self.index).map_or(0, |count| *count as u64);
+        let pass_bytes = PASS_BYTES + count * PASS_BYTES_PER_LOG;
+        let is_due = is_periodic || self.is_behind || new_bytes >= pass_bytes;
+        let is_growing =
+            appended - std::mem::replace(&mut self.at_call, appended) >= SAVE_BYTES_MIN;
+        if is_due {
+            self.at_pass = appended;
+            let logs = manager.logs_to_checkpoint(self.index);
+            self.is_behind = manager.write_back(dir, &logs);
+            if is_periodic {
+                // A log that has become idle would never reach its share.
+                manager.checkpoint_some(dir, &logs, SAVE_BYTES_MIN, 0, SHARED_BYTES);
+            } else {
+                // Equally busy logs become due together. The budget spreads them out, and still lets them catch up.
+                let share = (SHARED_BYTES / logs.len().max(1) as u64).max(SAVE_BYTES_MIN);
+                manager.checkpoint_some(dir, &logs, share, share, new_bytes + new_bytes / 2);
+            }
+        }
+        if is_periodic || appended - self.at_recovery_points >= RECOVERY_POINT_BYTES {
+            self.at_recovery_points = appended;
+            manager.write_progress(self.index, dir);
+        }
+        match (self.is_behind, is_growing) {
+            (true, _) => Duration::ZERO,
+            (false, true) => BUSY_INTERVAL,
+            (false, false) => TICK_INTERVAL,
+        }
+    }
+}
+
+impl LogManager {
+    /// Checkpoints the logs that would take long to recover, then writes all recovery points. Blocks on disk I/O.
+    pub fn checkpoint_logs(&self) {
+        for (index, dir) in self.dirs.iter().enumerate() {
+            self.checkpoint_some(dir, &self.logs_to_checkpoint(index), SAVE_BYTES_MIN, 0, u64::MAX);
+            self.write_progress(index, dir);
+        }
+    }
+
+    fn is_in_service(&self, dir: &ManagedDir) -> bool {
+        !self.is_closed() && dir.is_online()
+    }
+
+    /// Returns the logs that have enough new bytes for a checkpoint, with the most bytes first.
+    fn logs_to_checkpoint(&self, index: usize) -> Vec<Arc<Log>> {
+        let table = self.logs.read();
+        let in_dir = table.by_partition.values().filter(|entry| entry.dir == index);
+        let large = in_dir.filter(|entry| entry.log.bytes_since_checkpoint() >= SAVE_BYTES_MIN);
+        let mut logs: Vec<_> = large.map(|entry| Arc::clone(&entry.log)).collect();
+        drop(table);
+        logs.sort_by_cached_key(|log| Reverse(log.bytes_since_checkpoint()));
+        logs
+    }
+
+    /// Writes back the dirty pages of `logs` in turn. Returns whether more remain.
+    fn write_back(&self, dir: &ManagedDir, logs: &[Arc<Log>]) -> bool {
+        let mut dirty: Vec<_> = logs.iter().collect();
+        for _ in 0..PASS_STEPS_MAX {
+            dirty.retain(|log| self.is_in_service(dir) && log.write_back_step());
+        }
+        !dirty.is_empty()
+    }
+
+    /// Advances the checkpoints of `logs`. Flushes those that have grown by `overdue_bytes` since their draft, until the
+    /// flushes have covered `budget_bytes`.
+    fn checkpoint_some(
+        &self,
+        dir: &ManagedDir,
+        logs: &[Arc<Log>],
+        interval_bytes: u64,
+        overdue_bytes: u64,
+        mut budget_bytes: u64,
+    ) {
+        for log in logs.iter().take_while(|_| self.is_in_service(dir)) {
+            catch_panic(format_args!("the checkpoint of {}", log.topic_partition()), || {
+                if log.advance_checkpoint(interval_bytes) < Some(overdue_bytes) || budget_bytes == 0
+                {
+                    return;
+                }
+                budget_bytes = budget_bytes.saturating_sub(log.bytes_since_checkpoint());
+                if let Err(error) = log.checkpoint() {
+                    tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
+                }
+            });
+        }
+    }
+
+    fn write_progress(&self, index: usize, dir: &ManagedDir) {
+        // A follower sets its first dirty offset without the cleaner when it fetches compacted records.
+        if self.is_in_service(dir) && self.write_recovery_points(index, dir) {
+            self.write_cleaner_offsets(index, dir);
+        }
+    }
+}
