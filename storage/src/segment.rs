@@ -16,6 +16,7 @@ mod indexes;
 pub(crate) mod lazy_files;
 pub(crate) mod open_files;
 pub(crate) mod recover;
+mod running_checksum;
 pub(crate) mod scan;
 pub(crate) mod search;
 #[cfg(test)]
@@ -39,6 +40,7 @@ use aborted::TxnIndexState;
 use indexes::Indexes;
 use lazy_files::{SegmentDir, SegmentFiles};
 use open_files::{Handle, OpenFile};
+use running_checksum::RunningChecksum;
 
 /// "No timestamp", as in record batches.
 pub(crate) const NO_TIMESTAMP: i64 = -1;
@@ -93,6 +95,7 @@ pub(crate) struct Segment {
     has_file: AtomicBool,
     /// Bytes of whole batches in the `.log` file.
     size: AtomicU64,
+    checksum: RunningChecksum,
     /// Number of calls of [`Segment::set_size`].
     truncations: AtomicU32,
     /// When this process first checked whether to roll the segment.
@@ -122,6 +125,7 @@ impl Segment {
             _pinned: OnceLock::new(),
             has_file: AtomicBool::new(false),
             size: AtomicU64::new(0),
+            checksum: RunningChecksum::default(),
             truncations: AtomicU32::new(0),
             created_ms: OnceLock::new(),
             indexes: RwLock::new(indexes),
@@ -151,6 +155,11 @@ impl Segment {
     /// Returns the number of readable bytes.
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
+    }
+
+    /// Returns the CRC-32C of the `.log` file, if this process has appended all of it.
+    pub(crate) fn crc(&self) -> Option<u32> {
+        self.checksum.get(self.size())
     }
 
     pub(crate) fn path(&self, suffix: &str) -> PathBuf {
@@ -239,6 +248,7 @@ impl Segment {
         debug_assert_eq!(parts.iter().map(|part| part.len() as u64).sum::<u64>(), size);
         debug_assert!(batches.iter().all(|batch| batch.base_offset >= self.base_offset));
         let file = self.open(fs).map_err(|error| WriteError { error, rolled_back: true })?;
+        let crc = self.crc().and_then(|crc| running_checksum::extend(crc, parts, batches));
         if let Err(error) = write_all_at(&*file, parts, position) {
             let rolled_back = file.set_len(position).is_ok();
             return Err(WriteError { error, rolled_back });
@@ -249,6 +259,7 @@ impl Segment {
             position += batch.size;
         }
         drop(indexes);
+        self.checksum.set(position, crc);
         self.size.store(position, Ordering::Release);
         Ok(())
     }
@@ -276,6 +287,7 @@ impl Segment {
     /// Sets the number of readable bytes after the file was truncated.
     pub(crate) fn set_size(&self, size: u64) {
         self.truncations.fetch_add(1, Ordering::AcqRel);
+        self.checksum.set(size, None);
         self.size.store(size, Ordering::Release);
     }
 

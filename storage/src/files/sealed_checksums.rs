@@ -242,10 +242,21 @@ pub fn checksum_segment(
     dir: &Path,
     base: Offset,
 ) -> io::Result<Vec<(String, FileChecksum)>> {
+    checksum_segment_with(fs, dir, base, None)
+}
+
+/// Like [`checksum_segment`], but does not read the `.log` file if its checksum is given.
+pub(crate) fn checksum_segment_with(
+    fs: &dyn Fs,
+    dir: &Path,
+    base: Offset,
+    of_log: Option<FileChecksum>,
+) -> io::Result<Vec<(String, FileChecksum)>> {
     let mut checksums = Vec::new();
     for suffix in SEGMENT_SUFFIXES {
         let path = path(dir, base, suffix);
-        match checksum_file(fs, &path) {
+        let known = of_log.filter(|_| suffix == LOG_SUFFIX);
+        match known.map_or_else(|| checksum_file(fs, &path), Ok) {
             Ok(checksum) => checksums.push((format!("{base:020}{suffix}"), checksum)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),

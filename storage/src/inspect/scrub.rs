@@ -2,8 +2,8 @@
 //!
 //! It is one thread per node. It never blocks other work, never modifies a log, and reports each corrupt file once.
 //!
-//! - A newly sealed segment is checksummed within about a second, from the page cache. The sync thread only queues
-//!   it, because checksumming a gigabyte takes about 100 ms.
+//! - A newly sealed segment is checksummed within about a second. The appends have computed the checksum of its
+//!   records. After a restart, a truncation or compaction, the records are read at the rate of a pass instead.
 //! - Every `barnabas.scrub.interval.ms`, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
 //!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
 //!   is verified with its batch CRCs and gets an entry if it is intact.
@@ -24,7 +24,9 @@ use protocol_codec::Offset;
 
 use crate::TopicPartition;
 use crate::files::names::{SEGMENT_SUFFIXES, path};
-use crate::files::sealed_checksums::{SealedChecksums, checksum_file, checksum_segment};
+use crate::files::sealed_checksums::{
+    FileChecksum, SealedChecksums, checksum_file, checksum_segment, checksum_segment_with,
+};
 use crate::fs::{Fs, ThrottledFs};
 use crate::inspect::verify::{Corruption, Remedy, check_sealed};
 use crate::isolate::catch_panic;
@@ -144,7 +146,7 @@ impl ScrubWorker {
             for (partition, bases) in dir.sealed().take_pending() {
                 if let Some(log) = manager.get(&partition) {
                     catch_panic(format_args!("checksumming {partition}"), || {
-                        checksum_sealed(&log, &bases)
+                        self.checksum_sealed(&log, &bases)
                     });
                 }
             }
@@ -176,15 +178,35 @@ impl ScrubWorker {
         tracing::debug!("Finished scrub of sealed files");
     }
 
-    fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
+    /// Checksums newly sealed segments without verifying them.
+    fn checksum_sealed(&self, log: &Arc<Log>, bases: &[Offset]) {
+        let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
+        let throttled = self.throttled(log);
+        let computed: Vec<SegmentChecksums> = sealed
+            .filter(|segment| bases.contains(&segment.base_offset()))
+            .map(|segment| {
+                let known = segment.crc().map(|crc| FileChecksum { bytes: segment.size(), crc });
+                let fs: &dyn Fs = if known.is_some() { log.fs() } else { &throttled };
+                let checksums = checksum_segment_with(fs, log.path(), segment.base_offset(), known);
+                (segment, checksums)
+            })
+            .filter(|(_, checksums)| checksums.is_ok() || !self.stop.is_set())
+            .collect();
+        store_checksums(log, &computed);
+    }
+
+    fn throttled(&self, log: &Log) -> ThrottledFs {
         let (stop, config) = (Arc::clone(&self.stop), self.config);
-        let throttled = ThrottledFs::new(log.shared_fs(), move |bytes| {
+        ThrottledFs::new(log.shared_fs(), move |bytes| {
             if stop.wait(config.delay_after(bytes)) {
                 return Err(io::Error::other("the scrubber was stopped"));
             }
             Ok(())
-        });
-        let found = scrub_segment(&throttled, log, segment, next_base);
+        })
+    }
+
+    fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
+        let found = scrub_segment(&self.throttled(log), log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed.
         if self.stop.is_set() || !log.is_sealed(segment) {
             return;
@@ -255,21 +277,7 @@ fn name(dir: &Path, base: Offset, suffix: &str) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Checksums newly sealed segments without verifying them.
-fn checksum_sealed(log: &Arc<Log>, bases: &[Offset]) {
-    let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
-    let computed: Vec<SegmentChecksums> = sealed
-        .filter(|segment| bases.contains(&segment.base_offset()))
-        .map(|segment| {
-            let checksums = checksum_segment(&*log.shared_fs(), log.path(), segment.base_offset());
-            (segment, checksums)
-        })
-        .collect();
-    store_checksums(log, &computed);
-}
-
-type SegmentChecksums =
-    (Arc<Segment>, io::Result<Vec<(String, crate::files::sealed_checksums::FileChecksum)>>);
+type SegmentChecksums = (Arc<Segment>, io::Result<Vec<(String, FileChecksum)>>);
 
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {

@@ -253,3 +253,29 @@ fn a_scrub_reads_as_fast_as_configured() {
         "the minimum rate is one byte per second"
     );
 }
+
+#[test]
+fn a_new_segment_is_checksummed_without_reading_its_records() {
+    let fs = MemFs::new();
+    let (manager, leader) = start(&fs);
+    for bytes in [1, 500, 975, 16_000, 3, 70_000, 900_000] {
+        let mut batch = BatchBuilder::new();
+        batch.append(7, None, Some(&vec![9; bytes]), &[]).unwrap();
+        let batch = ValidatedBatch::internal(&batch.build().unwrap()).unwrap();
+        leader.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
+    }
+    let records = leader.read(Offset(0), usize::MAX, Offset(7), true).unwrap().to_bytes().unwrap();
+    let (partition, config) = (TopicPartition::new("orders", 1), LogConfig::default());
+    let follower = manager.get_or_create(&partition, Uuid::ONE, config, Placement::Any).unwrap();
+    follower.become_follower(LeaderEpoch(1));
+    follower.append_as_follower(&records, LeaderEpoch(1), 0).unwrap();
+    for log in [leader, follower] {
+        log.roll().unwrap();
+        log.flush().unwrap();
+        let name = "00000000000000000000.log";
+        let expected = checksum_file(&fs, &log.path().join(name)).unwrap();
+        replace_file(&fs, &log.path().join(name), b"other bytes").unwrap();
+        assert!(scrub(&manager).checksum_pending());
+        assert_eq!(SealedChecksums::read(&fs, log.path()).unwrap().get(name), Some(expected));
+    }
+}

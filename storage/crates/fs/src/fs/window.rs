@@ -105,6 +105,11 @@ impl Crc {
         Self(0)
     }
 
+    /// Continues after bytes whose CRC is `value`.
+    pub fn resume(value: u32) -> Self {
+        Self(value)
+    }
+
     pub fn update(&mut self, bytes: &[u8]) {
         self.0 = crc32c::crc32c_append(self.0, bytes);
     }
