@@ -48,8 +48,10 @@ pub const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// JVM options for a fast start and a small heap.
 const SMALL: &[&str] = &["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
-/// The heap and compilers of `kafka-server-start.sh`.
-const PRODUCTION: &[&str] = &["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
+/// The heap and compilers of `kafka-server-start.sh`. Idle compiler threads do not exit, so that a benchmark can read
+/// their CPU time.
+pub(crate) const PRODUCTION: &[&str] =
+    &["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:-UseDynamicNumberOfCompilerThreads"];
 
 impl Kafka {
     /// Formats a directory, starts a broker with a small JVM and waits until it is ready.

@@ -1,10 +1,12 @@
 //! A load generator that pipelines prebuilt frames and checks every response.
 //!
 //! It hand-encodes the few old versions that it needs (Produce 7, Fetch 4 and 7, CreateTopics 2). That makes it
-//! cheap, independent of the broker's code and usable against any Kafka broker.
+//! cheap, independent of the broker's code and usable against any Kafka broker. [`clients`] and [`workload`] use real
+//! client libraries instead.
 
 pub mod batches;
 pub mod catch_up;
+pub mod clients;
 pub mod compaction;
 pub mod fetch;
 pub mod figures;

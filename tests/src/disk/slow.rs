@@ -5,9 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::fs::{major, minor, stat};
-
 use super::LoopDisk;
+use crate::load::measure::disk_writes;
 use crate::process::Process;
 
 /// The limits of a [`SlowDisk`]. The default has none.
@@ -69,11 +68,7 @@ impl SlowDisk {
 }
 
 fn device_bytes_written(disk: &LoopDisk) -> u64 {
-    let device = stat(disk.path()).expect("a mounted disk").st_dev;
-    let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
-    let counters = std::fs::read_to_string(path).expect("the counters of the device");
-    let sectors = counters.split_whitespace().nth(6).expect("the sectors written");
-    512 * sectors.parse::<u64>().expect("a number")
+    disk_writes(&disk.path()).expect("a loop device has counters").bytes
 }
 
 impl Deref for SlowDisk {

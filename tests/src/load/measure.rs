@@ -1,6 +1,8 @@
-//! Reads the CPU and memory usage of a process from `/proc`.
+//! Reads the CPU and memory usage of a process from `/proc`, and the counters of a disk from `/sys`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{major, minor};
 
 /// Returns the user and system CPU seconds that the process has used.
 #[must_use]
@@ -49,6 +51,27 @@ pub fn disk_read_mb(pid: u32) -> f64 {
     let counters = std::fs::read_to_string(format!("/proc/{pid}/io")).expect("the process runs");
     let bytes = counters.lines().find_map(|line| line.strip_prefix("read_bytes: "));
     bytes.expect("the kernel accounts I/O").parse::<f64>().expect("a number") / 1e6
+}
+
+/// The completed writes of a block device, from all processes and including the file system's metadata.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskWrites {
+    /// The number of requests, after the kernel has merged adjacent ones.
+    pub requests: u64,
+    pub bytes: u64,
+}
+
+/// Returns the totals of the device that stores `path`. Returns `None` if the file system does not report a block
+/// device, like tmpfs, OverlayFS and Btrfs.
+#[must_use]
+pub fn disk_writes(path: &Path) -> Option<DiskWrites> {
+    let device = rustix::fs::stat(path).expect("the path exists").st_dev;
+    let file = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
+    let line = std::fs::read_to_string(file).ok()?;
+    // The kernel's Documentation/block/stat.rst lists the fields.
+    let fields: Vec<u64> =
+        line.split_whitespace().map(|field| field.parse().expect("a number")).collect();
+    Some(DiskWrites { requests: fields[4], bytes: 512 * fields[6] })
 }
 
 /// Returns the ID of a wrapper shell's child process.

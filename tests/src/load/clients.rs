@@ -1,0 +1,41 @@
+//! One producer and one consumer of a real client library, with default configs.
+//!
+//! The producer writes values of [`VALUE_BYTES`] with distinct keys. The consumer is assigned all partitions and commits
+//! no offsets. Every method panics if a record is rejected, or if the count or the sum of the consumed keys is wrong.
+
+mod java;
+mod librdkafka;
+
+use std::time::Duration;
+
+pub use self::java::JavaClients;
+pub use self::librdkafka::LibrdkafkaClients;
+
+/// The size of each record's value.
+pub const VALUE_BYTES: usize = 1024;
+
+/// The result of [`Clients::run`].
+#[derive(Clone, Copy, Debug)]
+pub struct Produced {
+    pub records: u64,
+    /// The time until the last acknowledgement.
+    pub seconds: f64,
+    /// The 99th percentile of the time from a record's scheduled send to its acknowledgement.
+    pub p99_ms: f64,
+}
+
+/// A producer and a consumer, which can be used for several topics in turn.
+pub trait Clients {
+    /// Connects to an empty topic. It also writes and reads one record in each partition, so that the files exist.
+    fn connect(&mut self, bootstrap: &str, topic: &str, partitions: usize);
+
+    /// Produces for `duration`, and waits until every record is acknowledged and consumed. Without a rate, the producer
+    /// sends as fast as it can.
+    fn run(&mut self, duration: Duration, records_per_second: Option<u32>) -> Produced;
+
+    /// Closes the connections.
+    fn disconnect(&mut self);
+
+    /// Returns the ID of the process that runs the clients.
+    fn pid(&self) -> u32;
+}
