@@ -3,13 +3,12 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::process::Command;
-use std::sync::OnceLock;
+use std::sync::LazyLock;
 
 use tempfile::NamedTempFile;
 
-use crate::environment::{target, workspace};
-use crate::tool::output_of;
+static LIBRARY: LazyLock<PathBuf> =
+    LazyLock::new(|| crate::preload::compile("tests/clock/shift.c", "clock-shift"));
 
 /// An adjustable offset for the wall clock of a process.
 #[derive(Debug)]
@@ -45,7 +44,7 @@ impl Clock {
         if !cfg!(target_os = "linux") {
             return Vec::new();
         }
-        let library = format!("LD_PRELOAD={}", library().display());
+        let library = format!("LD_PRELOAD={}", LIBRARY.display());
         vec!["env".to_owned(), library, format!("CLOCK_SHIFT={}", self.shift.path().display())]
     }
 }
@@ -54,18 +53,4 @@ impl Default for Clock {
     fn default() -> Self {
         Self::new()
     }
-}
-
-/// Compiles the preload library once per test run. It is replaced by a rename, so running processes keep the old one.
-fn library() -> &'static PathBuf {
-    static LIBRARY: OnceLock<PathBuf> = OnceLock::new();
-    LIBRARY.get_or_init(|| {
-        let library = target().join("clock-shift.so");
-        let new = target().join(format!("clock-shift.{}", std::process::id()));
-        let mut compiler = Command::new("cc");
-        compiler.args(["-O1", "-Wall", "-shared", "-fPIC", "-o"]).arg(&new);
-        let _ = output_of(compiler.arg(workspace().join("tests/clock/shift.c")), "").ok();
-        std::fs::rename(new, &library).expect("the target directory is writable");
-        library
-    })
 }

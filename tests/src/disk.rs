@@ -4,6 +4,7 @@
 //! directory entries that have not reached the device are lost. The next mount replays the journal, as after a real
 //! power failure. This needs root and loop devices.
 
+mod fsync_delay;
 mod slow;
 
 use std::io::{ErrorKind, Write};
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+pub use self::fsync_delay::FsyncDelay;
 pub use self::slow::{DiskLimits, SlowDisk};
 use crate::process::{Process, TEST_TIMEOUT};
 

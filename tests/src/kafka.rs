@@ -8,7 +8,6 @@ use crate::ports::free_port;
 use crate::process::Process;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 use tempfile::TempDir;
 
 pub use three::ThreeKafkas;
@@ -60,32 +59,30 @@ impl Kafka {
     /// If Kafka cannot be formatted or started.
     #[must_use]
     pub fn start(properties: &[(&str, &str)]) -> Self {
-        Self::launch(SMALL, ELR_OFF, properties, |_| ())
+        Self::launch(SMALL, ELR_OFF, properties, &[])
     }
 
     /// Like [`Kafka::start`], with Kafka's default features.
     #[must_use]
     pub fn start_with_all_features(properties: &[(&str, &str)]) -> Self {
-        Self::launch(SMALL, &[], properties, |_| ())
+        Self::launch(SMALL, &[], properties, &[])
     }
 
-    /// Like [`Kafka::start`], with the JVM options of `kafka-server-start.sh`. `started` receives the startup time in
-    /// seconds, excluding formatting.
+    /// Like [`Kafka::start`], with the JVM options of `kafka-server-start.sh`. `runner` is a command prefix,
+    /// which must exec the JVM.
     #[must_use]
-    pub fn start_like_production(properties: &[(&str, &str)], started: impl FnOnce(f64)) -> Self {
-        Self::launch(PRODUCTION, ELR_OFF, properties, started)
+    pub fn start_like_production(properties: &[(&str, &str)], runner: &[&str]) -> Self {
+        Self::launch(PRODUCTION, ELR_OFF, properties, runner)
     }
 
     fn launch(
         jvm: &[&str],
         features: &'static [&'static str],
         properties: &[(&str, &str)],
-        started: impl FnOnce(f64),
+        runner: &[&str],
     ) -> Self {
         let StoppedKafka { directory, port } = format(jvm, &self::features(features), properties);
-        let launched = Instant::now();
-        let process = run(&directory, jvm);
-        started(launched.elapsed().as_secs_f64());
+        let process = run(&directory, jvm, runner);
         Self { process, directory, port }
     }
 
@@ -170,7 +167,7 @@ impl StoppedKafka {
     /// Starts the broker.
     #[must_use]
     pub fn start(self) -> Kafka {
-        let process = run(&self.directory, SMALL);
+        let process = run(&self.directory, SMALL, &[]);
         Kafka { process, directory: self.directory, port: self.port }
     }
 
@@ -214,10 +211,14 @@ impl StoppedKafka {
 }
 
 /// Starts the broker and waits until it is ready.
-fn run(directory: &TempDir, jvm: &[&str]) -> Process {
+fn run(directory: &TempDir, jvm: &[&str], runner: &[&str]) -> Process {
     let broker = java(directory, jvm);
     let mut command = Command::new("sh");
-    command.args(["-c", GUARD, "sh"]).arg(broker.get_program()).args(broker.get_args());
+    command
+        .args(["-c", GUARD, "sh"])
+        .args(runner)
+        .arg(broker.get_program())
+        .args(broker.get_args());
     command.arg("kafka.Kafka").arg(directory.path().join("server.properties"));
     let process = Process::start("Apache Kafka", &mut command);
     let _ = process.wait_for_line("Kafka Server started");

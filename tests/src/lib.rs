@@ -30,6 +30,7 @@ pub mod moving;
 pub mod network;
 pub mod numbered;
 pub mod ports;
+mod preload;
 pub mod process;
 pub mod proxy;
 pub mod reassignment;

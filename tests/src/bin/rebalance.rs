@@ -49,7 +49,7 @@ fn main() {
     let classes = tempfile::tempdir().expect("the temporary directory is writable");
     let node = Node::new();
     let barnabas = is_selected("barnabas", "kafka").then(|| node.start());
-    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
+    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], &[]));
     let (mut ours, mut theirs) = (Figures::default(), Figures::default());
     for round in 0..rounds {
         for (protocol, other) in [("consumer", "classic"), ("classic", "consumer")] {

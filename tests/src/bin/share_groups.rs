@@ -128,7 +128,7 @@ fn main() {
     let (mut ours, mut theirs) = (Figures::default(), Figures::default());
     let node = Node::new();
     let mut barnabas = is_selected("barnabas", "kafka").then(|| node.start());
-    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
+    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], &[]));
     // Round 0 warms up the JIT compiler and is discarded.
     for round in 0..=rounds {
         let mut warm_up = Figures::default();

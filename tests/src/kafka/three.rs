@@ -63,6 +63,6 @@ fn formatted(
 }
 
 fn start(node: StoppedKafka) -> Kafka {
-    let process = run(&node.directory, PRODUCTION);
+    let process = run(&node.directory, PRODUCTION, &[]);
     Kafka { process, directory: node.directory, port: node.port }
 }

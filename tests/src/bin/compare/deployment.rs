@@ -46,7 +46,7 @@ impl Deployment {
     pub(crate) fn one_node(binary: Option<&Path>, properties: &[(&str, &str)]) -> Self {
         let properties = [&[PROMPT_DELETION], properties].concat();
         let Some(binary) = binary else {
-            let kafka = Kafka::start_like_production(&properties, |_| ());
+            let kafka = Kafka::start_like_production(&properties, &[]);
             let (addresses, pids) = (vec![kafka.bootstrap()], vec![child_of(kafka.pid())]);
             let log_dirs = vec![kafka.data()];
             return Self { binary: None, addresses, pids, log_dirs, _handles: Box::new(kafka) };

@@ -1,0 +1,34 @@
+/* An LD_PRELOAD library that makes fsync and fdatasync slower. FSYNC_DELAY names a file that holds two native 64-bit
+   integers: the delay in microseconds, which can change while the program runs, and the number of delayed calls. */
+#include <fcntl.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static struct {
+    _Atomic uint64_t micros, calls;
+} *shared;
+
+__attribute__((constructor)) static void map_delay_file(void) {
+    int file = open(getenv("FSYNC_DELAY"), O_RDWR);
+    shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    if (file < 0 || shared == MAP_FAILED) {
+        abort();
+    }
+    close(file);
+}
+
+static int delayed(long call, int file) {
+    int result = (int)syscall(call, file);
+    if (result == 0 && shared->micros > 0) {
+        shared->calls++;
+        usleep(shared->micros);
+    }
+    return result;
+}
+
+int fsync(int file) { return delayed(SYS_fsync, file); }
+
+int fdatasync(int file) { return delayed(SYS_fdatasync, file); }
