@@ -11,7 +11,7 @@ use crate::results::Contestant;
 use crate::run::Run;
 use crate::scenarios::{per_byte, touch_page_cache};
 
-pub(crate) const SHUFFLED: &str = "Compaction, shuffled keys";
+const SHUFFLED: &str = "Compaction, shuffled keys";
 
 /// Each key is written twice with a value of 1 KiB, so the log has about 1 GB.
 const KEYS: u32 = 500_000;

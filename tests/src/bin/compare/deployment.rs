@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tests::barnabas::Node;
-use tests::cluster::{NODES, configured};
+use tests::cluster::{NODES, configured, wait_until};
 use tests::kafka::{Kafka, ThreeKafkas};
 use tests::load::measure::{child_of, cpu_seconds, resident_mb};
 use tests::load::produce::{self, Load, LoadTotals};
@@ -14,8 +14,10 @@ use tests::load::workload::Brokers;
 use tests::load::{batches, topic};
 use tests::ports::free_port;
 
-/// Removes the files of a deleted topic before the kernel writes them back during a later measurement.
-const PROMPT_DELETION: (&str, &str) = ("log.segment.delete.delay.ms", "100");
+/// Removes the files of a deleted topic before the kernel writes them back during a later measurement. Kafka
+/// would otherwise also remove none in its first 30 s.
+const PROMPT_DELETION: &[(&str, &str)] =
+    &[("log.segment.delete.delay.ms", "100"), ("log.initial.task.delay.ms", "100")];
 
 /// The interval in which [`Deployment::wait_until_quiet`] samples the CPU usage. It is longer than the deletion delay.
 const QUIET_INTERVAL: Duration = Duration::from_millis(150);
@@ -44,19 +46,33 @@ impl Deployment {
     /// Starts one node of this binary, or of Kafka. In the values of `properties`, `{address}` stands for the client
     /// address and `{quorum}` for the controller address.
     pub(crate) fn one_node(binary: Option<&Path>, properties: &[(&str, &str)]) -> Self {
-        let properties = [&[PROMPT_DELETION], properties].concat();
+        Self::one_node_run_by(&[], binary, properties)
+    }
+
+    /// Like [`Deployment::one_node`], with a command prefix that must exec the broker.
+    pub(crate) fn one_node_run_by(
+        runner: &[&str],
+        binary: Option<&Path>,
+        properties: &[(&str, &str)],
+    ) -> Self {
+        let log_dir = properties
+            .iter()
+            .find(|(key, _)| *key == "log.dirs")
+            .map(|(_, path)| PathBuf::from(*path));
+        let properties = [PROMPT_DELETION, properties].concat();
         let Some(binary) = binary else {
-            let kafka = Kafka::start_like_production(&properties, &[]);
+            let kafka = Kafka::start_like_production(&properties, runner);
             let (addresses, pids) = (vec![kafka.bootstrap()], vec![child_of(kafka.pid())]);
-            let log_dirs = vec![kafka.data()];
+            let log_dirs = vec![log_dir.unwrap_or_else(|| kafka.data())];
             return Self { binary: None, addresses, pids, log_dirs, _handles: Box::new(kafka) };
         };
-        let mut node = Node::new();
+        let mut node = Node::new().run_by(runner);
         let (address, quorum) = (node.bootstrap(), format!("127.0.0.1:{}", free_port()));
         for (key, value) in properties {
             node.set(key, &value.replace("{address}", &address).replace("{quorum}", &quorum));
         }
-        Self::start(binary, vec![node])
+        let log_dirs = vec![log_dir.unwrap_or_else(|| node.data())];
+        Self::start(binary, vec![node], log_dirs)
     }
 
     /// Starts three nodes of this binary, or of Kafka, with `min.insync.replicas=2`.
@@ -66,7 +82,7 @@ impl Deployment {
 
     /// Like [`Deployment::three_nodes`], with additional broker configs.
     pub(crate) fn three_nodes_with(binary: Option<&Path>, properties: &[(&str, &str)]) -> Self {
-        let properties = [&[PROMPT_DELETION], properties].concat();
+        let properties = [PROMPT_DELETION, properties].concat();
         let Some(binary) = binary else {
             let kafkas = ThreeKafkas::start_like_production(&properties);
             let addresses = kafkas.nodes().iter().map(Kafka::bootstrap).collect();
@@ -80,10 +96,11 @@ impl Deployment {
         for (key, value) in properties {
             nodes.iter_mut().for_each(|node| node.set(key, value));
         }
-        Self::start(binary, nodes.into())
+        let log_dirs = nodes.iter().map(Node::data).collect();
+        Self::start(binary, nodes.into(), log_dirs)
     }
 
-    fn start(binary: &Path, nodes: Vec<Node>) -> Self {
+    fn start(binary: &Path, nodes: Vec<Node>, log_dirs: Vec<PathBuf>) -> Self {
         let nodes: Vec<Node> = nodes.into_iter().map(|node| node.with_binary(binary)).collect();
         let mut brokers: Vec<_> = nodes.iter().map(Node::launch).collect();
         for broker in &mut brokers {
@@ -93,7 +110,7 @@ impl Deployment {
             binary: Some(binary.to_owned()),
             addresses: nodes.iter().map(Node::bootstrap).collect(),
             pids: brokers.iter_mut().map(|broker| broker.process().pid()).collect(),
-            log_dirs: nodes.iter().map(Node::data).collect(),
+            log_dirs,
             _handles: Box::new((brokers, nodes)),
         }
     }
@@ -122,6 +139,19 @@ impl Deployment {
         let load =
             Load { connections, in_flight, partitions, record_size, records, acks, requests };
         self.produce(topic, load, Duration::MAX);
+    }
+
+    /// Deletes a topic, and waits until its files are removed.
+    pub(crate) fn delete(&self, topic: &str) {
+        topic::delete(self.address(), topic);
+        let prefix = format!("{topic}-");
+        let has_files = |log_dir: &PathBuf| {
+            let entries = std::fs::read_dir(log_dir).expect("the log directory exists");
+            entries.flatten().any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+        };
+        wait_until("the topic's files are removed", || {
+            (!self.log_dirs.iter().any(has_files)).then_some(())
+        });
     }
 
     /// Runs a load with uncompressed batches for at most `duration`.
@@ -181,7 +211,7 @@ impl Drop for Deployment {
 }
 
 /// Returns the CPU seconds that the JIT compiler threads of a JVM have used.
-fn compiler_cpu_seconds(pid: u32) -> f64 {
+pub(crate) fn compiler_cpu_seconds(pid: u32) -> f64 {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs");
     let nanoseconds = threads.flatten().filter_map(|thread| {
         let read = |file| std::fs::read_to_string(thread.path().join(file)).ok();

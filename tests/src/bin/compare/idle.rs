@@ -18,17 +18,17 @@ use crate::results::Contestant;
 use crate::run::Run;
 use crate::scenarios::{P50, REQUESTS_PER_SECOND, RSS, UNBATCHED};
 
-pub(crate) const WRITE_1000: &str = "One acks=all write next to 1,000 idle partitions";
-pub(crate) const WRITE_30000: &str = "One acks=all write next to 30,000 idle partitions";
-pub(crate) const UNBATCHED_3000: &str = "Unbatched acks=all next to 3,000 idle partitions";
-pub(crate) const REPLICAS_30000: &str = "30,000 idle partitions with three replicas, per node";
-pub(crate) const SESSION_1000: &str = "End-to-end latency, 1,000 idle partitions in the session";
-pub(crate) const SESSION_30000: &str = "End-to-end latency, 30,000 idle partitions in the session";
-pub(crate) const CONSUME_3000: &str = "Produce and consume, 3,000 idle partitions in the session";
-pub(crate) const POLL_30000: &str = "A consumer waits for 30,000 idle partitions";
-pub(crate) const NODE_100000: &str = "100,000 idle partitions on one node";
+const WRITE_1000: &str = "One acks=all write next to 1,000 idle partitions";
+const WRITE_30000: &str = "One acks=all write next to 30,000 idle partitions";
+const UNBATCHED_3000: &str = "Unbatched acks=all next to 3,000 idle partitions";
+const REPLICAS_30000: &str = "30,000 idle partitions with three replicas, per node";
+const SESSION_1000: &str = "End-to-end latency, 1,000 idle partitions in the session";
+const SESSION_30000: &str = "End-to-end latency, 30,000 idle partitions in the session";
+const CONSUME_3000: &str = "Produce and consume, 3,000 idle partitions in the session";
+const POLL_30000: &str = "A consumer waits for 30,000 idle partitions";
+const NODE_100000: &str = "100,000 idle partitions on one node";
 
-pub(crate) const RATIO: &str = "relative to none";
+const RATIO: &str = "relative to none";
 pub(crate) const CPU_PERCENT: &str = "% of a core";
 
 /// The topic that has traffic.

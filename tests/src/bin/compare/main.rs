@@ -1,5 +1,5 @@
 //! Compares Barnabas with Apache Kafka and with an older build, and regenerates the tables and charts in
-//! `docs/reference/performance.md` and `README.md`. `compare --help` shows the usage.
+//! the documentation. `compare --help` shows the usage.
 //!
 //! The measurements form groups. A group starts its brokers, measures them in turns so that other load on the machine
 //! affects them equally, and stops them. Its results then replace its earlier ones in `docs/performance.json`.
@@ -12,6 +12,7 @@
 )]
 
 mod chart;
+mod clients;
 mod compaction;
 mod deployment;
 mod idle;
@@ -21,21 +22,21 @@ mod results;
 mod run;
 mod scenarios;
 mod startup;
-mod targets;
 mod timeline;
 mod workload;
 
 use std::process::ExitCode;
 use std::time::Instant;
 
+use clients::session::Session;
 use options::Options;
-use results::Results;
+use results::{Contestant, Results};
 use run::Run;
 
 /// A group's name, which also names its section in the documents, and the function that measures it.
 type Group = (&'static str, fn(&mut Run<'_>));
 
-const GROUPS: &[Group] = &[
+const MICROBENCHMARKS: &[Group] = &[
     ("startup", startup::measure),
     ("single", scenarios::single),
     ("cluster", scenarios::cluster),
@@ -48,7 +49,8 @@ const GROUPS: &[Group] = &[
 ];
 
 fn main() -> ExitCode {
-    let names: Vec<&str> = GROUPS.iter().map(|(name, _)| *name).collect();
+    let mut names: Vec<&str> = clients::GROUPS.iter().map(|(name, ..)| *name).collect();
+    names.extend(MICROBENCHMARKS.iter().map(|(name, _)| *name));
     let options = match Options::parse(std::env::args().skip(1), &names) {
         Ok(options) => options,
         Err(message) => {
@@ -60,21 +62,45 @@ fn main() -> ExitCode {
         report::render(&Results::load());
         return ExitCode::SUCCESS;
     }
-    let mut exit_code = ExitCode::SUCCESS;
-    for (name, measure) in GROUPS.iter().filter(|(name, _)| options.selects_group(name)) {
-        let (mut run, started) = (Run::new(&options, name), Instant::now());
-        run.attempt(name, measure);
-        let seconds = started.elapsed().as_secs();
-        println!("\n## {name} ({seconds} s)\n\n{}", report::table(&run.table));
-        if run.has_failed {
-            exit_code = ExitCode::FAILURE;
+    let (mut exit_code, mut session) = (ExitCode::SUCCESS, Session::default());
+    for (name, library, suite) in clients::GROUPS {
+        if !run_group(&options, name, |run| session.measure(run, *library, suite)) {
+            // The failure may have left a JVM dead or the disk slow.
+            (exit_code, session) = (ExitCode::FAILURE, Session::default());
         }
-        if options.saves(name) && !run.table.rows.is_empty() {
-            let mut results = Results::load();
-            results.0.insert((*name).to_owned(), run.table);
-            results.save();
-            report::render(&results);
+    }
+    drop(session);
+    for (name, measure) in MICROBENCHMARKS {
+        if !run_group(&options, name, measure) {
+            exit_code = ExitCode::FAILURE;
         }
     }
     exit_code
+}
+
+/// Measures, prints and saves a group if it is selected. Returns `false` if a measurement failed.
+fn run_group(options: &Options, name: &'static str, measure: impl FnOnce(&mut Run<'_>)) -> bool {
+    if !options.selects_group(name) {
+        return true;
+    }
+    let (mut run, started) = (Run::new(options, name), Instant::now());
+    run.attempt(name, measure);
+    let seconds = started.elapsed().as_secs();
+    println!("\n## {name} ({seconds} s)\n\n{}", report::table(&run.table));
+    if run.has_failed || !options.saves(name) {
+        println!(
+            "These results are not saved, because the run failed, was restricted or was too short."
+        );
+        return !run.has_failed;
+    }
+    run.table.remove(Contestant::Baseline);
+    // The groups with default clients check each measurement of Kafka instead.
+    if run.is_kafka_cold && !clients::is_group(name) {
+        run.table.remove(Contestant::Kafka);
+    }
+    let mut results = Results::load();
+    results.0.insert(name.to_owned(), run.table);
+    results.save();
+    report::render(&results);
+    true
 }

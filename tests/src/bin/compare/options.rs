@@ -6,18 +6,24 @@ use std::time::Duration;
 
 use crate::report::PERFORMANCE;
 use crate::results::Contestant;
-use crate::workload::SOAK;
+
+const DEFAULT_GROUPS: [&str; 5] =
+    ["java", "java-durability", "java-partitions", "librdkafka", "java-cluster"];
+const ROUNDS: u32 = 3;
+const DURATION: Duration = Duration::from_millis(1500);
+const CLIENT_DURATION: Duration = Duration::from_secs(10);
 
 const USAGE: &str = "\
 Usage: compare [OPTION]... [GROUP | GROUP/SCENARIO]...
 
-Measures the given groups, or all except `soak`. SCENARIO selects the scenarios whose key contains it.
+Measures the given groups, or the default ones. SCENARIO selects the scenarios whose key contains it.
 The progress output shows the keys. Run the command in the root of the repository.
 
   --baseline BINARY  Also measure this older broker, and the `compaction` benchmark next to it.
+                     Its results are printed, but not saved.
   --only NAME        Measure only `barnabas`, `baseline` or `kafka`. Can be repeated.
   --rounds N         The number of measurements of each scenario. The default is 3.
-  --seconds S        The duration of a measurement. The default is 1.5.
+  --seconds S        The duration of a measurement. The default is 10, or 1.5 for a microbenchmark.
   --warm-up S        The longest warm-up of Kafka on one node. The default is 160.
                      Three nodes get twice as long, and the log cleaner a third.
   --rate N           The records per second in `workload` and `soak`. The default is 300.
@@ -25,14 +31,17 @@ The progress output shows the keys. Run the command in the root of the repositor
   --note TEXT        A sentence for the documents, for example about the build profile.
   --render           Only regenerate the documents from the saved results.
 
-The results of a group are saved unless --only or SCENARIO restricts it.";
+The results of a group are saved unless --only or SCENARIO restricts it, or its rounds are
+shorter in total than by default.";
 
 #[derive(Debug)]
 pub(crate) struct Options {
     pub(crate) baseline: Option<PathBuf>,
     pub(crate) rounds: usize,
-    /// The duration of one measurement.
+    /// The duration of one measurement of a microbenchmark.
     pub(crate) duration: Duration,
+    /// The duration of one measurement with default clients.
+    pub(crate) client_duration: Duration,
     /// The longest warm-up of one Kafka node.
     pub(crate) warm_up: Duration,
     /// The records per second of the fixed-rate workload.
@@ -41,7 +50,7 @@ pub(crate) struct Options {
     pub(crate) note: Option<String>,
     pub(crate) only_render: bool,
     only: Vec<Contestant>,
-    /// Pairs of a group and a part of a scenario key. An empty list selects everything.
+    /// Pairs of a group and a part of a scenario key.
     filters: Vec<(String, String)>,
 }
 
@@ -53,8 +62,9 @@ impl Options {
     ) -> Result<Self, String> {
         let mut options = Self {
             baseline: None,
-            rounds: 3,
-            duration: Duration::from_millis(1500),
+            rounds: ROUNDS as usize,
+            duration: DURATION,
+            client_duration: CLIENT_DURATION,
             warm_up: Duration::from_secs(160),
             rate: 300,
             soak: Duration::from_secs(900),
@@ -68,7 +78,10 @@ impl Options {
                 "--baseline" => options.baseline = Some(value(&word, words.next())?),
                 "--only" => options.only.push(value(&word, words.next())?),
                 "--rounds" => options.rounds = value(&word, words.next())?,
-                "--seconds" => options.duration = seconds(&word, words.next())?,
+                "--seconds" => {
+                    options.duration = seconds(&word, words.next())?;
+                    options.client_duration = options.duration;
+                }
                 "--warm-up" => options.warm_up = seconds(&word, words.next())?,
                 "--rate" => options.rate = value(&word, words.next())?,
                 "--soak" => options.soak = seconds(&word, words.next())?,
@@ -77,11 +90,15 @@ impl Options {
                 _ => {
                     let (group, scenario) = word.split_once('/').unwrap_or((&word, ""));
                     if !groups.contains(&group) {
-                        return Err(format!("{USAGE}\nThe groups are {}.", groups.join(", ")));
+                        let (all, default) = (groups.join(", "), DEFAULT_GROUPS.join(", "));
+                        return Err(format!("{USAGE}\n\nGroups: {all}\nDefault: {default}"));
                     }
                     options.filters.push((group.to_owned(), scenario.to_owned()));
                 }
             }
+        }
+        if options.filters.is_empty() {
+            options.filters.extend(DEFAULT_GROUPS.map(|group| (group.to_owned(), String::new())));
         }
         if let Some(missing) = options.baseline.as_ref().filter(|path| !path.is_file()) {
             return Err(format!("The baseline {} does not exist.", missing.display()));
@@ -100,18 +117,23 @@ impl Options {
     }
 
     pub(crate) fn selects_group(&self, group: &str) -> bool {
-        let is_default = self.filters.is_empty() && group != SOAK;
-        is_default || self.filters.iter().any(|(name, _)| name == group)
+        self.filters.iter().any(|(name, _)| name == group)
     }
 
     pub(crate) fn selects(&self, group: &str, key: &str) -> bool {
         let matches = |(name, part): &(String, String)| name == group && key.contains(part);
-        self.filters.is_empty() || self.filters.iter().any(matches)
+        self.filters.iter().any(matches)
     }
 
     /// Returns whether the group runs completely, so that its results replace the saved ones.
     pub(crate) fn saves(&self, group: &str) -> bool {
-        self.only.is_empty() && self.selects(group, "")
+        let (duration, default) = if crate::clients::is_group(group) {
+            (self.client_duration, CLIENT_DURATION)
+        } else {
+            (self.duration, DURATION)
+        };
+        let is_long_enough = duration * self.rounds as u32 >= default * ROUNDS;
+        is_long_enough && self.only.is_empty() && self.selects(group, "")
     }
 }
 

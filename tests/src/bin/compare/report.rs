@@ -1,20 +1,24 @@
 //! Formats the results as Markdown, and writes them into the marked sections of the documents.
 //!
 //! A section starts with the line `<!-- compare: NAME -->` and ends with `<!-- end compare -->`. `NAME` is a group,
-//! `targets`, or the file name of a chart.
+//! several groups with default clients, or the file name of a chart.
 
 use std::borrow::Borrow;
 use std::fs;
 
-use crate::chart::CHARTS;
+use crate::clients::table::Merged;
 use crate::results::{Contestant, Results, Row, Table};
 use crate::workload::SOAK;
-use crate::{targets, timeline};
+use crate::{chart, clients, timeline};
 
 pub(crate) const PERFORMANCE: &str = "docs/reference/performance.md";
 
 /// Each document, and its relative path to the charts.
-const DOCUMENTS: [(&str, &str); 2] = [(PERFORMANCE, "../pictures"), ("README.md", "docs/pictures")];
+const DOCUMENTS: [(&str, &str); 3] = [
+    ("docs/internals/microbenchmarks.md", "../pictures"),
+    (PERFORMANCE, "../pictures"),
+    ("README.md", "docs/pictures"),
+];
 
 const START: &str = "<!-- compare: ";
 const END: &str = "<!-- end compare -->";
@@ -24,21 +28,19 @@ const LINE_WIDTH: usize = 120;
 
 /// Regenerates the charts and the marked sections.
 pub(crate) fn render(results: &Results) {
-    for chart in CHARTS {
-        let path = format!("docs/pictures/{}", chart.file);
-        fs::write(path, chart.svg(results)).expect("the chart is writable");
-    }
+    let path = format!("docs/pictures/{}", chart::FILE);
+    fs::write(path, chart::svg(results)).expect("the chart is writable");
     let points = results.0.get(SOAK).map_or(&[][..], |table| &table.timeline);
     let path = format!("docs/pictures/{}", timeline::FILE);
     fs::write(path, timeline::svg(points)).expect("the chart is writable");
     for (path, pictures) in DOCUMENTS {
         let section = |name: &str| {
-            if let Some(chart) = CHARTS.iter().find(|chart| chart.file == name) {
-                format!("![{}]({pictures}/{name})\n", chart.description(results))
+            if name == chart::FILE {
+                format!("![{}]({pictures}/{name})\n", chart::description(results))
             } else if name == timeline::FILE {
                 format!("![{}]({pictures}/{name})\n", timeline::DESCRIPTION)
-            } else if name == "targets" {
-                targets::table(results)
+            } else if name.split(' ').all(clients::is_group) {
+                Merged::new(results, name).markdown()
             } else {
                 results.0.get(name).map_or("This group has no saved results.\n".to_owned(), table)
             }
@@ -81,7 +83,11 @@ pub(crate) fn table(table: &Table) -> String {
         previous = &row.name;
     }
     let notes = format!("Measured on {}. {}", table.origin, table.notes.join(" "));
-    format!("{text}\n{}\n", wrap(&notes, LINE_WIDTH).join("\n"))
+    format!("{text}\n{}", paragraph(&notes))
+}
+
+pub(crate) fn paragraph(text: &str) -> String {
+    wrap(text, LINE_WIDTH).join("\n") + "\n"
 }
 
 pub(crate) fn markdown_row(cells: &[impl Borrow<str>]) -> String {

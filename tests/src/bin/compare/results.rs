@@ -104,6 +104,11 @@ impl Table {
         self.rows[index].samples[contestant as usize].push(rounded);
     }
 
+    /// Removes the samples of a contestant.
+    pub(crate) fn remove(&mut self, contestant: Contestant) {
+        self.rows.iter_mut().for_each(|row| row.samples[contestant as usize].clear());
+    }
+
     fn to_json(&self) -> Value {
         let rows: Vec<Value> = self.rows.iter().map(Row::to_json).collect();
         let timeline: Vec<Value> = self.timeline.iter().map(Point::to_json).collect();
@@ -120,9 +125,6 @@ impl Table {
     }
 }
 
-/// Identifies a row by its group, name and unit.
-pub(crate) type RowKey = (&'static str, &'static str, &'static str);
-
 /// The latest table of each group.
 #[derive(Debug, Default)]
 pub(crate) struct Results(pub(crate) BTreeMap<String, Table>);
@@ -138,10 +140,6 @@ impl Results {
     pub(crate) fn save(&self) {
         let groups: Value = self.0.iter().map(|(name, table)| (name, table.to_json())).collect();
         std::fs::write(FILE, format!("{groups:#}\n")).expect("the results file is writable");
-    }
-
-    pub(crate) fn row(&self, (group, name, unit): RowKey) -> Option<&Row> {
-        self.0.get(group)?.rows.iter().find(|row| row.name == name && row.unit == unit)
     }
 }
 

@@ -13,13 +13,10 @@ use crate::results::{Contestant, Table};
 
 /// The cost can stay constant for a minute while the JIT compilers work through their queue, so a warm-up also continues
 /// while they use more than this share of the CPU time.
-const COMPILER_SHARE_MAX: f64 = 0.1;
+pub(crate) const COMPILER_SHARE_MAX: f64 = 0.1;
 
 /// A warm-up pass counts as an improvement if it needs less than this share of the CPU of the best earlier pass.
 const IMPROVEMENT: f64 = 0.9;
-
-/// The start of the note that marks Kafka's results as possibly too low.
-pub(crate) const WARM_UP_INCOMPLETE: &str = "Kafka's warm-up reached its time limit";
 
 /// One run of a group.
 #[derive(Debug)]
@@ -27,6 +24,8 @@ pub(crate) struct Run<'a> {
     pub(crate) options: &'a Options,
     pub(crate) table: Table,
     pub(crate) has_failed: bool,
+    /// Whether Kafka's warm-up reached its time limit.
+    pub(crate) is_kafka_cold: bool,
     group: &'static str,
     started: Instant,
 }
@@ -35,7 +34,14 @@ impl<'a> Run<'a> {
     pub(crate) fn new(options: &'a Options, group: &'static str) -> Self {
         let notes = options.note.iter().cloned().collect();
         let table = Table { origin: origin(), notes, ..Table::default() };
-        Self { options, table, has_failed: false, group, started: Instant::now() }
+        Self {
+            options,
+            table,
+            has_failed: false,
+            is_kafka_cold: false,
+            group,
+            started: Instant::now(),
+        }
     }
 
     /// Returns whether the command line selects the scenario with this key.
@@ -120,13 +126,14 @@ impl<'a> Run<'a> {
                 pending.push_back(index);
             }
         }
+        self.is_kafka_cold = !pending.is_empty();
         let seconds = started.elapsed().as_secs();
         let pending: Vec<String> = pending.iter().map(|at| format!("`{}`", keys[*at])).collect();
         self.table.notes.push(if pending.is_empty() {
             format!("Kafka's CPU cost was stable after a warm-up of {seconds} s.")
         } else {
             format!(
-                "{WARM_UP_INCOMPLETE} after {seconds} s, before its CPU cost was stable in {}.",
+                "Kafka's warm-up reached its time limit after {seconds} s, before its CPU cost was stable in {}.",
                 pending.join(", ")
             )
         });

@@ -20,59 +20,53 @@ use crate::deployment::{Deployment, Usage};
 use crate::results::Contestant;
 use crate::run::Run;
 
-pub(crate) const PRODUCE_16K: &str = "Produce 16 KiB batches";
-pub(crate) const PRODUCE_64K: &str = "Produce 64 KiB batches";
-pub(crate) const UNBATCHED_LEADER: &str = "Unbatched produce, acks=1";
-pub(crate) const UNBATCHED_ALL: &str = "Unbatched produce, acks=all";
-pub(crate) const LZ4: &str = "Produce lz4 batches";
-pub(crate) const ZSTD: &str = "Produce zstd batches";
-pub(crate) const FETCH_64K: &str = "Fetch 64 KiB";
-pub(crate) const FETCH_1M: &str = "Fetch 1 MiB";
-pub(crate) const FETCH_TLS: &str = "Fetch 1 MiB over TLS";
-pub(crate) const LATENCY_2000: &str = "End-to-end latency at 2,000 records/s";
-pub(crate) const LATENCY_500: &str = "End-to-end latency at 500 records/s";
-pub(crate) const TRANSACTIONS: &str = "Transactions of 100 producers";
-pub(crate) const MEMORY: &str = "Memory after all scenarios";
+const UNBATCHED_LEADER: &str = "Unbatched produce, acks=1";
+const UNBATCHED_ALL: &str = "Unbatched produce, acks=all";
+const LZ4: &str = "Produce lz4 batches";
+const ZSTD: &str = "Produce zstd batches";
+const FETCH_64K: &str = "Fetch 64 KiB";
+const FETCH_1M: &str = "Fetch 1 MiB";
+const FETCH_TLS: &str = "Fetch 1 MiB over TLS";
+const LATENCY_2000: &str = "End-to-end latency at 2,000 records/s";
+const LATENCY_500: &str = "End-to-end latency at 500 records/s";
+const TRANSACTIONS: &str = "Transactions of 100 producers";
+const MEMORY: &str = "Memory after all scenarios";
 
 pub(crate) const MB_PER_SECOND: &str = "MB/s";
-pub(crate) const CPU_PER_GB: &str = "CPU s/GB";
-pub(crate) const CPU_TO_ONE_NODE: &str = "CPU relative to one node";
+const CPU_PER_GB: &str = "CPU s/GB";
 pub(crate) const REQUESTS_PER_SECOND: &str = "requests/s";
-pub(crate) const CPU_PER_REQUEST: &str = "CPU µs/request";
-pub(crate) const TRANSACTIONS_PER_SECOND: &str = "transactions/s";
+const CPU_PER_REQUEST: &str = "CPU µs/request";
+const TRANSACTIONS_PER_SECOND: &str = "transactions/s";
 pub(crate) const P50: &str = "p50 ms";
 pub(crate) const P99: &str = "p99 ms";
 pub(crate) const RSS: &str = "RSS MB";
 
 /// The connections and partitions are multiples of three, so that three nodes get equal shares.
-const BATCHES_16K: Load = Load {
+const BATCHES_64K: Load = Load {
     connections: 6,
     in_flight: 5,
-    partitions: 6,
-    record_size: 100,
-    records: 149,
+    partitions: 12,
+    record_size: 1024,
+    records: 62,
     acks: 1,
     requests: usize::MAX,
 };
-const BATCHES_64K: Load = Load { partitions: 12, record_size: 1024, records: 62, ..BATCHES_16K };
 pub(crate) const UNBATCHED: Load =
-    Load { connections: 48, partitions: 12, records: 1, ..BATCHES_16K };
+    Load { connections: 48, record_size: 100, records: 1, ..BATCHES_64K };
 
-/// The most bytes that one measurement writes to all replicas together. More would start the kernel's writeback.
-const WRITTEN_BYTES_MAX: usize = 750_000_000;
+/// The most bytes that one measurement writes, so that the kernel's writeback does not start.
+const WRITTEN_BYTES_MAX: usize = 375_000_000;
 
 /// The load that writes the 256 MB for the fetch scenarios.
 const FETCHED: Load = Load { connections: 4, partitions: 4, requests: 1000, ..BATCHES_64K };
 
 /// Pairs of a unit and a value. The first unit that starts with `CPU` decides when Kafka is warm.
-type Samples = Vec<(&'static str, f64)>;
+pub(crate) type Samples = Vec<(&'static str, f64)>;
 
 /// A key for the command line, the name in the table, and the function that takes one measurement.
 type Scenario = (&'static str, &'static str, fn(Trial<'_>) -> Samples);
 
 const SINGLE: &[Scenario] = &[
-    ("produce-16k", PRODUCE_16K, |trial| trial.produce_plain(BATCHES_16K)),
-    ("produce-64k", PRODUCE_64K, |trial| trial.produce_plain(BATCHES_64K)),
     ("lz4", LZ4, |trial| trial.produce_compressed(Compression::Lz4)),
     ("zstd", ZSTD, |trial| trial.produce_compressed(Compression::Zstd)),
     ("unbatched-1", UNBATCHED_LEADER, |trial| trial.unbatched(1)),
@@ -85,8 +79,6 @@ const SINGLE: &[Scenario] = &[
 ];
 
 const CLUSTER: &[Scenario] = &[
-    ("produce-16k", PRODUCE_16K, |trial| trial.replicate(BATCHES_16K)),
-    ("produce-64k", PRODUCE_64K, |trial| trial.replicate(BATCHES_64K)),
     ("unbatched-all", UNBATCHED_ALL, |trial| trial.unbatched(-1)),
     ("latency", LATENCY_500, |trial| trial.latency(500, -1)),
 ];
@@ -208,42 +200,19 @@ impl Trial<'_> {
         result
     }
 
-    /// Sends `batch` until the time is up or the nodes have stored `bytes_max`. A batch counts as `counted_bytes`.
-    fn produce(self, load: Load, batch: &[u8], counted_bytes: usize, bytes_max: usize) -> Samples {
-        let leaders = &self.nodes.addresses;
-        let requests = bytes_max / leaders.len() / batch.len() / load.connections;
-        let load = Load { requests, ..load };
-        self.with_topic(load.partitions, |topic| {
-            if !self.is_warm_up {
-                touch_page_cache(bytes_max);
-            }
-            let send = || produce::run_for(leaders, topic, load, batch, self.duration);
-            let (done, usage) = self.nodes.timed(send);
-            per_byte(done.requests * counted_bytes, usage)
-        })
-    }
-
-    fn produce_plain(self, load: Load) -> Samples {
-        let batch = batches::plain(load.records, load.record_size);
-        self.produce(load, &batch, batch.len(), WRITTEN_BYTES_MAX)
-    }
-
-    /// The results count the bytes before compression.
+    /// Sends batches until the time is up or [`WRITTEN_BYTES_MAX`] is reached. The results count uncompressed bytes.
     fn produce_compressed(self, compression: Compression) -> Samples {
         let (batch, uncompressed) = batches::json_events(compression, 64 << 10);
-        self.produce(BATCHES_64K, &batch, uncompressed, WRITTEN_BYTES_MAX / 2)
-    }
-
-    /// Runs a load with `acks=all`. For Barnabas, it then runs the same load on a separate node for comparison. That
-    /// node gets `acks=1`, because it would otherwise fsync, which three nodes do not.
-    fn replicate(self, load: Load) -> Samples {
-        let mut samples = self.produce_plain(Load { acks: -1, ..load });
-        if let Some(binary) = self.nodes.binary.as_deref().filter(|_| !self.is_warm_up) {
-            let nodes = &Deployment::one_node(Some(binary), &[]);
-            let (three, one) = (samples[1].1, Trial { nodes, ..self }.produce_plain(load)[1].1);
-            samples.extend([("CPU s/GB of one node", one), (CPU_TO_ONE_NODE, three / one)]);
-        }
-        samples
+        let requests = WRITTEN_BYTES_MAX / batch.len() / BATCHES_64K.connections;
+        let (leaders, load) = (&self.nodes.addresses, Load { requests, ..BATCHES_64K });
+        self.with_topic(load.partitions, |topic| {
+            if !self.is_warm_up {
+                touch_page_cache(WRITTEN_BYTES_MAX);
+            }
+            let send = || produce::run_for(leaders, topic, load, &batch, self.duration);
+            let (done, usage) = self.nodes.timed(send);
+            per_byte(done.requests * uncompressed, usage)
+        })
     }
 
     fn unbatched(self, acks: i16) -> Samples {

@@ -9,9 +9,9 @@ use tests::load::measure::resident_mb;
 use crate::run::Run;
 use crate::scenarios::RSS;
 
-pub(crate) const STARTUP: &str = "Startup with an empty directory";
-pub(crate) const MILLISECONDS: &str = "ms";
-pub(crate) const FSYNCS: &str = "fsyncs";
+const STARTUP: &str = "Startup with an empty directory";
+const MILLISECONDS: &str = "ms";
+const FSYNCS: &str = "fsyncs";
 
 /// A startup is short and its duration varies, so it gets more samples than other scenarios.
 const STARTS_PER_ROUND: usize = 5;

@@ -1,6 +1,7 @@
 //! The groups `workload` and `soak`, which run [`tests::load::workload`] on three nodes.
 //!
-//! The contestants run one after the other, because even an idle cluster would add to the latency of another.
+//! The builds run one after the other, because even an idle cluster would add to the latency of another. Kafka is left
+//! out, because the rate is too low to warm it up.
 
 use std::time::Duration;
 
@@ -16,13 +17,12 @@ use crate::run::Run;
 use crate::scenarios::{MB_PER_SECOND, P50, P99, RSS};
 use crate::timeline::Point;
 
-/// The group that runs only if the command line names it.
 pub(crate) const SOAK: &str = "soak";
 
-pub(crate) const COLD: &str = "Producers during a catch-up from the disk";
-pub(crate) const TO_STEADY: &str = "p99 relative to no catch-up";
+const COLD: &str = "Producers during a catch-up from the disk";
+const TO_STEADY: &str = "p99 relative to no catch-up";
 
-/// Barnabas has no JIT compiler, but retention deletes the first segments only after this time.
+/// Retention deletes the first segments only after this time.
 const WARM_UP: Duration = Duration::from_secs(10);
 
 /// The duration of the steady phase, as a multiple of the duration of other measurements.
@@ -36,21 +36,10 @@ pub(crate) fn compare(run: &mut Run<'_>) {
         steady.as_secs()
     );
     run.table.notes.push(note);
-    for contestant in run.options.contestants() {
-        let is_kafka = contestant == Contestant::Kafka;
-        let warm_up = if is_kafka { run.options.warm_up } else { WARM_UP };
-        let interval = steady / 3;
-        let options = Options { rate, warm_up, steady: [steady, Duration::ZERO], interval };
-        let report = run.attempt(contestant.title(), |run| measure(run, contestant, &options));
-        if let Some(report) = report.filter(|_| is_kafka) {
-            let [first, last] =
-                report.drift(|interval| cpu_percent(interval.broker_cpu_seconds, interval));
-            run.table.notes.push(format!(
-                "After a warm-up of {} s, Kafka used {first:.0} % of a core in the first third of that phase and \
-                 {last:.0} % in the last third.",
-                warm_up.as_secs()
-            ));
-        }
+    let options =
+        Options { rate, warm_up: WARM_UP, steady: [steady, Duration::ZERO], interval: steady / 3 };
+    for (contestant, _) in run.builds() {
+        run.attempt(contestant.title(), |run| measure(run, contestant, &options));
     }
 }
 

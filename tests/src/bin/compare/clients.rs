@@ -1,0 +1,143 @@
+//! The groups with default clients: which loads run on which configurations of the brokers.
+//!
+//! Each configuration is measured once, and [`table`] pairs the results, also across groups.
+
+pub(crate) mod session;
+pub(crate) mod table;
+
+use self::Library::{Java, Librdkafka};
+use self::Variant::{Flush, NoFsync, OneNode, Slow, SlowFlush, Untuned};
+
+pub(crate) const WRITTEN_BACK: &str = "MB/s with writeback";
+pub(crate) const CPU_PER_RECORD: &str = "CPU µs/record";
+pub(crate) const DISK_BYTES: &str = "disk bytes/byte";
+pub(crate) const DISK_WRITES: &str = "disk writes/s";
+pub(crate) const COMPILER_SHARE: &str = "JIT share";
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Library {
+    Java,
+    Librdkafka,
+}
+
+/// The nodes and their disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Setup {
+    Single,
+    Cluster,
+    /// One node on a disk with the limits of a cloud volume.
+    Cloud,
+}
+
+/// A configuration of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Variant {
+    Untuned,
+    /// Each fsync takes 2 ms longer.
+    Slow,
+    /// Barnabas with `barnabas.durability=kafka`.
+    NoFsync,
+    /// Kafka with `flush.messages=1`.
+    Flush,
+    SlowFlush,
+    /// Like `NoFsync`, as the reference for the cost of replication.
+    OneNode,
+}
+
+impl Variant {
+    /// Returns the name in the saved results and in the progress output.
+    fn name(self) -> &'static str {
+        match self {
+            Untuned => "defaults",
+            Slow => "slow fsync",
+            NoFsync => "no fsync",
+            Flush => "flush.messages=1",
+            SlowFlush => "flush.messages=1, slow fsync",
+            OneNode => "one node without fsync",
+        }
+    }
+}
+
+/// The traffic of a measurement.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    /// The name on the command line.
+    key: &'static str,
+    pub(crate) name: &'static str,
+    partitions: usize,
+    records_per_second: Option<u32>,
+    /// Whether one long round replaces the usual ones, so that it includes the tasks that run once a minute.
+    is_long: bool,
+}
+
+impl Load {
+    const fn unthrottled(key: &'static str, name: &'static str, partitions: usize) -> Self {
+        Self { key, name, partitions, records_per_second: None, is_long: false }
+    }
+
+    fn row_name(&self, variant: Variant) -> String {
+        format!("{}: {}", self.name, variant.name())
+    }
+}
+
+pub(crate) const UNTHROTTLED: [Load; 4] = [
+    Load::unthrottled("1p", "1 partition", 1),
+    Load::unthrottled("12p", "12 partitions", 12),
+    Load::unthrottled("100p", "100 partitions", 100),
+    Load::unthrottled("1000p", "1,000 partitions", 1000),
+];
+
+const SPARSE: Load = Load {
+    records_per_second: Some(9766),
+    is_long: true,
+    ..Load::unthrottled("3000p", "3,000 partitions at 10 MB/s", 3000)
+};
+
+pub(crate) const REPLICATED: [Load; 3] = [
+    Load::unthrottled("12p", "3 nodes, 12 partitions", 12),
+    Load::unthrottled("1000p", "3 nodes, 1,000 partitions", 1000),
+    Load {
+        records_per_second: Some(5000),
+        ..Load::unthrottled("paced", "3 nodes, 1,000 partitions at 5,000 records/s", 1000)
+    },
+];
+
+/// The measurements of a group: every load on every variant.
+#[derive(Debug)]
+pub(crate) struct Suite {
+    setup: Setup,
+    loads: &'static [Load],
+    barnabas: &'static [Variant],
+    kafka: &'static [Variant],
+}
+
+/// Kafka does not run with slow fsyncs here, because its requests do not wait for an fsync.
+const HEADLINE: Suite = Suite {
+    setup: Setup::Single,
+    loads: &UNTHROTTLED,
+    barnabas: &[Untuned, Slow],
+    kafka: &[Untuned],
+};
+const DURABILITY: Suite = Suite { barnabas: &[NoFsync], kafka: &[Flush, SlowFlush], ..HEADLINE };
+const PARTITIONS: Suite = Suite { loads: &[SPARSE], barnabas: &[Untuned], ..HEADLINE };
+const CLUSTER: Suite =
+    Suite { setup: Setup::Cluster, loads: &REPLICATED, barnabas: &[Untuned, OneNode], ..HEADLINE };
+const CLOUD: Suite =
+    Suite { setup: Setup::Cloud, loads: &[UNTHROTTLED[1], UNTHROTTLED[3], SPARSE], ..PARTITIONS };
+
+/// Groups with the same setup are adjacent, because they share a warm Kafka.
+pub(crate) const GROUPS: &[(&str, Library, Suite)] = &[
+    ("java", Java, HEADLINE),
+    ("java-durability", Java, DURABILITY),
+    ("java-partitions", Java, PARTITIONS),
+    ("librdkafka", Librdkafka, HEADLINE),
+    ("librdkafka-durability", Librdkafka, DURABILITY),
+    ("librdkafka-partitions", Librdkafka, PARTITIONS),
+    ("java-cluster", Java, CLUSTER),
+    ("librdkafka-cluster", Librdkafka, CLUSTER),
+    ("java-cloud", Java, CLOUD),
+];
+
+pub(crate) fn is_group(name: &str) -> bool {
+    GROUPS.iter().any(|(group, ..)| *group == name)
+}

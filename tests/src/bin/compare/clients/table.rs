@@ -1,0 +1,122 @@
+//! Pairs the results of the default clients, and formats them as Markdown.
+
+use super::Variant::{self, Flush, NoFsync, OneNode, Slow, SlowFlush, Untuned};
+use super::{
+    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, Load, REPLICATED, SPARSE, UNTHROTTLED,
+    WRITTEN_BACK,
+};
+use crate::report::{markdown_row, number, paragraph};
+use crate::results::Contestant::{self, Barnabas, Kafka};
+use crate::results::{Results, Row, Table};
+use crate::run::COMPILER_SHARE_MAX;
+use crate::scenarios::{MB_PER_SECOND, P99};
+
+pub(crate) type Side = (Contestant, Variant);
+
+/// The name, the dividend and the divisor of each comparison.
+const CASES: [(&str, Side, Side); 6] = [
+    ("Defaults", (Barnabas, Untuned), (Kafka, Untuned)),
+    ("Slow fsync", (Barnabas, Slow), (Kafka, Untuned)),
+    ("Neither fsyncs", (Barnabas, NoFsync), (Kafka, Untuned)),
+    ("Both fsync", (Barnabas, Untuned), (Kafka, Flush)),
+    ("Both fsync slowly", (Barnabas, Slow), (Kafka, SlowFlush)),
+    ("Against one node", (Barnabas, Untuned), (Barnabas, OneNode)),
+];
+
+const UNITS: [&str; 6] =
+    [MB_PER_SECOND, WRITTEN_BACK, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, P99];
+
+pub(crate) const NOT_WARM: &str = "not warm";
+
+/// The saved results of groups that use the same client library and disk.
+pub(crate) struct Merged<'a> {
+    tables: Vec<&'a Table>,
+    missing: Vec<&'a str>,
+}
+
+impl<'a> Merged<'a> {
+    /// Looks up the groups, whose names are separated by spaces.
+    pub(crate) fn new(results: &'a Results, groups: &'a str) -> Self {
+        Self {
+            tables: groups.split(' ').filter_map(|group| results.0.get(group)).collect(),
+            missing: groups.split(' ').filter(|group| !results.0.contains_key(*group)).collect(),
+        }
+    }
+
+    fn row(&self, load: &Load, variant: Variant, unit: &str) -> Option<&'a Row> {
+        let name = load.row_name(variant);
+        let mut rows = self.tables.iter().copied().flat_map(|table| &table.rows);
+        rows.find(|row| row.name == name && row.unit == unit)
+    }
+
+    pub(crate) fn median(
+        &self,
+        load: &Load,
+        (contestant, variant): Side,
+        unit: &str,
+    ) -> Option<f64> {
+        self.row(load, variant, unit)?.median(contestant)
+    }
+
+    /// Returns whether the JIT compilers were busy in most rounds. Such results are not published.
+    pub(crate) fn is_cold(&self, load: &Load, side: Side) -> bool {
+        self.median(load, side, COMPILER_SHARE).is_some_and(|share| share > COMPILER_SHARE_MAX)
+    }
+
+    /// Returns the largest deviation of a round's throughput from the median, in percent.
+    fn noise(&self, load: &Load, (contestant, variant): Side) -> Option<f64> {
+        let row = self.row(load, variant, MB_PER_SECOND)?;
+        let median = row.median(contestant)?;
+        row.samples(contestant)
+            .iter()
+            .map(|sample| 100.0 * (sample / median - 1.0).abs())
+            .reduce(f64::max)
+    }
+
+    fn cell(&self, load: &Load, ours: Side, theirs: Side, unit: &str) -> Option<String> {
+        let (dividend, divisor) =
+            (self.median(load, ours, unit)?, self.median(load, theirs, unit)?);
+        Some(if self.is_cold(load, theirs) {
+            format!("{} / {NOT_WARM}", number(dividend))
+        } else {
+            format!("{} / {} = **{:.2}**", number(dividend), number(divisor), dividend / divisor)
+        })
+    }
+
+    fn line(&self, load: &Load, (case, ours, theirs): (&str, Side, Side)) -> Option<String> {
+        let noise = self.noise(load, ours)?.max(self.noise(load, theirs)?);
+        let mut cells = vec![case.to_owned(), load.name.to_owned()];
+        cells.extend(UNITS.map(|unit| self.cell(load, ours, theirs, unit).unwrap_or_default()));
+        cells.push(if load.is_long { String::new() } else { format!("{noise:.0} %") });
+        Some(markdown_row(&cells))
+    }
+
+    /// Returns a sentence for each distinct date and machine.
+    pub(crate) fn origins(&self) -> Vec<String> {
+        distinct(self.tables.iter().map(|table| format!("Measured on {}.", table.origin)))
+    }
+
+    /// Returns a table of all cases that have results on both sides, followed by the notes.
+    pub(crate) fn markdown(&self) -> String {
+        let loads = [&UNTHROTTLED[..], &[SPARSE], &REPLICATED].concat();
+        let mut text = String::new();
+        for case in CASES {
+            text.extend(loads.iter().filter_map(|load| self.line(load, case)));
+        }
+        if !text.is_empty() {
+            let header = [&["Case", "Load"][..], &UNITS, &["Noise"]].concat();
+            text = markdown_row(&header) + &markdown_row(&vec!["---"; header.len()]) + &text + "\n";
+        }
+        let mut notes = self.origins();
+        notes.extend(distinct(self.tables.iter().flat_map(|table| table.notes.clone())));
+        if !self.missing.is_empty() {
+            notes.push(format!("No results are saved for `{}`.", self.missing.join("`, `")));
+        }
+        text + &paragraph(&notes.join(" "))
+    }
+}
+
+fn distinct(sentences: impl Iterator<Item = String>) -> Vec<String> {
+    let mut seen = std::collections::BTreeSet::new();
+    sentences.filter(|sentence| seen.insert(sentence.clone())).collect()
+}
