@@ -19,6 +19,7 @@ fn fsyncs(machine: &Machine) -> usize {
 
 fn commit(log: &Arc<Log>, records: usize) {
     log.append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
+    log.sync_queue().push(log);
     log.sync_queue().run_pending();
     assert_eq!(log.durable_end(), log.log_end_offset());
 }
