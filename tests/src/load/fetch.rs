@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::load::session::next_offset;
+use crate::load::topic::end_offsets;
 use crate::load::wire::{Connection, FrameWriter};
 
 /// Reads partitions `0..partitions` with one connection each, and returns the total size of the batches.
@@ -22,6 +23,57 @@ pub fn run_for(
 ) -> usize {
     let deadline = Some(Instant::now() + duration);
     read_all(partitions, |index| read(bootstrap, topic, index, partition_max_bytes, deadline))
+}
+
+/// A consumer that stays a fixed number of records behind the end of some partitions of one leader.
+#[derive(Debug)]
+pub struct LaggingConsumer {
+    connection: Connection,
+    topic: &'static str,
+    partitions: Vec<i32>,
+    offsets: Vec<i64>,
+    lag: i64,
+}
+
+impl LaggingConsumer {
+    /// Connects to the leader of `partitions`, and starts `lag` records before the end of each.
+    #[must_use]
+    pub fn new(leader: &str, topic: &'static str, partitions: Vec<i32>, lag: i64) -> Self {
+        let mut connection = Connection::open(leader);
+        let ends =
+            end_offsets(&mut connection, topic, &partitions).expect("the node is the leader");
+        let offsets = ends.iter().map(|end| (end - lag).max(0)).collect();
+        Self { connection, topic, partitions, offsets, lag }
+    }
+
+    /// Fetches up to 1 MiB from each partition whose lag is too high, and returns the number of bytes. If retention has
+    /// overtaken the consumer, it skips ahead.
+    pub fn poll(&mut self) -> usize {
+        const OFFSET_OUT_OF_RANGE: i16 = 1;
+        let ends = end_offsets(&mut self.connection, self.topic, &self.partitions);
+        let ends = ends.expect("the leader has not changed");
+        let mut total = 0;
+        for ((partition, offset), end) in self.partitions.iter().zip(&mut self.offsets).zip(ends) {
+            if end - *offset <= self.lag {
+                continue;
+            }
+            let request = frame(self.topic, partition.unsigned_abs() as usize, *offset, 1 << 20);
+            let mut response = self.connection.call(&request);
+            let _ =
+                (response.i32(), response.i32(), response.string(), response.i32(), response.i32());
+            let error = response.i16();
+            if error == OFFSET_OUT_OF_RANGE {
+                *offset = end - self.lag;
+                continue;
+            }
+            assert_eq!(error, 0, "Fetch of partition {partition} at {offset}");
+            let _ = (response.i64(), response.i64(), response.i32());
+            let records = response.bytes();
+            total += records.len();
+            *offset = next_offset(records, *offset);
+        }
+        total
+    }
 }
 
 fn read_all(partitions: usize, read: impl Fn(usize) -> usize + Copy + Send) -> usize {
