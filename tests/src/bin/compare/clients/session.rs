@@ -54,6 +54,8 @@ struct Entrant {
 /// The result of running the clients once.
 struct Pass {
     produced: Produced,
+    /// The time from the last acknowledgement until the consumer had read all records.
+    lag_seconds: f64,
     /// The brokers' CPU time per record, including their JIT compilers.
     cpu_micros: f64,
     compiler_share: f64,
@@ -209,6 +211,7 @@ impl Session {
                 None => (WRITTEN_BACK, megabytes / (seconds + writeback_seconds)),
             },
             (CPU_PER_RECORD, pass.cpu_micros * (1.0 - pass.compiler_share)),
+            ("final consumer lag s", pass.lag_seconds),
         ];
         if let Some((before, after)) = writes {
             let stored = megabytes * entrant.nodes.addresses.len() as f64;
@@ -259,6 +262,7 @@ impl Session {
             .with_compiler_share(|| nodes.timed(|| clients.run(duration, load.records_per_second)));
         Pass {
             produced,
+            lag_seconds: usage.wall - produced.seconds,
             cpu_micros: usage.cpu * 1e6 / produced.records as f64,
             compiler_share,
             client_compiler_cores: (compiler_cpu_seconds(clients.pid()) - before) / usage.wall,
