@@ -137,7 +137,8 @@ impl Container {
             "Node {id}: {state}, {kills} OOM kills, {} errors, {deleted} segments deleted",
             errors.len()
         );
-        let warnings = output.lines().filter(|line| line.contains("WARN"));
+        let running = output.lines().skip_while(|line| !line.contains("Kafka Server started"));
+        let warnings = running.filter(|line| line.contains("WARN"));
         errors.iter().copied().chain(warnings).take(10).for_each(|line| println!("  {line}"));
         shrinks == Some(0.0) && kills == 0 && errors.is_empty()
     }

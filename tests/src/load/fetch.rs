@@ -70,7 +70,9 @@ impl LaggingConsumer {
             let _ = (response.i64(), response.i64(), response.i32());
             let records = response.bytes();
             total += records.len();
-            *offset = next_offset(records, *offset);
+            // The first batch may begin before the requested offset.
+            let first = records.first_chunk().map_or(*offset, |base| i64::from_be_bytes(*base));
+            *offset = next_offset(records, first);
         }
         total
     }
