@@ -41,7 +41,7 @@ fn path_roots(tokens: &[Token<'_>]) -> Vec<String> {
 fn unused(manifest: &str, files: &[String]) -> Vec<String> {
     let all: BTreeSet<_> = files.iter().flat_map(|text| path_roots(&tokenize(text))).collect();
     let product: BTreeSet<_> =
-        files.iter().flat_map(|text| path_roots(&product_code(text).0)).collect();
+        files.iter().flat_map(|text| path_roots(&product_code(text))).collect();
     let mut unused = Vec::new();
     for table in ["dependencies", "dev-dependencies", "build-dependencies"] {
         for (name, line) in entries(manifest, table) {

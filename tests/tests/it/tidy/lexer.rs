@@ -67,23 +67,22 @@ pub(super) fn starts_with(tokens: &[Token<'_>], texts: &[&str]) -> bool {
     tokens.len() >= texts.len() && tokens.iter().zip(texts).all(|(token, text)| token.text == *text)
 }
 
-/// Returns the tokens outside of `#[cfg(test)]` items, and the number of lines outside of those items.
-pub(super) fn product_code(source: &str) -> (Vec<Token<'_>>, usize) {
+/// Returns the tokens outside of `#[cfg(test)]` items.
+pub(super) fn product_code(source: &str) -> Vec<Token<'_>> {
     let tokens = tokenize(source);
-    let (mut kept, mut lines, mut rest) = (Vec::new(), source.lines().count(), &tokens[..]);
+    let (mut kept, mut rest) = (Vec::new(), &tokens[..]);
     while let Some(first) = rest.first() {
         let mut length = 1;
         if starts_with(rest, &["#", "[", "cfg", "(", "test"])
             || starts_with(rest, &["#", "[", "cfg", "(", "any", "(", "test"])
         {
             length = item_length(rest);
-            lines -= rest[length - 1].line - first.line + 1;
         } else {
             kept.push(*first);
         }
         rest = &rest[length..];
     }
-    (kept, lines)
+    kept
 }
 
 /// Returns the number of tokens in the first item, field or statement, including its attributes.
@@ -115,7 +114,6 @@ fn comments_and_literals_contain_no_words() {
 #[test]
 fn product_code_excludes_test_items() {
     let source = "mod a;\n#[cfg(test)]\nmod b;\n#[cfg(test)]\nfn c() -> R<A, B> {\n{}\n}\nmod d;\n";
-    let (tokens, lines) = product_code(source);
+    let tokens = product_code(source);
     assert_eq!(tokens.iter().map(|token| token.text).collect::<String>(), "moda;modd;");
-    assert_eq!(lines, 2);
 }

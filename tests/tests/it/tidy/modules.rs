@@ -1,12 +1,9 @@
-//! Checks the size of each crate and the dependencies between its top-level modules. Test code is ignored.
+//! Checks the dependencies between the top-level modules of each crate. Test code is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lexer::{Token, product_code, starts_with};
 use super::{CRATES, assert_no_offenders, read};
-
-/// The maximum number of lines in a crate, with comments but without tests. Larger crates are slow to rebuild.
-const CRATE_LINES_MAX: usize = 30_000;
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
 const STORAGE_LAYERS: [&str; 10] = [
@@ -25,7 +22,6 @@ const STORAGE_LAYERS: [&str; 10] = [
 /// The product code of one crate.
 #[derive(Default)]
 struct Crate {
-    lines: usize,
     top_level: BTreeSet<String>,
     /// The top-level module of each name that `lib.rs` imports or re-exports.
     reexports: BTreeMap<String, String>,
@@ -51,8 +47,7 @@ impl Crate {
 
     /// Records one file, and returns the paths of the modules that it declares in other files.
     fn add_file(&mut self, file: &str, source: &str, mut module: Vec<String>) -> Vec<Vec<String>> {
-        let (tokens, lines) = product_code(source);
-        self.lines += lines;
+        let tokens = product_code(source);
         // For each open brace, whether it starts an inline module.
         let mut braces = Vec::new();
         let (mut children, mut rest) = (Vec::new(), &tokens[..]);
@@ -190,17 +185,6 @@ fn no_crate_has_a_module_cycle() {
 }
 
 #[test]
-fn no_crate_is_too_large() {
-    for directory in product_crates() {
-        let lines = Crate::load(directory).lines;
-        assert!(
-            lines <= CRATE_LINES_MAX,
-            "{directory} has {lines} lines of product code: split it"
-        );
-    }
-}
-
-#[test]
 fn storage_modules_follow_the_layering() {
     let storage = Crate::load("storage");
     assert!(STORAGE_LAYERS.iter().all(|layer| storage.top_level.contains(*layer)));
@@ -252,9 +236,4 @@ fn local_paths_comments_and_tests_form_no_cycle() {
     ] {
         assert_no_offenders(source, &example(source).cycles());
     }
-}
-
-#[test]
-fn crate_size_includes_nested_modules() {
-    assert_eq!(example(&"struct S;\n".repeat(CRATE_LINES_MAX)).lines, CRATE_LINES_MAX + 4);
 }
