@@ -7,11 +7,10 @@
 //! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
 //! afterwards, so two threads never contend for one log.
 
+mod threads;
+
 use std::collections::{HashMap, VecDeque};
-use std::io;
 use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -23,8 +22,7 @@ use super::group_commit::defer_sync;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
 
-/// Delay before retrying a log that another thread was flushing or truncating.
-const BUSY_RETRY: Duration = Duration::from_millis(1);
+pub use threads::SyncThreads;
 
 /// A log's state in the queue. Accessed only under a queue's lock. A log that moves to another log directory stays in
 /// the old queue until its pending fsync is done.
@@ -71,14 +69,6 @@ struct PendingSyncs {
     dirty_remaining: usize,
     stopped: bool,
     committer_stopped: bool,
-}
-
-/// The threads that serve a queue. Dropping this drains the queue and stops them.
-#[derive(Debug)]
-pub struct SyncThreads {
-    queue: SyncQueue,
-    committer: Option<JoinHandle<()>>,
-    threads: Vec<JoinHandle<()>>,
 }
 
 /// A task for a thread that fsyncs files.
@@ -325,40 +315,6 @@ impl SyncQueue {
             }
         }
     }
-
-    fn commit_until_stopped(&self) {
-        let mut is_busy = false;
-        loop {
-            let mut queue = self.shared.queue.lock();
-            if is_busy && !queue.stopped {
-                self.shared.wake_commit.wait_for(&mut queue, BUSY_RETRY);
-            }
-            while queue.to_commit.is_empty() {
-                if queue.stopped {
-                    return;
-                }
-                self.shared.wake_commit.wait(&mut queue);
-            }
-            let group = queue.take_commit_group();
-            drop(queue);
-            is_busy = self.commit(group, false);
-        }
-    }
-
-    fn sync_until_stopped(&self) {
-        loop {
-            let mut queue = self.shared.queue.lock();
-            let work = loop {
-                match queue.take_task() {
-                    Some(work) => break work,
-                    None if queue.committer_stopped => return,
-                    None => self.shared.wake_files.wait(&mut queue),
-                }
-            };
-            drop(queue);
-            self.run_task(work);
-        }
-    }
 }
 
 impl PendingSyncs {
@@ -377,45 +333,5 @@ impl PendingSyncs {
             return Some(SyncTask::Sync(log));
         }
         self.dirty.pop_front().map(SyncTask::FlushDirty)
-    }
-}
-
-impl SyncThreads {
-    /// Starts `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts none.
-    /// A log is never fsynced by two threads at once.
-    ///
-    /// # Errors
-    /// Fails if a thread cannot be spawned.
-    pub fn start(queue: &SyncQueue, count: usize) -> io::Result<Self> {
-        let mut started =
-            Self { queue: queue.clone(), committer: None, threads: Vec::with_capacity(count) };
-        if count > 0 && queue.journal().is_some() {
-            let queue = queue.clone();
-            let thread = thread::Builder::new().name("log-commit".to_owned());
-            started.committer = Some(thread.spawn(move || queue.commit_until_stopped())?);
-        }
-        for number in 0..count {
-            let queue = queue.clone();
-            let thread = thread::Builder::new().name(format!("log-sync-{number}"));
-            started.threads.push(thread.spawn(move || queue.sync_until_stopped())?);
-        }
-        Ok(started)
-    }
-}
-
-impl Drop for SyncThreads {
-    fn drop(&mut self) {
-        let shared = &self.queue.shared;
-        shared.queue.lock().stopped = true;
-        shared.wake_commit.notify_all();
-        // Each thread catches the panics of its work.
-        if let Some(committer) = self.committer.take() {
-            let _ = committer.join();
-        }
-        shared.queue.lock().committer_stopped = true;
-        shared.wake_files.notify_all();
-        for thread in self.threads.drain(..) {
-            let _ = thread.join();
-        }
     }
 }
