@@ -93,7 +93,7 @@ pub struct LogManagerConfig {
     pub default_log_config: LogConfig,
     /// `num.recovery.threads.per.data.dir`. Also used to close logs.
     pub recovery_threads_per_data_dir: usize,
-    /// Number of fsync threads per log directory. With 0, the caller must run
+    /// Maximum number of fsync threads per log directory. With 0, the caller must run
     /// [`crate::log::sync_queue::SyncQueue::run_pending`].
     pub sync_threads_per_data_dir: usize,
     /// Maximum number of open segment files across all log directories.
@@ -121,7 +121,7 @@ impl Default for LogManagerConfig {
         Self {
             default_log_config: LogConfig::default(),
             recovery_threads_per_data_dir: 2,
-            sync_threads_per_data_dir: 4,
+            sync_threads_per_data_dir: 16,
             open_files_max: usize::MAX,
             journal_bytes_max: Some(64 << 20),
             recovery_point_checkpoint_interval_ms: 60_000,

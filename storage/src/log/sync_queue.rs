@@ -22,6 +22,8 @@ use super::group_commit::defer_sync;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
 
+use threads::FsyncPool;
+
 pub use threads::SyncThreads;
 
 /// A log's state in the queue. Accessed only under a queue's lock. A log that moves to another log directory stays in
@@ -67,6 +69,7 @@ struct PendingSyncs {
     dirty: VecDeque<Arc<Log>>,
     /// Number of logs in `dirty`, plus those being flushed.
     dirty_remaining: usize,
+    pool: FsyncPool,
     stopped: bool,
     committer_stopped: bool,
 }
@@ -149,7 +152,7 @@ impl SyncQueue {
             self.shared.wake_commit.notify_one();
         } else {
             queue.files.push_back(log);
-            self.shared.wake_files.notify_one();
+            self.wake_fsync_threads(queue, 1);
         }
     }
 
@@ -176,9 +179,11 @@ impl SyncQueue {
 
     /// Drops the queued work, as in a crash. This breaks the reference cycle between the queue and its logs.
     pub fn abandon(&self) {
-        let PendingSyncs { to_commit, files, dirty, .. } =
-            std::mem::take(&mut *self.shared.queue.lock());
-        drop((to_commit, files, dirty));
+        let mut queue = self.shared.queue.lock();
+        let mut work = std::mem::take(&mut *queue);
+        queue.pool = std::mem::take(&mut work.pool);
+        // Dropping a log may need the lock.
+        drop(queue);
     }
 
     /// Flushes all dirty logs on the calling thread, which must hold no log's lock. An error takes the directory
@@ -246,7 +251,7 @@ impl SyncQueue {
                 CommitOutcome::ByFiles => {
                     *log.queue_state.0.lock() = SyncState::Queued;
                     queue.files.push_back(log);
-                    self.shared.wake_files.notify_one();
+                    self.wake_fsync_threads(&mut queue, 1);
                 }
                 CommitOutcome::Busy => {
                     *log.queue_state.0.lock() = SyncState::Queued;
@@ -283,8 +288,9 @@ impl SyncQueue {
         let dirty_logs = logs();
         let mut queue = self.shared.queue.lock();
         queue.dirty_remaining += dirty_logs.len();
+        let threads = dirty_logs.len().min(queue.pool.flushes_max());
         queue.dirty.extend(dirty_logs);
-        self.shared.wake_files.notify_all();
+        self.wake_fsync_threads(&mut queue, threads);
     }
 
     fn run_task(&self, work: SyncTask) {
@@ -332,6 +338,7 @@ impl PendingSyncs {
             *log.queue_state.0.lock() = SyncState::Syncing;
             return Some(SyncTask::Sync(log));
         }
-        self.dirty.pop_front().map(SyncTask::FlushDirty)
+        let flushing = self.dirty_remaining - self.dirty.len();
+        self.dirty.pop_front_if(|_| flushing < self.pool.flushes_max()).map(SyncTask::FlushDirty)
     }
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::SyncQueue;
+use super::{PendingSyncs, SyncQueue};
 
 /// Delay before retrying a log that another thread was flushing or truncating.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
@@ -14,10 +14,47 @@ const BUSY_RETRY: Duration = Duration::from_millis(1);
 pub struct SyncThreads {
     queue: SyncQueue,
     committer: Option<JoinHandle<()>>,
+}
+
+/// The threads that fsync files. They are started as they are needed, and run until the queue stops.
+#[derive(Debug, Default)]
+pub(super) struct FsyncPool {
     threads: Vec<JoinHandle<()>>,
+    threads_max: usize,
+}
+
+impl FsyncPool {
+    /// Returns how many background flushes may run at once. The other threads stay free for fsyncs with waiters.
+    pub(super) fn flushes_max(&self) -> usize {
+        match self.threads_max {
+            0 => usize::MAX,
+            threads => threads - threads / 4,
+        }
+    }
+
+    fn spawn(&mut self, queue: &SyncQueue) -> io::Result<()> {
+        let queue = queue.clone();
+        let thread = thread::Builder::new().name(format!("log-sync-{}", self.threads.len()));
+        self.threads.push(thread.spawn(move || queue.sync_until_stopped())?);
+        Ok(())
+    }
 }
 
 impl SyncQueue {
+    /// Wakes or starts a thread for each of `tasks` new tasks, up to the limit.
+    pub(super) fn wake_fsync_threads(&self, queue: &mut PendingSyncs, tasks: usize) {
+        let pool = &mut queue.pool;
+        for _ in 0..tasks {
+            if !self.shared.wake_files.notify_one()
+                && pool.threads.len() < pool.threads_max
+                && let Err(error) = pool.spawn(self)
+            {
+                pool.threads_max = pool.threads.len();
+                tracing::warn!(%error, threads = pool.threads_max, "Failed to start another fsync thread");
+            }
+        }
+    }
+
     fn commit_until_stopped(&self) {
         let mut is_busy = false;
         loop {
@@ -54,23 +91,22 @@ impl SyncQueue {
 }
 
 impl SyncThreads {
-    /// Starts `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts none.
-    /// A log is never fsynced by two threads at once.
+    /// Starts up to `count` threads that fsync files, plus a commit thread if there is a journal. A `count` of 0 starts
+    /// none. A log is never fsynced by two threads at once.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
     pub fn start(queue: &SyncQueue, count: usize) -> io::Result<Self> {
-        let mut started =
-            Self { queue: queue.clone(), committer: None, threads: Vec::with_capacity(count) };
+        let mut started = Self { queue: queue.clone(), committer: None };
         if count > 0 && queue.journal().is_some() {
             let queue = queue.clone();
             let thread = thread::Builder::new().name("log-commit".to_owned());
             started.committer = Some(thread.spawn(move || queue.commit_until_stopped())?);
         }
-        for number in 0..count {
-            let queue = queue.clone();
-            let thread = thread::Builder::new().name(format!("log-sync-{number}"));
-            started.threads.push(thread.spawn(move || queue.sync_until_stopped())?);
+        if count > 0 {
+            let pool = &mut queue.shared.queue.lock().pool;
+            pool.threads_max = count;
+            pool.spawn(queue)?;
         }
         Ok(started)
     }
@@ -85,9 +121,13 @@ impl Drop for SyncThreads {
         if let Some(committer) = self.committer.take() {
             let _ = committer.join();
         }
-        shared.queue.lock().committer_stopped = true;
+        let pool = {
+            let mut queue = shared.queue.lock();
+            queue.committer_stopped = true;
+            std::mem::take(&mut queue.pool)
+        };
         shared.wake_files.notify_all();
-        for thread in self.threads.drain(..) {
+        for thread in pool.threads {
             let _ = thread.join();
         }
     }
