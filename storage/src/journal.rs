@@ -34,12 +34,14 @@
 //! | `format.rs` | the on-disk format |
 //! | `ring.rs` | space allocation |
 //! | `dirty_table.rs` | the frames that each partition needs, and its durable end offset |
+//! | `flush_schedule.rs` | the order and pace of flushing dirty partitions |
 //! | `write.rs` | writing frames |
 //! | `replay.rs` | replay at startup |
 //! | `pending.rs` | a read-only view of the result of a replay |
 //! | `listing.rs` | the contents for `barnabas log dump` |
 
 mod dirty_table;
+mod flush_schedule;
 mod format;
 pub mod listing;
 pub mod pending;
@@ -75,6 +77,10 @@ pub const JOURNAL_FILE: &str = "barnabas-journal";
 
 /// A smaller journal would be full all the time.
 const CAPACITY_MIN: u64 = 32 << 10;
+
+/// A journal beyond this size takes at most 1/[`DISK_SHARE`] of its disk.
+const SMALL_DISK_CAPACITY: u64 = 64 << 20;
+const DISK_SHARE: u64 = 64;
 
 /// An error opening or replaying a journal at startup.
 #[derive(Debug, Error)]
@@ -155,6 +161,8 @@ impl Journal {
         let ReplayResult { ends, removed, frames, next_sequence, segments, bytes_written } =
             replayed;
         let journal = capacity.map(|capacity| {
+            let share = fs.space(dir.path()).map_or(0, |space| space.total / DISK_SHARE);
+            let capacity = capacity.min(share.next_multiple_of(1 << 20).max(SMALL_DISK_CAPACITY));
             let filled = replay::filled_bytes(&**fs, &path);
             let tail = frames.first().map_or(next_sequence, |first| first.sequence);
             let ring = FrameRing::with_frames(capacity.max(CAPACITY_MIN), filled, frames);
@@ -214,9 +222,23 @@ impl Journal {
         self.dirty_table.lock().dirty_partitions()
     }
 
-    /// Returns whether dirty partitions should be flushed to free space.
-    pub(crate) fn is_half_full(&self) -> bool {
-        self.dirty_table.lock().ring.is_half_full()
+    /// See [`DirtyTable::dirty_since`].
+    pub(crate) fn dirty_since(
+        &self,
+        sequence: u64,
+        count: fn(usize) -> usize,
+    ) -> Vec<PartitionKey> {
+        self.dirty_table.lock().dirty_since(sequence, count)
+    }
+
+    /// See [`flush_schedule::FlushSchedule::take_due`].
+    pub(crate) fn take_due_flushes(&self, step: u64) -> Vec<PartitionKey> {
+        self.dirty_table.lock().take_due_flushes(step)
+    }
+
+    /// Returns whether less than a quarter of the journal is free.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.dirty_table.lock().ring.is_nearly_full()
     }
 
     /// Returns whether any durable end offset has yet to be written.

@@ -123,7 +123,7 @@ impl Default for LogManagerConfig {
             recovery_threads_per_data_dir: 2,
             sync_threads_per_data_dir: 16,
             open_files_max: usize::MAX,
-            journal_bytes_max: Some(64 << 20),
+            journal_bytes_max: Some(384 << 20),
             recovery_point_checkpoint_interval_ms: 60_000,
             log_start_checkpoint_interval_ms: 60_000,
             high_watermark_checkpoint_interval_ms: 5_000,

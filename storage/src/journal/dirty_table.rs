@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use protocol_codec::{Offset, Uuid};
 
+use super::flush_schedule::FlushSchedule;
 use super::ring::{FrameAllocation, FrameRing};
 
 /// Identifies a partition by topic ID, which distinguishes recreated topics.
@@ -29,6 +30,8 @@ struct PartitionEntry {
     held: u64,
     /// The oldest frame that the partition needs, or `None` if it is clean.
     needed: Option<u64>,
+    /// The bytes of the partition in the frames since its last flush.
+    dirty_bytes: u64,
 }
 
 /// A partition's durable end offset, as recorded in a frame.
@@ -63,6 +66,7 @@ pub(super) struct DirtyTable {
     /// The partitions that have left this log directory, each with the newest frame that may have an entry for it.
     removed: HashMap<PartitionKey, u64>,
     pub(super) ring: FrameRing,
+    schedule: FlushSchedule,
 }
 
 impl DirtyTable {
@@ -76,6 +80,7 @@ impl DirtyTable {
             unwritten: BTreeSet::new(),
             removed: HashMap::new(),
             ring,
+            schedule: FlushSchedule::default(),
         }
     }
 
@@ -158,6 +163,9 @@ impl DirtyTable {
         assert_eq!(draft.sequence, self.next_sequence, "one frame is written at a time");
         self.ring.push(draft.sequence, slot, bytes);
         self.next_sequence += 1;
+        if !self.needs.is_empty() {
+            self.schedule.on_frame(bytes);
+        }
         for note in &draft.notes {
             self.mention(note.key, draft.sequence);
         }
@@ -169,20 +177,24 @@ impl DirtyTable {
         self.ring.release(draft.tail);
     }
 
-    /// Records that frame `sequence` holds bytes of this partition up to `durable_end`.
+    /// Records that frame `sequence` holds `bytes` bytes of this partition up to `durable_end`.
     pub(super) fn mark_dirty(
         &mut self,
         key: PartitionKey,
         topic: &Arc<str>,
         durable_end: Offset,
+        bytes: u64,
         sequence: u64,
     ) {
         let entry = self.entry(key, topic);
+        entry.dirty_bytes += bytes;
+        let dirty_bytes = entry.dirty_bytes;
         (entry.durable_end, entry.held) = (durable_end, sequence);
         if entry.needed.is_none() {
             entry.needed = Some(sequence);
             self.needs.insert((sequence, key));
         }
+        self.schedule.on_dirty(key, dirty_bytes);
         self.mention(key, sequence);
     }
 
@@ -191,6 +203,8 @@ impl DirtyTable {
         let Some(entry) = self.partitions.get_mut(&key) else { return };
         let Some(needed) = entry.needed.filter(|needed| *needed <= sequence) else { return };
         self.needs.remove(&(needed, key));
+        entry.dirty_bytes = 0;
+        self.schedule.on_flushed(key);
         entry.needed = (entry.held > sequence).then_some(sequence + 1);
         if let Some(needed) = entry.needed {
             self.needs.insert((needed, key));
@@ -288,6 +302,22 @@ impl DirtyTable {
         self.needs.iter().map(|(_, key)| *key).collect()
     }
 
+    /// Returns the oldest partitions that need frame `sequence` or an earlier one. `count` gets the number of dirty
+    /// partitions and returns the limit.
+    pub(super) fn dirty_since(
+        &self,
+        sequence: u64,
+        count: fn(usize) -> usize,
+    ) -> Vec<PartitionKey> {
+        let old = self.needs.iter().take_while(|(needed, _)| *needed <= sequence);
+        old.take(count(self.needs.len())).map(|(_, key)| *key).collect()
+    }
+
+    /// See [`FlushSchedule::take_due`].
+    pub(super) fn take_due_flushes(&mut self, step: u64) -> Vec<PartitionKey> {
+        self.schedule.take_due(self.needs.iter().map(|(_, key)| *key), &self.ring, step)
+    }
+
     fn entry(&mut self, key: PartitionKey, topic: &Arc<str>) -> &mut PartitionEntry {
         self.partitions.entry(key).or_insert_with(|| PartitionEntry {
             topic: Arc::clone(topic),
@@ -295,6 +325,7 @@ impl DirtyTable {
             mentioned: 0,
             held: 0,
             needed: None,
+            dirty_bytes: 0,
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Frames are consecutive and never wrap around the end. Space before the oldest live frame is reused. A frame that
 //! does not fit at the end goes to the start if the live frames and the reserve take at most half of the file. Otherwise
-//! the file grows, unless the disk is full. With a capacity of 64 MiB, a quiet journal stays at about 10 MiB.
+//! the file grows, unless the disk is full. A quiet journal stays at about 10 MiB.
 
 use std::collections::VecDeque;
 
@@ -10,8 +10,13 @@ use super::format::BLOCK_BYTES;
 
 /// The file grows in zero-filled steps of this size, so that later fsyncs need not write file metadata.
 const GROWTH_BYTES: u64 = 1 << 20;
+/// Beyond this size, a frame of at least [`UNFILLED_FRAME_BYTES_MIN`] extends the file by itself. The file metadata
+/// costs the disk less than writing the whole space twice.
+const ZERO_FILLED_BYTES_MAX: u64 = 64 << 20;
+const UNFILLED_FRAME_BYTES_MIN: u64 = 32 << 10;
 /// One in this many bytes of the journal is reserved for the frames that free space.
 const RESERVE_DIVISOR: u64 = 16;
+const RESERVE_BYTES_MAX: u64 = 4 << 20;
 
 /// The space allocated for a new frame. Positions are relative to the end of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,9 +50,10 @@ impl FrameRing {
         Self { capacity, filled: filled.min(capacity), head: 0, frames: VecDeque::new(), used: 0 }
     }
 
-    /// Creates a ring with the frames found by a replay, in order.
+    /// Creates a ring with the frames found by a replay, in order. The capacity is raised if they lie beyond it.
     pub(super) fn with_frames(capacity: u64, filled: u64, frames: Vec<FrameLocation>) -> Self {
-        let mut ring = Self::new(capacity, filled);
+        let ends = frames.iter().map(|frame| frame.position + frame.bytes);
+        let mut ring = Self::new(ends.fold(capacity, u64::max), filled);
         ring.head = frames.last().map_or(0, |last| last.position + last.bytes);
         ring.used = frames.iter().map(|frame| frame.bytes).sum();
         ring.frames = frames.into();
@@ -60,16 +66,20 @@ impl FrameRing {
 
     /// Returns the size of the reserve in bytes. Only a frame that frees space may use it.
     pub(super) fn reserve(&self) -> u64 {
-        (self.capacity / RESERVE_DIVISOR).next_multiple_of(BLOCK_BYTES)
+        (self.capacity / RESERVE_DIVISOR).next_multiple_of(BLOCK_BYTES).min(RESERVE_BYTES_MAX)
     }
 
-    /// Returns whether the live frames are larger than the space that is left for new ones.
-    pub(super) fn is_half_full(&self) -> bool {
+    pub(super) fn capacity(&self) -> u64 {
+        self.capacity
+    }
+
+    /// Returns whether less than a quarter of the space is left for new frames.
+    pub(super) fn is_nearly_full(&self) -> bool {
         // The file cannot grow while the head is before the oldest live frame.
         let is_wrapped = self.frames.front().is_some_and(|oldest| self.head <= oldest.position);
         let size =
             if is_wrapped { self.filled.saturating_sub(self.reserve()) } else { self.capacity };
-        self.used > size / 2
+        self.used > size - size / 4
     }
 
     /// Finds space for a frame of `bytes` such that another frame of `spare` bytes still fits.
@@ -124,7 +134,9 @@ impl FrameRing {
 
     fn grown(&self, position: u64, bytes: u64) -> Option<FrameAllocation> {
         let end = position + bytes;
-        let filled = end.next_multiple_of(GROWTH_BYTES).min(self.capacity);
+        let is_unfilled = end > ZERO_FILLED_BYTES_MAX && bytes >= UNFILLED_FRAME_BYTES_MIN;
+        let step = if is_unfilled { BLOCK_BYTES } else { GROWTH_BYTES };
+        let filled = end.next_multiple_of(step).min(self.capacity);
         (end <= self.capacity).then_some(FrameAllocation { position, filled })
     }
 
@@ -195,7 +207,7 @@ mod tests {
     }
 
     /// Writes 100,000 frames of `bytes`, and returns the final file size and the number of flushes. A flush starts after
-    /// every `checkpoint_frames` frames and when the ring is half full, and it takes as long as 50 frames.
+    /// every `checkpoint_frames` frames and when the ring is nearly full, and it takes as long as 50 frames.
     fn fill(bytes: u64, checkpoint_frames: u64) -> (u64, usize) {
         let (mut ring, mut flush_started, mut flushes) = (FrameRing::new(64 << 20, 0), None, 0);
         for sequence in 1..=100_000 {
@@ -205,7 +217,7 @@ mod tests {
                 ring.release(started);
                 flushes += 1;
             }
-            if sequence % checkpoint_frames == 0 || ring.is_half_full() {
+            if sequence % checkpoint_frames == 0 || ring.is_nearly_full() {
                 flush_started.get_or_insert(sequence);
             }
         }

@@ -63,7 +63,7 @@ fn flushing_dirty_partitions_frees_full_journal() {
     for _ in 0..500 {
         fixture.append(&mut a, 1000);
         if fixture.commit(&mut [&mut a]).is_err() {
-            assert!(fixture.journal().is_half_full());
+            assert!(fixture.journal().is_nearly_full());
             // Flushing only `a` frees nothing, because the frame of `b` is older.
             fixture.flush(&mut a);
             fixture.journal().reclaim_space().unwrap();
@@ -71,7 +71,7 @@ fn flushing_dirty_partitions_frees_full_journal() {
             fixture.flush(&mut b);
             fixture.flush(&mut a);
             fixture.journal().reclaim_space().unwrap();
-            assert!(!fixture.journal().is_half_full());
+            assert!(!fixture.journal().is_nearly_full());
         }
     }
     fixture.append(&mut a, 77);

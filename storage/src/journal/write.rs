@@ -73,7 +73,7 @@ pub(crate) struct Frame<'a> {
     journal: &'a Journal,
     file: MutexGuard<'a, JournalFile>,
     entries: u32,
-    dirtied: Vec<(PartitionKey, Arc<str>, Offset)>,
+    dirtied: Vec<(PartitionKey, Arc<str>, Offset, u64)>,
     invalidated: Vec<Invalidation>,
     /// The frame frees space, so it may use the reserve.
     uses_reserve: bool,
@@ -279,7 +279,12 @@ impl Frame<'_> {
             return Err(error);
         }
         self.entries += 1;
-        self.dirtied.push((dirty.key, Arc::clone(dirty.topic), dirty.end_offset));
+        self.dirtied.push((
+            dirty.key,
+            Arc::clone(dirty.topic),
+            dirty.end_offset,
+            dirty.bytes as u64,
+        ));
         Ok(())
     }
 
@@ -430,8 +435,8 @@ impl Frame<'_> {
         {
             let mut table = self.journal.dirty_table.lock();
             table.on_frame_written(draft, slot, bytes);
-            for (key, topic, end) in &self.dirtied {
-                table.mark_dirty(*key, topic, *end, draft.sequence);
+            for (key, topic, end, bytes) in &self.dirtied {
+                table.mark_dirty(*key, topic, *end, *bytes, draft.sequence);
             }
             for &Invalidation { key, durable_end, covers_all } in &self.invalidated {
                 table.mark_invalidated(key, durable_end, covers_all, draft.sequence);

@@ -26,10 +26,6 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 /// Maximum total size of one commit.
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
-/// A commit requests a background flush when a segment passes a multiple of this size. Journal fsyncs queue behind a
-/// flush on the disk, so flushing half of the journal's capacity at once would stall them for 40 to 100 ms.
-const FLUSH_INTERVAL_BYTES: u64 = 1 << 20;
-
 /// How a log becomes durable.
 enum SyncMethod<'a> {
     Journal(CommitPart<'a>),
@@ -70,8 +66,6 @@ pub(super) struct GroupCommit {
     pub(super) outcomes: Vec<CommitOutcome>,
     /// The journal had no space.
     pub(super) is_full: bool,
-    /// The logs whose segments have passed a multiple of [`FLUSH_INTERVAL_BYTES`].
-    pub(super) to_flush: Vec<Arc<Log>>,
 }
 
 /// Makes the eligible `logs` durable through the journal and notifies their waiters. With `wait`, blocks on busy logs
@@ -117,16 +111,14 @@ pub(super) fn commit(
         Ok(()) => {}
         Err(CommitError::Full) => {
             parts.iter().for_each(|(index, _)| by_files(*index));
-            return Ok(GroupCommit { outcomes, is_full: true, to_flush: Vec::new() });
+            return Ok(GroupCommit { outcomes, is_full: true });
         }
         Err(error) => return Err(error),
     }
-    let to_flush = parts.iter().filter(|(_, part)| part.needs_flush());
-    let to_flush = to_flush.map(|(_, part)| Arc::clone(part.log)).collect();
     // Publish everything first, so that all locks are released before the first callback runs.
     let published: Vec<_> = parts.into_iter().map(|(_, part)| part.publish()).collect();
     with_deferred_wakes(|| published.into_iter().for_each(|(log, published)| published.call(log)));
-    Ok(GroupCommit { outcomes, is_full: false, to_flush })
+    Ok(GroupCommit { outcomes, is_full: false })
 }
 
 impl Log {
@@ -182,10 +174,6 @@ impl<'a> CommitPart<'a> {
         };
         let file = self.active.open(self.log.fs())?;
         frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, self.position))
-    }
-
-    fn needs_flush(&self) -> bool {
-        self.position % FLUSH_INTERVAL_BYTES + self.bytes as u64 >= FLUSH_INTERVAL_BYTES
     }
 
     fn publish(self) -> (&'a Log, Notifications) {

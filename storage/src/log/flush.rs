@@ -1,6 +1,6 @@
 //! Flushes data that is durable only in the journal to the log's own files.
 //!
-//! This happens after each MiB of a log, when the journal is half full, before recovery points are checkpointed, and
+//! This happens as the journal fills (`journal/flush_schedule.rs`), once per checkpoint interval, and
 //! before a truncation. The fsync holds only `file_lock`, so it does not block the log's journal commits.
 
 use std::sync::Arc;

@@ -26,6 +26,11 @@ use threads::FsyncPool;
 
 pub use threads::SyncThreads;
 
+const FLUSH_STEP_BYTES: u64 = 1 << 20;
+/// The flushes of expired logs are spread over about this many ticks, with at least [`EXPIRED_LOGS_MIN`] in each.
+const EXPIRY_TICKS: usize = 60;
+const EXPIRED_LOGS_MIN: usize = 32;
+
 /// A log's state in the queue. Accessed only under a queue's lock. A log that moves to another log directory stays in
 /// the old queue until its pending fsync is done.
 #[derive(Debug, Default)]
@@ -69,6 +74,10 @@ struct PendingSyncs {
     dirty: VecDeque<Arc<Log>>,
     /// Number of logs in `dirty`, plus those being flushed.
     dirty_remaining: usize,
+    /// The last of these flushes frees the journal's space at once. Otherwise the next commit does so at no cost.
+    must_reclaim: bool,
+    /// The newest frame at the last call of [`SyncQueue::expire_dirty`].
+    expired_sequence: u64,
     pool: FsyncPool,
     stopped: bool,
     committer_stopped: bool,
@@ -190,7 +199,28 @@ impl SyncQueue {
     /// offline.
     pub fn flush_all_dirty(&self) {
         let Some(journal) = self.journal() else { return };
-        for log in self.dirty_logs(journal) {
+        self.flush_and_reclaim(&self.dirty_logs(journal));
+    }
+
+    /// Marks the logs that are dirty now for [`SyncQueue::flush_expired`].
+    pub(crate) fn expire_dirty(&self) {
+        let sequence = self.journal().map_or(0, |journal| journal.last_sequence());
+        self.shared.queue.lock().expired_sequence = sequence;
+    }
+
+    /// Like [`SyncQueue::flush_all_dirty`], for one tick's share of the expired logs.
+    pub(crate) fn flush_expired(&self) {
+        let Some(journal) = self.journal() else { return };
+        let sequence = self.shared.queue.lock().expired_sequence;
+        let count = |dirty: usize| (dirty / EXPIRY_TICKS).max(EXPIRED_LOGS_MIN);
+        let expired = self.find_logs(&journal.dirty_since(sequence, count));
+        if !expired.is_empty() {
+            self.flush_and_reclaim(&expired);
+        }
+    }
+
+    fn flush_and_reclaim(&self, logs: &[Arc<Log>]) {
+        for log in logs {
             // A deleted log needs no flush.
             let _ = log.isolated("flushed", || log.flush_dirty());
         }
@@ -216,9 +246,12 @@ impl SyncQueue {
     }
 
     pub(super) fn dirty_logs(&self, journal: &Journal) -> Vec<Arc<Log>> {
-        let dirty_logs = journal.dirty_partitions();
+        self.find_logs(&journal.dirty_partitions())
+    }
+
+    fn find_logs(&self, keys: &[PartitionKey]) -> Vec<Arc<Log>> {
         let logs = self.shared.logs.lock();
-        dirty_logs.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
+        keys.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
     }
 
     /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns whether any was.
@@ -236,11 +269,7 @@ impl SyncQueue {
                 GroupCommit::default()
             }
         };
-        if committed.is_full || journal.is_half_full() {
-            self.queue_flushes(|| self.dirty_logs(journal));
-        } else if !committed.to_flush.is_empty() {
-            self.queue_flushes(|| committed.to_flush);
-        }
+        self.queue_flushes(journal, committed.is_full, FLUSH_STEP_BYTES);
         let (mut is_busy, mut moved) = (false, Vec::new());
         let mut queue = self.shared.queue.lock();
         let mut outcomes = committed.outcomes.into_iter();
@@ -280,13 +309,19 @@ impl SyncQueue {
         is_requested.then_some(log)
     }
 
-    /// Queues background flushes, unless earlier ones are still running.
-    fn queue_flushes(&self, logs: impl FnOnce() -> Vec<Arc<Log>>) {
+    /// Queues the background flushes that are due, unless earlier ones are still running.
+    fn queue_flushes(&self, journal: &Journal, is_full: bool, step: u64) {
         if self.shared.queue.lock().dirty_remaining > 0 {
             return;
         }
-        let dirty_logs = logs();
+        let due = if is_full { journal.dirty_partitions() } else { journal.take_due_flushes(step) };
+        let dirty_logs = self.find_logs(&due);
+        let must_reclaim = is_full || journal.is_nearly_full();
+        if must_reclaim && dirty_logs.is_empty() {
+            return self.write_to_journal(Journal::reclaim_space);
+        }
         let mut queue = self.shared.queue.lock();
+        queue.must_reclaim = must_reclaim;
         queue.dirty_remaining += dirty_logs.len();
         let threads = dirty_logs.len().min(queue.pool.flushes_max());
         queue.dirty.extend(dirty_logs);
@@ -313,9 +348,9 @@ impl SyncQueue {
                 let _ = log.isolated("flushed", || log.flush_dirty());
                 let mut queue = self.shared.queue.lock();
                 queue.dirty_remaining -= 1;
-                let is_last = queue.dirty_remaining == 0;
+                let must_reclaim = queue.must_reclaim && queue.dirty_remaining == 0;
                 drop(queue);
-                if is_last {
+                if must_reclaim {
                     self.write_to_journal(Journal::reclaim_space);
                 }
             }

@@ -175,17 +175,20 @@ impl LogManager {
         dir.is_some_and(|dir| dir.should_sync_filesystem(files) && dir.sync_filesystem())
     }
 
-    /// Writes the journals' pending entries. With `flush`, first fsyncs the segment files of journaled data, so that
-    /// the recovery points advance.
+    /// Writes the journals' pending entries. With `flush`, starts to fsync the segment files of journaled data, so
+    /// that the recovery points advance.
     fn maintain_journals(&self, flush: bool) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            // On a full disk, the journal must not grow, and a replay might find no space for the journaled bytes.
-            let is_full = dir.log_dir().is_full();
-            if flush || is_full {
-                dir.context.sync_queue.flush_all_dirty();
+            let queue = &dir.context.sync_queue;
+            if flush {
+                queue.expire_dirty();
             }
-            if !is_full {
-                dir.context.sync_queue.write_durable_ends();
+            // On a full disk, the journal must not grow, and a replay might find no space for the journaled bytes.
+            if dir.log_dir().is_full() {
+                queue.flush_all_dirty();
+            } else {
+                queue.flush_expired();
+                queue.write_durable_ends();
             }
         }
     }
