@@ -26,7 +26,7 @@
 //! | `high_watermark.rs` | the high watermark and its waiters |
 //! | `durable.rs` | durability by fsyncing the log's own files |
 //! | `finish_queue.rs` | writing indexes and leader epochs without delaying commits |
-//! | `commit.rs` | durability of many logs with one journal write |
+//! | `commit.rs` | durability of many logs at once, through the journal or their segments |
 //! | `group_commit.rs` | sharing one fsync between the appends of a request |
 //! | `deferred_wakes.rs` | waking each waiting task after the whole commit |
 //! | `flush.rs` | flushing data that is durable only in the journal |

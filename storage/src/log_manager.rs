@@ -64,7 +64,7 @@ use crate::fs::{DiskSpace, Fs};
 use crate::journal::PartitionKey;
 use crate::log::config::LogConfig;
 use crate::log::flush_timer::{FlushTimer, FlushTimerThread};
-use crate::log::sync_queue::SyncThreads;
+use crate::log::sync_queue::{CommitTotals, SyncThreads};
 use crate::log::{Log, LogContext};
 use crate::segment::open_files::OpenFiles;
 use cleaning::Cleaners;
@@ -356,6 +356,11 @@ impl LogManager {
     fn online_directory_ids_where(&self, matches: impl Fn(&LogDir) -> bool) -> Vec<Uuid> {
         let dirs = self.dirs.iter().filter(|dir| dir.is_online() && matches(dir.log_dir()));
         dirs.filter_map(|dir| dir.directory_id).collect()
+    }
+
+    /// Returns the totals of each log directory's group commits.
+    pub fn commit_totals(&self) -> impl Iterator<Item = (&Arc<LogDir>, CommitTotals)> {
+        self.dirs.iter().map(|dir| (dir.log_dir(), dir.context.sync_queue.commit_totals()))
     }
 
     /// Returns all configured log directories.

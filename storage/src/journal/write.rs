@@ -17,7 +17,7 @@ use super::{Journal, new_generation};
 use crate::data_dirs::log_dir::{is_out_of_descriptors, is_out_of_space, is_transient};
 use crate::fs::{File, Fs, OpenMode, write_all_at};
 
-/// A frame buffer that has grown beyond this size is freed after use.
+/// A frame buffer that has grown beyond this size is freed after a frame of less than 1/64 of it.
 const BUFFER_KEPT_BYTES: usize = 2 << 20;
 /// Maximum number of partitions that one frame invalidates, which bounds its size.
 const INVALIDATIONS_MAX: usize = 1024;
@@ -442,7 +442,7 @@ impl Frame<'_> {
                 table.mark_invalidated(key, durable_end, covers_all, draft.sequence);
             }
         }
-        if self.file.buffer.capacity() > BUFFER_KEPT_BYTES {
+        if self.file.buffer.capacity() > BUFFER_KEPT_BYTES.max(64 * self.file.buffer.len()) {
             self.file.buffer = Vec::new();
         }
     }

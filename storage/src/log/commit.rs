@@ -1,40 +1,40 @@
-//! Group commit through the journal: makes the new bytes of many logs durable with one write and one fsync.
+//! Group commit: makes the new bytes of many logs durable together.
 //!
 //! A log takes part if it has few new bytes and its directory entries and `partition.metadata` are durable. Otherwise
-//! other threads fsync its own files, which also makes it clean in the journal. Large appends would be written twice
-//! for no gain, and a newly rolled segment needs a directory fsync anyway.
+//! another thread flushes it on its own (`durable.rs`), so that it does not delay the group.
+//!
+//! The new bytes take one of two paths, as `policy.rs` decides. The journal needs one fsync for all logs, but writes each
+//! byte twice. The segments need one fsync each, and these run concurrently (`segments.rs`).
 //!
 //! The commit holds each log's `sync_lock` from planning to publishing, so that none is truncated or closed meanwhile.
 //! It only tries to take the locks: a busy log waits for the next commit instead of delaying the others. Waiters are
 //! notified after all locks are released.
 
+mod experiment;
+pub(super) mod policy;
+pub(super) mod segments;
+
+use std::mem;
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
-use super::deferred_wakes::with_deferred_wakes;
 use super::high_watermark::Notifications;
 use crate::fs::read_exact_at;
 use crate::journal::{CommitError, DirtyRange, Frame, Journal, PartitionKey};
 use crate::segment::Segment;
+use policy::{CommitPath, CommitSize, SEGMENTS_MAX};
+use segments::SegmentSyncs;
 
-/// A log with more new bytes fsyncs its own files. Writing 64 KiB twice costs about as much as the fsync that it saves
-/// on a local disk (100 us or more, at about 1 GB/s), and a quarter of it on cloud volumes (1-3 ms, at 100-200 MB/s).
-const LOG_BYTES_MAX: u64 = 64 << 10;
-/// Maximum total size of one commit.
-const GROUP_BYTES_MAX: u64 = 1 << 20;
-
-/// How a log becomes durable.
-enum SyncMethod<'a> {
-    Journal(CommitPart<'a>),
-    Files,
-    /// The log is already durable.
-    None,
-    /// Another thread holds the log's `sync_lock`.
-    Busy,
-}
+/// A log with more new bytes is flushed on its own. Cloud volumes count up to 256 KiB as one operation, so from about
+/// half of that on, a second copy costs more than an fsync.
+const LOG_BYTES_MAX: u64 = 128 << 10;
+/// Maximum total size of one commit. A default producer has up to five requests of 1 MiB in flight.
+const GROUP_BYTES_MAX: u64 = 6 << 20;
+/// Upper bound for the header of a log's entry in the journal.
+const ENTRY_HEAD_BYTES_MAX: u64 = 320;
 
 /// One log's share of a commit.
 struct CommitPart<'a> {
@@ -46,106 +46,156 @@ struct CommitPart<'a> {
     bytes: usize,
     base_offset: Offset,
     end: Offset,
+    truncations: u64,
     _no_sync: MutexGuard<'a, ()>,
 }
 
 /// The outcome of a commit for one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommitOutcome {
-    /// The log is durable and its waiters have been notified.
+    /// The log is durable.
     Done,
-    /// The log must fsync its own files.
+    /// The log must be flushed on its own, which also reports any error to its waiters.
     ByFiles,
-    /// The log was busy and must be retried.
-    Busy,
+    /// Another thread holds the log's `sync_lock`, or the commit is full. The log must be retried.
+    Postponed,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct GroupCommit {
-    /// In the order of the logs.
-    pub(super) outcomes: Vec<CommitOutcome>,
+/// The result of [`commit`].
+#[derive(Default)]
+pub(super) struct GroupCommit<'a> {
+    pub(super) outcomes: Vec<(&'a Arc<Log>, CommitOutcome)>,
     /// The journal had no space.
     pub(super) is_full: bool,
+    pub(super) size: CommitSize,
+    /// The callbacks that the caller must run.
+    pub(super) notifications: Vec<(&'a Log, Notifications)>,
 }
 
-/// Makes the eligible `logs` durable through the journal and notifies their waiters. With `wait`, blocks on busy logs
-/// instead of skipping them. An error is permanent for the directory.
-pub(super) fn commit(
+/// Makes the eligible `logs` durable. With `wait`, blocks on busy logs instead of skipping them. `share` offers the
+/// fsyncs of segments to the given number of other threads. An error is permanent for the directory.
+pub(super) fn commit<'a>(
     journal: &Journal,
-    logs: &[Arc<Log>],
+    logs: &'a [Arc<Log>],
     wait: bool,
-) -> Result<GroupCommit, CommitError> {
-    let mut outcomes = Vec::with_capacity(logs.len());
+    path: CommitPath,
+    share: &dyn Fn(&Arc<SegmentSyncs>, usize),
+) -> Result<GroupCommit<'a>, CommitError> {
+    let mut group = GroupCommit::default();
     let mut parts = Vec::with_capacity(logs.len());
     let mut budget = GROUP_BYTES_MAX;
-    for (index, log) in logs.iter().enumerate() {
-        outcomes.push(match log.plan_commit(journal, wait, budget) {
-            SyncMethod::Journal(part) => {
-                budget -= part.bytes as u64;
-                parts.push((index, part));
-                CommitOutcome::Done
+    for log in logs {
+        match log.plan_commit(journal, wait, &mut budget) {
+            Ok(part) => parts.push(part),
+            Err(outcome) => group.outcomes.push((log, outcome)),
+        }
+    }
+    let bytes = parts.iter().map(|part| part.bytes as u64).sum();
+    let direct = take_direct(journal, &mut parts, path);
+    let is_mixed = direct.iter().any(|part| journal.is_dirty(part.key));
+    let taken = if direct.is_empty() { CommitPath::Journal } else { CommitPath::Segments };
+    group.size = CommitSize { bytes, logs: parts.len() + direct.len(), path: taken, is_mixed };
+    if direct.is_empty() {
+        return group.write_frame(journal, parts).map(|()| group);
+    }
+    let syncs = SegmentSyncs::new(direct.iter().map(|part| (part.log, &part.active)));
+    share(&syncs, direct.len() - usize::from(parts.is_empty()));
+    let written = group.write_frame(journal, parts);
+    let are_synced = syncs.finish();
+    written?;
+    for part in direct {
+        if are_synced {
+            journal.mark_flushed(part.key, journal.last_sequence());
+            journal.note_durable_end(part.key, &part.log.topic_partition.topic, part.end);
+            group.publish(&part);
+            // If other files must be written first, the next checkpoint advances the recovery point.
+            part.log.try_finish_flush(part.end, part.truncations);
+        } else {
+            group.outcomes.push((part.log, CommitOutcome::ByFiles));
+        }
+    }
+    Ok(group)
+}
+
+/// Removes the parts that become durable in their segments. The fsync of a dirty log also writes its journaled bytes, so
+/// only one such log changes its path per commit.
+fn take_direct<'a>(
+    journal: &Journal,
+    parts: &mut Vec<CommitPart<'a>>,
+    path: CommitPath,
+) -> Vec<CommitPart<'a>> {
+    if path == CommitPath::Journal || parts.len() > SEGMENTS_MAX {
+        return Vec::new();
+    }
+    let mut may_flush = true;
+    parts.extract_if(.., |part| !journal.is_dirty(part.key) || mem::take(&mut may_flush)).collect()
+}
+
+impl<'a> GroupCommit<'a> {
+    fn write_frame(
+        &mut self,
+        journal: &Journal,
+        mut parts: Vec<CommitPart<'a>>,
+    ) -> Result<(), CommitError> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let by_files = |part: CommitPart<'a>| (part.log, CommitOutcome::ByFiles);
+        let mut frame = journal.begin_frame();
+        let unreadable = parts.extract_if(.., |part| part.add_to(&mut frame).is_err());
+        self.outcomes.extend(unreadable.map(by_files));
+        match frame.commit() {
+            Ok(()) => parts.iter().for_each(|part| self.publish(part)),
+            Err(CommitError::Full) => {
+                self.is_full = true;
+                self.outcomes.extend(parts.into_iter().map(by_files));
             }
-            SyncMethod::Files => CommitOutcome::ByFiles,
-            SyncMethod::None => CommitOutcome::Done,
-            SyncMethod::Busy => CommitOutcome::Busy,
-        });
-    }
-    if parts.is_empty() {
-        return Ok(GroupCommit { outcomes, ..GroupCommit::default() });
-    }
-    let mut by_files = |index: usize| {
-        if let Some(outcome) = outcomes.get_mut(index) {
-            *outcome = CommitOutcome::ByFiles;
+            Err(error) => return Err(error),
         }
-    };
-    let mut frame = journal.begin_frame();
-    parts.retain(|(index, part)| {
-        let added = part.add_to(&mut frame).is_ok();
-        if !added {
-            // Fsyncing the log's own files will report the error.
-            by_files(*index);
-        }
-        added
-    });
-    match frame.commit() {
-        Ok(()) => {}
-        Err(CommitError::Full) => {
-            parts.iter().for_each(|(index, _)| by_files(*index));
-            return Ok(GroupCommit { outcomes, is_full: true });
-        }
-        Err(error) => return Err(error),
+        Ok(())
     }
-    // Publish everything first, so that all locks are released before the first callback runs.
-    let published: Vec<_> = parts.into_iter().map(|(_, part)| part.publish()).collect();
-    with_deferred_wakes(|| published.into_iter().for_each(|(log, published)| published.call(log)));
-    Ok(GroupCommit { outcomes, is_full: false })
+
+    fn publish(&mut self, part: &CommitPart<'a>) {
+        let (log, bytes) = (part.log, part.position + part.bytes as u64);
+        let published = log.publish_durable_end(log.lock_writer(), part.end, &part.active, bytes);
+        self.notifications.push((log, published));
+        self.outcomes.push((log, CommitOutcome::Done));
+    }
 }
 
 impl Log {
-    fn plan_commit(self: &Arc<Self>, journal: &Journal, wait: bool, budget: u64) -> SyncMethod<'_> {
+    /// Returns the log's part and subtracts it from `budget`, or returns the outcome of a log that takes no part.
+    fn plan_commit(
+        self: &Arc<Self>,
+        journal: &Journal,
+        wait: bool,
+        budget: &mut u64,
+    ) -> Result<CommitPart<'_>, CommitOutcome> {
         let guard = if wait { Some(self.sync_lock.lock()) } else { self.sync_lock.try_lock() };
-        let Some(_no_sync) = guard else { return SyncMethod::Busy };
+        let _no_sync = guard.ok_or(CommitOutcome::Postponed)?;
         // The log may have moved to another log directory since it was queued.
         let own = self.journal().filter(|(own, _)| std::ptr::eq(Arc::as_ptr(own), journal));
-        let Some((_, key)) = own else { return SyncMethod::Files };
+        let (_, key) = own.ok_or(CommitOutcome::ByFiles)?;
         if self.check_writable().is_err() {
-            return SyncMethod::Files;
+            return Err(CommitOutcome::ByFiles);
         }
         let mut writer = self.lock_writer();
         if !writer.names.request_durable() || !writer.rolled.unsynced.is_empty() {
-            return SyncMethod::Files;
+            return Err(CommitOutcome::ByFiles);
         }
         let (base_offset, end) = (self.durable_end(), writer.next_offset);
         if base_offset == end {
-            return SyncMethod::None;
+            return Err(CommitOutcome::Done);
         }
         let (position, size) = (writer.durable_bytes, writer.active.size());
         let bytes = size.saturating_sub(position);
-        if bytes == 0 || bytes > LOG_BYTES_MAX.min(budget) {
-            return SyncMethod::Files;
+        if bytes == 0 || bytes > LOG_BYTES_MAX {
+            return Err(CommitOutcome::ByFiles);
         }
+        *budget =
+            budget.checked_sub(bytes + ENTRY_HEAD_BYTES_MAX).ok_or(CommitOutcome::Postponed)?;
         writer.begin_sync();
-        SyncMethod::Journal(CommitPart {
+        Ok(CommitPart {
             log: self,
             key,
             active: Arc::clone(&writer.active),
@@ -154,12 +204,13 @@ impl Log {
             bytes: bytes as usize,
             base_offset,
             end,
+            truncations: writer.truncations,
             _no_sync,
         })
     }
 }
 
-impl<'a> CommitPart<'a> {
+impl CommitPart<'_> {
     /// Copies the new bytes from the segment, where they are in the page cache.
     fn add_to(&self, frame: &mut Frame<'_>) -> Result<(), std::io::Error> {
         let dirty = DirtyRange {
@@ -174,12 +225,5 @@ impl<'a> CommitPart<'a> {
         };
         let file = self.active.open(self.log.fs())?;
         frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, self.position))
-    }
-
-    fn publish(self) -> (&'a Log, Notifications) {
-        let log = self.log;
-        let bytes = self.position + self.bytes as u64;
-        let published = log.publish_durable_end(log.lock_writer(), self.end, &self.active, bytes);
-        (log, published)
     }
 }

@@ -8,8 +8,7 @@
 //! 3. Publish the durable end offset and the high watermark, and notify the waiters.
 //! 4. Write and fsync the indexes of rolled segments and the leader epochs, and advance the recovery point.
 //!
-//! Small appends go through the journal instead; see `commit.rs`. Both paths publish in the same way, but only this one
-//! advances the recovery point.
+//! Small appends join a group commit instead (`commit.rs`), which publishes in the same way.
 //!
 //! A failed fsync takes the log directory offline and is never retried: the kernel may have dropped the dirty pages, so
 //! a retry would falsely succeed.

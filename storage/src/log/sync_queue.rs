@@ -1,7 +1,7 @@
 //! The queue of logs that need to become durable, and the threads that serve it.
 //!
-//! One thread commits all queued logs together through the journal (`commit.rs`); the next group accumulates while it
-//! waits for the disk. The other threads fsync files: for logs with too much data for the journal, for all logs if
+//! One thread commits all queued logs together (`commit.rs`); the next group accumulates while it waits for the disk.
+//! The other threads fsync files: for the running commit, for logs with too much data for a commit, for all logs if
 //! there is no journal, and for dirty logs (`flush.rs`).
 //!
 //! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
@@ -11,11 +11,15 @@ mod threads;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::Log;
+use super::commit::policy::{CommitPolicy, CommitSize, FLUSH_STEP_BYTES};
+use super::commit::segments::SegmentSyncs;
 use super::commit::{CommitOutcome, GroupCommit, commit};
+use super::deferred_wakes::with_deferred_wakes;
 use super::finish_queue::FinishQueue;
 use super::flush_timer::FlushTimer;
 use super::group_commit::defer_sync;
@@ -24,9 +28,9 @@ use crate::journal::{CommitError, Journal, PartitionKey};
 
 use threads::FsyncPool;
 
+pub use super::commit::policy::CommitPath;
 pub use threads::SyncThreads;
 
-const FLUSH_STEP_BYTES: u64 = 1 << 20;
 /// The flushes of expired logs are spread over about this many ticks, with at least [`EXPIRED_LOGS_MIN`] in each.
 const EXPIRY_TICKS: usize = 60;
 const EXPIRED_LOGS_MIN: usize = 32;
@@ -68,6 +72,12 @@ struct QueueShared {
 struct PendingSyncs {
     /// Logs for the next journal commit.
     to_commit: Vec<Arc<Log>>,
+    /// Number of fsync requests since the last commit began. A producer causes one per batch.
+    requests: usize,
+    /// The commit thread is woken only from this number of `requests` on.
+    awaited_requests: usize,
+    /// The fsyncs of the running commit.
+    segments: Weak<SegmentSyncs>,
     /// Logs whose own files must be fsynced.
     files: VecDeque<Arc<Log>>,
     /// Dirty logs to flush in the background.
@@ -78,13 +88,45 @@ struct PendingSyncs {
     must_reclaim: bool,
     /// The newest frame at the last call of [`SyncQueue::expire_dirty`].
     expired_sequence: u64,
+    policy: CommitPolicy,
+    totals: CommitTotals,
     pool: FsyncPool,
     stopped: bool,
     committer_stopped: bool,
 }
 
+/// The totals of the group commits of a log directory since startup.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CommitTotals {
+    pub commits: u64,
+    /// The time for which the commits waited for the disk.
+    pub duration: Duration,
+    /// The bytes of the commits that used the journal. These are written twice.
+    pub journaled_bytes: u64,
+}
+
+impl CommitTotals {
+    fn add(&mut self, size: CommitSize, duration: Duration) {
+        self.commits += u64::from(size.logs > 0);
+        self.duration += duration;
+        self.journaled_bytes += if size.path == CommitPath::Journal { size.bytes } else { 0 };
+    }
+}
+
+/// The facts about a commit that the commit thread needs for the next one.
+struct CommitReport {
+    /// When the logs became durable.
+    end: Instant,
+    size: CommitSize,
+    /// All queued logs are busy.
+    is_blocked: bool,
+    /// Number of fsync requests that arrived before the commit notified its waiters.
+    new_requests: usize,
+}
+
 /// A task for a thread that fsyncs files.
 enum SyncTask {
+    Commit(Arc<SegmentSyncs>),
     Sync(Arc<Log>),
     FlushDirty(Arc<Log>),
 }
@@ -103,6 +145,10 @@ impl SyncQueue {
 
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
         self.shared.journal.as_ref()
+    }
+
+    pub(crate) fn commit_totals(&self) -> CommitTotals {
+        self.shared.queue.lock().totals
     }
 
     pub(super) fn timer(&self) -> &FlushTimer {
@@ -142,6 +188,7 @@ impl SyncQueue {
     pub(super) fn push_all(&self, logs: impl IntoIterator<Item = Arc<Log>>) {
         let mut queue = self.shared.queue.lock();
         for log in logs {
+            queue.requests = queue.requests.saturating_add(1);
             let mut state = log.queue_state.0.lock();
             match *state {
                 SyncState::Idle => {
@@ -153,12 +200,21 @@ impl SyncQueue {
                 SyncState::Queued | SyncState::SyncingAndRequested => {}
             }
         }
+        self.wake_committer(queue);
+    }
+
+    /// Releases the lock first, because the commit thread needs it at once.
+    fn wake_committer(&self, queue: MutexGuard<'_, PendingSyncs>) {
+        let is_due = !queue.to_commit.is_empty() && queue.requests >= queue.awaited_requests;
+        drop(queue);
+        if is_due {
+            self.shared.wake_commit.notify_one();
+        }
     }
 
     fn enqueue(&self, queue: &mut PendingSyncs, log: Arc<Log>) {
         if self.shared.journal.is_some() && !queue.committer_stopped {
             queue.to_commit.push(log);
-            self.shared.wake_commit.notify_one();
         } else {
             queue.files.push_back(log);
             self.wake_fsync_threads(queue, 1);
@@ -167,10 +223,15 @@ impl SyncQueue {
 
     /// Runs all queued work on the calling thread, for tests and for use without threads.
     pub fn run_pending(&self) {
+        self.run_pending_by(CommitPath::Journal);
+    }
+
+    /// Like [`SyncQueue::run_pending`], with the given path for all commits.
+    pub fn run_pending_by(&self, path: CommitPath) {
         loop {
             let group = self.shared.queue.lock().take_commit_group();
             let had_group = !group.is_empty();
-            self.commit(group, true);
+            self.commit(&group, true, path, FLUSH_STEP_BYTES);
             let work = self.shared.queue.lock().take_task();
             match work {
                 Some(work) => self.run_task(work),
@@ -254,44 +315,71 @@ impl SyncQueue {
         keys.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
     }
 
-    /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns whether any was.
-    fn commit(&self, logs: Vec<Arc<Log>>, wait: bool) -> bool {
-        let Some(journal) = self.journal().filter(|_| !logs.is_empty()) else { return false };
-        let committed = match isolated(|| commit(journal, &logs, wait)) {
-            Ok(Ok(committed)) => committed,
-            Ok(Err(error)) => {
-                journal.dir().take_offline(&error.to_string());
-                logs.iter().for_each(|log| drop(log.fail_waiters()));
-                GroupCommit::default()
-            }
-            Err(panic) => {
-                logs.iter().for_each(|log| log.panicked("synced", &panic.message));
-                GroupCommit::default()
-            }
-        };
-        self.queue_flushes(journal, committed.is_full, FLUSH_STEP_BYTES);
-        let (mut is_busy, mut moved) = (false, Vec::new());
+    /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns `None` for an empty group.
+    fn commit(
+        &self,
+        logs: &[Arc<Log>],
+        wait: bool,
+        path: CommitPath,
+        flush_step: u64,
+    ) -> Option<CommitReport> {
+        let journal = self.journal().filter(|_| !logs.is_empty())?;
+        let committed = self.commit_or_fail(journal, logs, wait, path);
+        let end = Instant::now();
+        let (mut postponed, mut moved) = (Vec::new(), Vec::new());
         let mut queue = self.shared.queue.lock();
-        let mut outcomes = committed.outcomes.into_iter();
-        for log in logs {
-            // A failed commit has no outcomes, and its waiters have already been failed.
-            match outcomes.next().unwrap_or(CommitOutcome::Done) {
+        for (log, outcome) in committed.outcomes {
+            let log = Arc::clone(log);
+            match outcome {
                 CommitOutcome::Done => moved.extend(self.finish(&mut queue, log)),
                 CommitOutcome::ByFiles => {
                     *log.queue_state.0.lock() = SyncState::Queued;
                     queue.files.push_back(log);
                     self.wake_fsync_threads(&mut queue, 1);
                 }
-                CommitOutcome::Busy => {
+                CommitOutcome::Postponed => {
                     *log.queue_state.0.lock() = SyncState::Queued;
-                    queue.to_commit.push(log);
-                    is_busy = true;
+                    postponed.push(log);
                 }
             }
         }
+        let is_blocked = postponed.len() == logs.len() && queue.to_commit.is_empty();
+        let report =
+            CommitReport { size: committed.size, end, is_blocked, new_requests: queue.requests };
+        // These logs come first, so that a full commit does not postpone them again.
+        queue.to_commit.splice(..0, postponed);
         drop(queue);
+        with_deferred_wakes(|| {
+            committed.notifications.into_iter().for_each(|(log, published)| published.call(log));
+        });
         moved.iter().for_each(|log| log.sync_queue().push(log));
-        is_busy
+        self.queue_flushes(journal, committed.is_full, flush_step);
+        Some(report)
+    }
+
+    /// Runs [`commit`]. After an error or a panic, all waiters have been failed and all logs count as done.
+    fn commit_or_fail<'a>(
+        &self,
+        journal: &Journal,
+        logs: &'a [Arc<Log>],
+        wait: bool,
+        path: CommitPath,
+    ) -> GroupCommit<'a> {
+        let share = |syncs: &Arc<SegmentSyncs>, threads| {
+            let mut queue = self.shared.queue.lock();
+            queue.segments = Arc::downgrade(syncs);
+            self.wake_fsync_threads(&mut queue, threads);
+        };
+        match isolated(|| commit(journal, logs, wait, path, &share)) {
+            Ok(Ok(committed)) => return committed,
+            Ok(Err(error)) => {
+                journal.dir().take_offline(&error.to_string());
+                logs.iter().for_each(|log| drop(log.fail_waiters()));
+            }
+            Err(panic) => logs.iter().for_each(|log| log.panicked("synced", &panic.message)),
+        }
+        let outcomes = logs.iter().map(|log| (log, CommitOutcome::Done)).collect();
+        GroupCommit { outcomes, ..GroupCommit::default() }
     }
 
     /// Marks a log as done, or requeues it if another request has arrived. Returns the log instead if it has moved to
@@ -330,12 +418,15 @@ impl SyncQueue {
 
     fn run_task(&self, work: SyncTask) {
         match work {
+            SyncTask::Commit(syncs) => syncs.run(),
             SyncTask::Sync(log) => {
                 let flushed = log.isolated("synced", || log.flush_records());
                 if let Some(Err(_)) = flushed {
                     log.fail_waiters();
                 }
-                let moved = self.finish(&mut self.shared.queue.lock(), Arc::clone(&log));
+                let mut queue = self.shared.queue.lock();
+                let moved = self.finish(&mut queue, Arc::clone(&log));
+                self.wake_committer(queue);
                 if let Some(log) = moved {
                     log.sync_queue().push(&log);
                 }
@@ -344,9 +435,12 @@ impl SyncQueue {
                 }
             }
             SyncTask::FlushDirty(log) => {
+                let bytes = log.journal().map_or(0, |(journal, key)| journal.dirty_bytes(key));
+                let start = Instant::now();
                 // An error has been logged and has taken the directory offline.
                 let _ = log.isolated("flushed", || log.flush_dirty());
                 let mut queue = self.shared.queue.lock();
+                queue.policy.record_flush(bytes, start.elapsed());
                 queue.dirty_remaining -= 1;
                 let must_reclaim = queue.must_reclaim && queue.dirty_remaining == 0;
                 drop(queue);
@@ -369,6 +463,9 @@ impl PendingSyncs {
 
     /// Prefers fsyncs, which have waiters, to background flushes.
     fn take_task(&mut self) -> Option<SyncTask> {
+        if let Some(syncs) = self.segments.upgrade().filter(|syncs| syncs.has_waiting()) {
+            return Some(SyncTask::Commit(syncs));
+        }
         if let Some(log) = self.files.pop_front() {
             *log.queue_state.0.lock() = SyncState::Syncing;
             return Some(SyncTask::Sync(log));

@@ -36,6 +36,8 @@ pub(super) enum LogStep {
     Lead(usize),
     /// Runs all queued fsyncs.
     Sync,
+    /// Like `Sync`, but the group commits fsync the segments instead of the journal.
+    SyncSegments,
     Roll(usize),
     /// Truncates to this percentage of the log.
     Truncate(usize, i64),
@@ -128,6 +130,7 @@ pub(super) fn concurrent_steps() -> impl Strategy<Value = Vec<ConcurrentStep>> {
         1 => partition().prop_map(LogStep::Repeat),
         1 => partition().prop_map(LogStep::Lead),
         3 => Just(LogStep::Sync),
+        1 => Just(LogStep::SyncSegments),
         3 => partition().prop_map(LogStep::Roll),
         4 => delete_prefix(),
         2 => partition().prop_map(LogStep::Delete),
@@ -148,6 +151,7 @@ fn step(weights: Weights) -> impl Strategy<Value = LogStep> {
         (2, partition().prop_map(LogStep::Repeat).boxed()),
         (1, partition().prop_map(LogStep::Lead).boxed()),
         (5, Just(LogStep::Sync).boxed()),
+        (2, Just(LogStep::SyncSegments).boxed()),
         (2, partition().prop_map(LogStep::Roll).boxed()),
         (2 * weights.delete_prefix, delete_prefix().boxed()),
         (weights.truncate, truncate.boxed()),

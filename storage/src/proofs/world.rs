@@ -18,6 +18,7 @@ use super::steps::{LogStep, PARTITIONS, ProducerKind};
 use crate::TransactionVersion;
 use crate::fs::PowerFailure;
 use crate::log::retention::DeleteRecordsError;
+use crate::log::sync_queue::CommitPath;
 use crate::log::transactions::EndTransaction;
 use crate::{
     AppendInfo, CreateLogError, Log, LogConfig, Placement, RequiredAcks, TopicPartition, Truncation,
@@ -112,7 +113,8 @@ impl World {
             }
             LogStep::Repeat(partition) => self.repeat(partition),
             LogStep::Lead(partition) => self.lead(partition),
-            LogStep::Sync => self.sync(),
+            LogStep::Sync => self.sync(CommitPath::Journal),
+            LogStep::SyncSegments => self.sync(CommitPath::Segments),
             // Skip logs that belong to an earlier process.
             LogStep::Roll(at) | LogStep::DeleteRecords(at, _) | LogStep::Retention(at, _)
                 if !self.is_served(at) => {}
@@ -280,9 +282,9 @@ impl World {
     }
 
     /// Runs all queued fsyncs.
-    pub(super) fn sync(&self) {
+    pub(super) fn sync(&self, path: CommitPath) {
         for partition in &self.partitions {
-            partition.log.sync_queue().run_pending();
+            partition.log.sync_queue().run_pending_by(path);
         }
     }
 

@@ -7,6 +7,7 @@ use broker_common::prometheus::exposition::Exposition;
 use controller::image::topics::TopicImage;
 use protocol_codec::BrokerId;
 use storage::fs::DiskSpace;
+use storage::log::sync_queue::CommitTotals;
 use storage::log_manager::MoveStatus;
 
 /// One partition that this broker hosts.
@@ -82,6 +83,24 @@ pub fn disk_space(out: &mut Exposition, dir: &Path, space: DiskSpace) {
     out.gauge("barnabas_log_directory_free_bytes", help, &labels, space.usable as f64);
     let help = "Size of the file system of a log directory in bytes.";
     out.gauge("barnabas_log_directory_total_bytes", help, &labels, space.total as f64);
+}
+
+/// Writes the totals of the group commits of one log directory.
+pub fn group_commits(out: &mut Exposition, path: &Path, totals: CommitTotals) {
+    let path = path.to_string_lossy();
+    let labels = [("logDirectory", &*path)];
+    let help = "Group commits, each of which fsyncs the new records of several partitions.";
+    out.counter("barnabas_log_directory_commits_total", help, &labels, totals.commits);
+    let help = "The time for which group commits waited for the disk.";
+    let seconds = totals.duration.as_secs_f64();
+    out.float_counter("barnabas_log_directory_commit_seconds_total", help, &labels, seconds);
+    let help = "Bytes that were written to the journal as well as to their segments.";
+    out.counter(
+        "barnabas_log_directory_journaled_bytes_total",
+        help,
+        &labels,
+        totals.journaled_bytes,
+    );
 }
 
 /// Writes the progress of moves between log directories.

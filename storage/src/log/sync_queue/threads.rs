@@ -2,9 +2,12 @@
 
 use std::io;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::{PendingSyncs, SyncQueue};
+use parking_lot::MutexGuard;
+
+use super::{CommitReport, PendingSyncs, SyncQueue};
+use crate::log::commit::policy::CommitSample;
 
 /// Delay before retrying a log that another thread was flushing or truncating.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
@@ -56,12 +59,10 @@ impl SyncQueue {
     }
 
     fn commit_until_stopped(&self) {
-        let mut is_busy = false;
+        let mut previous_end = Instant::now();
+        let mut queue = self.shared.queue.lock();
         loop {
-            let mut queue = self.shared.queue.lock();
-            if is_busy && !queue.stopped {
-                self.shared.wake_commit.wait_for(&mut queue, BUSY_RETRY);
-            }
+            let has_delay_expired = self.delay_commit(&mut queue, previous_end);
             while queue.to_commit.is_empty() {
                 if queue.stopped {
                     return;
@@ -69,9 +70,45 @@ impl SyncQueue {
                 self.shared.wake_commit.wait(&mut queue);
             }
             let group = queue.take_commit_group();
+            let requests = std::mem::take(&mut queue.requests);
+            let (path, flush_step) = (queue.policy.path(), queue.policy.flush_step());
             drop(queue);
-            is_busy = self.commit(group, false);
+            let start = Instant::now();
+            let report = self.commit(&group, false, path, flush_step);
+            drop(group);
+            queue = self.shared.queue.lock();
+            let Some(CommitReport { size, end, is_blocked, new_requests }) = report else {
+                continue;
+            };
+            let (gap, duration) = (start - previous_end, end - start);
+            let requests = requests + new_requests;
+            queue.policy.record_commit(CommitSample {
+                size,
+                gap,
+                duration,
+                has_delay_expired,
+                requests,
+            });
+            queue.totals.add(size, duration);
+            previous_end = end;
+            if is_blocked && queue.requests == 0 && !queue.stopped {
+                self.shared.wake_commit.wait_for(&mut queue, BUSY_RETRY);
+            }
         }
+    }
+
+    /// Waits for the requests that the policy expects. Returns whether the timeout has expired without them.
+    fn delay_commit(
+        &self,
+        queue: &mut MutexGuard<'_, PendingSyncs>,
+        previous_end: Instant,
+    ) -> bool {
+        let Some((requests, timeout)) = queue.policy.delay() else { return false };
+        let is_incomplete = |queue: &mut PendingSyncs| queue.requests < requests && !queue.stopped;
+        queue.awaited_requests = requests;
+        self.shared.wake_commit.wait_while_until(queue, is_incomplete, previous_end + timeout);
+        queue.awaited_requests = 0;
+        queue.requests < requests
     }
 
     fn sync_until_stopped(&self) {

@@ -2,9 +2,13 @@
 //!
 //! These tests start no threads. `run_pending` performs the queued fsyncs.
 
+mod flushes;
+mod segments;
+
 use super::*;
 use crate::fs::{Fault, FaultRule, Op, PowerFailure};
 use crate::log::high_watermark::NotDurable;
+use crate::log::sync_queue::CommitPath;
 
 type AckReceiver = mpsc::Receiver<Result<i64, NotDurable>>;
 
@@ -79,24 +83,6 @@ fn growing_journal_stays_usable_after_a_checkpoint() {
 }
 
 #[test]
-fn busy_log_is_flushed_after_each_mib() {
-    let mut machine = machine();
-    machine.config.journal_bytes_max = LogManagerConfig::default().journal_bytes_max;
-    let (manager, _) = machine.start();
-    let log = journaled_logs(&manager, 1).remove(0);
-    let mut flushed_at_mib = Vec::new();
-    while log.size() < 5 << 19 {
-        let before = log.recovery_point();
-        drop(append_acks_all(&log, 200));
-        run(&log);
-        if log.recovery_point() > before {
-            flushed_at_mib.push(log.size() >> 20);
-        }
-    }
-    assert_eq!(flushed_at_mib, [1, 2]);
-}
-
-#[test]
 fn one_fsync_makes_twelve_logs_survive_power_failure() {
     let machine = machine();
     let (manager, _) = machine.start();
@@ -152,7 +138,7 @@ fn large_append_or_roll_bypasses_journal() {
     let (manager, _) = machine.start();
     let logs = journaled_logs(&manager, 2);
     let large = append_acks_all(&logs[0], 12_000);
-    assert!(logs[0].size() > 64 << 10);
+    assert!(logs[0].size() > 128 << 10);
     let small = append_acks_all(&logs[1], 1);
     run(&logs[0]);
     assert!(large.try_recv().unwrap().is_ok() && small.try_recv().unwrap().is_ok());
@@ -410,7 +396,8 @@ fn power_failure_at_any_write_or_fsync_loses_no_ack() {
                     appended.ok().map(|appended| when_durable(log, appended.last_offset.0 + 1))
                 };
                 let acks: Vec<_> = logs.iter().map(try_append).collect();
-                run(&logs[0]);
+                let path = if round % 5 == 3 { CommitPath::Segments } else { CommitPath::Journal };
+                logs[0].sync_queue().run_pending_by(path);
                 for (acked, ack) in acked.iter_mut().zip(acks) {
                     if let Some(Ok(Ok(end))) = ack.map(|ack| ack.try_recv()) {
                         *acked = end;

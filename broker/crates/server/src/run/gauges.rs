@@ -127,13 +127,16 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
     totals.corrupt_files = broker.log_manager().corrupt_files();
 }
 
-/// Writes the metrics of reassignments, tiered storage, delayed delivery, moves between log directories and truncations.
+/// Writes the metrics of reassignments, tiered storage, delayed delivery, group commits, directory moves and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     broker.replicas().throttles().collect(&broker.config().replication, out);
     if let Some(tier) = broker.tier() {
         broker_metrics::tier::collect(tier, out);
     }
     broker_metrics::schedule::collect(broker.scheduler(), broker.clock().estimate_ms(), out);
+    for (dir, totals) in broker.log_manager().commit_totals() {
+        kafka::group_commits(out, dir.path(), totals);
+    }
     kafka::directory_moves(out, broker.log_manager().move_status());
     kafka::incomplete_partitions(out, broker.replicas().context().start_checks.incomplete_count());
     kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());

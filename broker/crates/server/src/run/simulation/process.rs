@@ -21,6 +21,7 @@ use controller::manual::ManualPublisher;
 use controller::state::features::{deliver_feature, tier_feature};
 use controller::{ControllerHandle, MetadataDelta, MetadataImage};
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
+use storage::log::sync_queue::CommitPath;
 use storage::{
     LockedDirs, Log, LogConfig, LogManager, LogManagerConfig, MetadataLocation, RecoveryReport,
     TopicPartition,
@@ -409,7 +410,8 @@ impl World {
             let is_slow = self.network.is_faulty.get() && self.one_in(10);
             sleep(self.up_to(if is_slow { 1_500 } else { 20 })).await;
             if let Some(log) = process.logs.logs().first() {
-                log.sync_queue().run_pending();
+                let path = if self.one_in(3) { CommitPath::Segments } else { CommitPath::Journal };
+                log.sync_queue().run_pending_by(path);
             }
             self.after_step(&process);
         }

@@ -1,0 +1,89 @@
+//! Tests the pace at which journaled logs are flushed.
+
+use super::*;
+
+/// Appends `records` to each of the `busy` logs in turn, until they hold `mebibytes`. Returns the number of flushes after
+/// each commit.
+fn load(machine: &Machine, busy: &[Arc<Log>], records: usize, mebibytes: usize) -> Vec<usize> {
+    let batch = batch(records);
+    let commit = |log: &Arc<Log>| {
+        let before = syncs(machine);
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
+        let ack = when_durable(log, log.log_end_offset().0);
+        run(log);
+        assert!(ack.try_recv().unwrap().is_ok());
+        syncs(machine) - before - 1
+    };
+    busy.iter().cycle().take((mebibytes << 20) / batch.size()).map(commit).collect()
+}
+
+fn machine_with_journal(mebibytes: u64) -> Machine {
+    let mut machine = machine();
+    machine.config.journal_bytes_max = Some(mebibytes << 20);
+    machine
+}
+
+#[test]
+fn one_log_is_flushed_for_each_mib_in_the_journal() {
+    for count in [1, 12] {
+        let machine = machine_with_journal(64);
+        let (manager, _) = machine.start();
+        let logs = journaled_logs(&manager, count);
+        let flushes = load(&machine, &logs, 5000, 14);
+        assert_eq!(flushes.iter().max(), Some(&1));
+        assert!((12..=15).contains(&flushes.iter().sum::<usize>()), "{flushes:?}");
+        assert!(logs.iter().all(|log| log.recovery_point() > Offset(1)));
+    }
+}
+
+#[test]
+fn logs_share_a_step_if_the_journal_is_too_small_for_them() {
+    let machine = machine_with_journal(12);
+    let (manager, _) = machine.start();
+    let logs = journaled_logs(&manager, 40);
+    let flushes = load(&machine, &logs, 3000, 24);
+    assert!(flushes.iter().all(|count| *count <= 12), "{flushes:?}");
+    assert!(flushes.iter().sum::<usize>() <= 4 * 40, "a lap has about 8 MiB: {flushes:?}");
+}
+
+#[test]
+fn a_busy_log_does_not_wait_for_the_turns_of_quiet_logs() {
+    let machine = machine_with_journal(64);
+    let (manager, _) = machine.start();
+    let logs = journaled_logs(&manager, 20);
+    logs[1..].iter().for_each(|log| drop(append_acks_all(log, 1)));
+    run(&logs[0]);
+    load(&machine, &logs[..1], 5000, 4);
+    assert!(logs[0].recovery_point() > Offset(1));
+    assert_eq!(logs[19].recovery_point(), Offset(1));
+}
+
+#[test]
+fn quiet_logs_are_flushed_over_several_ticks() {
+    let machine = machine_with_journal(64);
+    let (manager, _) = machine.start();
+    let logs = journaled_logs(&manager, 80);
+    logs.iter().for_each(|log| drop(append_acks_all(log, 1)));
+    run(&logs[0]);
+    let flushed = [0_i64, 60_000, 61_000, 62_000].map(|now_ms| {
+        manager.tick(now_ms);
+        logs.iter().filter(|log| log.recovery_point() == Offset(2)).count()
+    });
+    assert_eq!(flushed, [0, 32, 64, 80]);
+}
+
+#[test]
+fn a_journal_beyond_a_reduced_capacity_is_replayed_and_reused() {
+    let mut machine = machine_with_journal(8);
+    for capacity in [1 << 20, 64 << 10] {
+        let (manager, _) = machine.start();
+        let logs: Vec<_> = (0..4).map(|number| log_of(&manager, number)).collect();
+        load(&machine, &logs, 5000, 9);
+        let end = logs[3].log_end_offset();
+        machine.crash(manager);
+        machine.config.journal_bytes_max = Some(capacity);
+        let (manager, _) = machine.start();
+        assert_eq!(log_of(&manager, 3).log_end_offset(), end);
+        machine.crash(manager);
+    }
+}
