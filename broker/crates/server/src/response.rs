@@ -221,7 +221,7 @@ impl Response {
                 ));
             }
             for region in slot {
-                output.push_region(region.clone())?;
+                output.push_region(region.clone());
             }
         }
         output.push(buf.freeze());

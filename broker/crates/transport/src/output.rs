@@ -1,10 +1,11 @@
 //! The ordered queue of unsent response data, in memory and in files.
 //!
-//! Data in memory is sent with one vectored write. A large file region is sent with `sendfile`, and a small one is
-//! copied into the write buffer. With TLS, everything is copied into full TLS records instead. [`Output::try_write`]
-//! selects the method. In each case, data that is not in the page cache is read in a long call (see
-//! [`storage::fs::watch`]), which does not block the worker's other tasks.
+//! Data in memory is sent with one vectored write, and a large file region with `sendfile`. Consecutive small regions
+//! and their headers are gathered in a buffer of the thread and sent together. With TLS, everything is copied into full
+//! TLS records instead. [`Output::try_write`] selects the method. In each case, data that is not in the page cache is
+//! read in a long call (see [`storage::fs::watch`]), which does not block the worker's other tasks.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::os::fd::AsFd as _;
@@ -39,15 +40,19 @@ const READ_STEP_BYTES: usize = 128 << 10;
 /// The maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
 
-/// The limit for copied but unsent region bytes. Beyond it, small regions stay in their files too, because one response
-/// can have thousands of them and a slow reader would keep them all in memory.
-const READ_BYTES_MAX: usize = 256 << 10;
+/// The limit for the bytes that are gathered for one write. A slow reader keeps at most this many of them in memory.
+const GATHERED_BYTES_MAX: usize = 256 << 10;
 
 /// This many unsent bytes are not charged to the budget, so that ordinary responses are sent even if it is exhausted.
 const UNCHARGED_BYTES_MAX: usize = 64 << 10;
 
 /// The initial capacity of the coalescing buffer.
 const TAIL_BYTES: usize = 4 << 10;
+
+thread_local! {
+    /// The buffer of [`Output::send_gathered`].
+    static GATHERED: RefCell<Vec<u8>> = RefCell::new(vec![0; GATHERED_BYTES_MAX]);
+}
 
 /// The unsent data of one connection.
 #[derive(Debug, Default)]
@@ -57,8 +62,6 @@ pub struct Output {
     bytes: usize,
     /// Encrypted bytes that are buffered in the transport.
     encrypted: usize,
-    /// The region bytes copied since the queue was last empty.
-    read_bytes: usize,
     /// The number of bytes at the start of the first piece that are known to be in the page cache.
     prefetched: usize,
     /// Response bytes that are not charged to the budget yet.
@@ -148,24 +151,12 @@ impl Output {
         }
     }
 
-    /// Appends a file region.
-    ///
-    /// # Errors
-    /// The read fails. The response is then incomplete, so the connection must be closed.
-    pub fn push_region(&mut self, region: FileRegion) -> io::Result<()> {
-        if region.len == 0 {
-            return Ok(());
-        }
-        self.bytes += region.len;
-        if region.len <= READ_REGION_BYTES_MAX && self.read_bytes < READ_BYTES_MAX {
-            self.read_bytes += region.len;
-            let start = self.tail.len();
-            self.tail.resize(start + region.len, 0);
-            fs::read_exact_at(&*region.file, &mut self.tail[start..], region.position)
-        } else {
+    /// Appends a file region, which is read when it is written.
+    pub fn push_region(&mut self, region: FileRegion) {
+        if region.len > 0 {
+            self.bytes += region.len;
             self.close_tail();
             self.pieces.push_back(Piece::Region(region));
-            Ok(())
         }
     }
 
@@ -237,7 +228,6 @@ impl Output {
     }
 
     fn all_written(&mut self) {
-        self.read_bytes = 0;
         self.uncharged = 0;
         self.reservations.clear();
         self.charges.clear();
@@ -248,6 +238,16 @@ impl Output {
     fn try_send(&mut self, stream: &TcpStream) -> io::Result<WriteStatus> {
         let mut file_bytes = 0;
         loop {
+            if let Some(len) = self.bytes_to_gather() {
+                if file_bytes >= SENDFILE_BYTES_MAX {
+                    return Ok(WriteStatus::Yield);
+                }
+                if self.send_gathered(stream, len)? == 0 {
+                    return Ok(WriteStatus::Full);
+                }
+                file_bytes += len;
+                continue;
+            }
             let written = match self.pieces.front() {
                 None => {
                     self.all_written();
@@ -275,6 +275,39 @@ impl Output {
         }
     }
 
+    /// Returns the size of the small pieces at the front that fit into one write, or `None` if none is a file region.
+    fn bytes_to_gather(&self) -> Option<usize> {
+        let (mut len, mut has_region) = (0, false);
+        for piece in &self.pieces {
+            if piece.bytes() > READ_REGION_BYTES_MAX || len + piece.bytes() > GATHERED_BYTES_MAX {
+                break;
+            }
+            len += piece.bytes();
+            has_region |= matches!(piece, Piece::Region(_));
+        }
+        // A range that `sendfile` has begun is also completed by it.
+        (has_region && self.prefetched == 0).then_some(len)
+    }
+
+    /// Sends the next `len` bytes with one system call, and returns how many the socket has accepted. The rest stays
+    /// in memory, so no file is read twice.
+    fn send_gathered(&mut self, stream: &TcpStream, len: usize) -> io::Result<usize> {
+        GATHERED.with_borrow_mut(|buffer| {
+            let buffer = &mut buffer[..len];
+            self.fill(buffer)?;
+            let sent = match send_memory(stream, &[IoSlice::new(buffer)], !self.pieces.is_empty()) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
+                sent => sent?,
+            };
+            if sent < len {
+                self.bytes += len - sent;
+                self.pieces.push_front(Piece::Memory(Bytes::copy_from_slice(&buffer[sent..])));
+            }
+            Ok(sent)
+        })
+    }
+
     fn try_write_memory(&self, stream: &TcpStream) -> io::Result<usize> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
@@ -283,14 +316,7 @@ impl Output {
             *slice = IoSlice::new(bytes);
             count += 1;
         }
-        match &slices[..count] {
-            // A header shares its TCP segment with the records that follow, which saves the client a wakeup.
-            parts if count < self.pieces.len() => {
-                stream.try_io(Interest::WRITABLE, || platform::send_more(stream.as_fd(), parts))
-            }
-            [one] => stream.try_write(one),
-            several => stream.try_write_vectored(several),
-        }
+        send_memory(stream, &slices[..count], count < self.pieces.len())
     }
 
     fn advance(&mut self, mut written: usize) {
@@ -342,6 +368,18 @@ pub enum WriteStatus {
     Yield,
 }
 
+/// Writes `parts` with one system call. `has_more` is whether another write follows at once.
+fn send_memory(stream: &TcpStream, parts: &[IoSlice<'_>], has_more: bool) -> io::Result<usize> {
+    match parts {
+        // A header shares its TCP segment with the records that follow, which saves the client a wakeup.
+        _ if has_more => {
+            stream.try_io(Interest::WRITABLE, || platform::send_more(stream.as_fd(), parts))
+        }
+        [one] => stream.try_write(one),
+        several => stream.try_write_vectored(several),
+    }
+}
+
 /// Sends the start of `region`, and updates `prefetched`, the number of its leading bytes that are known to be cached.
 fn send_region(
     stream: &TcpStream,
@@ -385,17 +423,24 @@ mod tests {
     use std::sync::Arc;
     use storage::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs};
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
+
+    /// Returns the receiving and the sending end of a connection. The send buffer is small, so many writes are partial.
+    async fn connect() -> (TcpStream, Transport) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_send_buffer_size(100 << 10).unwrap();
+        let sender = socket.connect(listener.local_addr().unwrap()).await.unwrap();
+        sender.set_nodelay(true).unwrap();
+        (listener.accept().await.unwrap().0, Transport::Plain(sender))
+    }
 
     /// Sends a small, a large, a small and a large region, each after bytes from memory.
     async fn check(fs: &dyn Fs, path: &Path) {
         let content: Vec<u8> = (0..2_000_000_u32).map(|i| (i % 253) as u8).collect();
         let file = fs.open(path, OpenMode::Create).unwrap();
         fs::write_all_at(&*file, &mut [IoSlice::new(&content)], 0).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let client = TcpStream::connect(listener.local_addr().unwrap());
-        let (client, server) = tokio::join!(client, listener.accept());
-        let (mut client, mut server) = (client.unwrap(), Transport::Plain(server.unwrap().0));
+        let (mut client, mut server) = connect().await;
 
         let mut output = Output::default();
         let mut expected = Vec::new();
@@ -406,7 +451,7 @@ mod tests {
             output.push(Bytes::from(memory));
             expected.extend_from_slice(&content[position..position + len]);
             let region = FileRegion { file: file.clone(), position: position as u64, len };
-            output.push_region(region).unwrap();
+            output.push_region(region);
         }
         assert_eq!(output.bytes(), expected.len());
         let mut received = vec![0; expected.len()];
@@ -440,19 +485,43 @@ mod tests {
         assert_eq!((cold.count(Op::CacheLookup), cold.count(Op::Read)), (5, 2 + 16));
     }
 
-    #[test]
-    fn many_small_regions_are_not_all_kept_in_memory() {
+    #[tokio::test]
+    async fn each_small_region_of_a_large_response_takes_one_read_and_no_sendfile() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), FaultyFs::new(Arc::new(RealFs)));
+        let content: Vec<u8> = (0..1_600_000_u32).map(|i| (i % 253) as u8).collect();
+        let file = files.open(&dir.path().join("log"), OpenMode::Create).unwrap();
+        fs::write_all_at(&*file, &mut [IoSlice::new(&content)], 0).unwrap();
+        let mut output = Output::default();
+        for start in (0..content.len()).step_by(16_000) {
+            output.push(Bytes::copy_from_slice(&content[start..start + 40]));
+            let position = start as u64 + 40;
+            output.push_region(FileRegion { file: file.clone(), position, len: 15_960 });
+        }
+        assert_eq!(output.bytes_to_gather(), Some(16 * 16_000 + 40));
+        let ((mut client, mut server), mut received) = (connect().await, vec![0; content.len()]);
+        tokio::try_join!(output.write_all(&mut server), client.read_exact(&mut received)).unwrap();
+        assert!(received == content && output.is_empty());
+        // A cache lookup precedes each `sendfile`.
+        assert_eq!((files.count(Op::CacheLookup), files.count(Op::Read)), (0, 100));
+    }
+
+    #[tokio::test]
+    async fn many_small_regions_are_not_all_kept_in_memory() {
         let dir = tempfile::tempdir().unwrap();
         let file = RealFs.open(&dir.path().join("log"), OpenMode::Create).unwrap();
         fs::write_all_at(&*file, &mut [IoSlice::new(&[1; 1000])], 0).unwrap();
         let mut output = Output::default();
         for _ in 0..5000 {
             let region = FileRegion { file: file.clone(), position: 0, len: 1000 };
-            output.push_region(region).unwrap();
+            output.push_region(region);
         }
         assert_eq!(output.bytes(), 5_000_000);
+        let (_client, mut server) = connect().await;
+        for _ in 0..100 {
+            assert_ne!(output.try_write(&mut server).unwrap(), WriteStatus::All);
+        }
         let in_memory: usize = output.pieces.iter().map(Piece::memory_bytes).sum();
-        assert!(in_memory + output.tail.len() <= READ_BYTES_MAX + READ_REGION_BYTES_MAX);
+        assert!(in_memory + output.tail.len() <= GATHERED_BYTES_MAX);
     }
 
     #[test]
@@ -485,6 +554,8 @@ mod tests {
         let file = RealFs.open(&dir.path().join("log"), OpenMode::Create).unwrap();
         let mut output = Output::default();
         let region = FileRegion { file, position: 0, len: 10 };
-        assert!(output.push_region(region).is_err());
+        output.push_region(region);
+        let (_client, mut server) = connect().await;
+        assert_eq!(output.try_write(&mut server).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 }
