@@ -1,7 +1,8 @@
-//! Delays the wakeups of commit callbacks until all logs of one commit have run their callbacks.
+//! Delays the wakeups of requests until all logs of one commit or one group of appends have changed.
 //!
 //! The pipelined requests of a connection wait for different logs. If the first callback woke the connection, it would
-//! send that response alone, and each of the others would need its own system call too.
+//! send that response alone, and each of the others would need its own system call too. Likewise, a fetch that the
+//! first append woke would need another round trip for the other partitions.
 
 use std::cell::RefCell;
 use std::task::Waker;

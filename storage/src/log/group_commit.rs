@@ -39,10 +39,10 @@ impl GroupCommitScope {
     }
 }
 
-/// Runs `appends` in a [`GroupCommitScope`].
+/// Runs `appends` in a [`GroupCommitScope`]. Waiting fetches are woken afterwards, so one response has all the records.
 pub fn with_group_commit<T>(appends: impl FnOnce() -> T) -> T {
     let _scope = GroupCommitScope::enter();
-    appends()
+    super::deferred_wakes::with_deferred_wakes(appends)
 }
 
 /// Defers the fsync of `log` if this thread is in a [`GroupCommitScope`]. Returns whether it did.

@@ -4,8 +4,10 @@
 //! on both sides ensure this: an append publishes the log end offset and then checks for waiters, and a fetch registers
 //! and then reads the log end offset.
 
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 use std::sync::{Arc, Weak};
+use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -46,20 +48,43 @@ pub(crate) enum OffsetKind {
 /// The slots of a fetch session whose partitions have changed.
 #[derive(Debug, Default)]
 pub(crate) struct ChangedPartitions {
-    slots: Mutex<Vec<u32>>,
-    pushed: Notify,
+    state: Mutex<Changes>,
+}
+
+#[derive(Debug, Default)]
+struct Changes {
+    slots: Vec<u32>,
+    /// The waiting fetch. A session has at most one.
+    waker: Option<Waker>,
 }
 
 impl ChangedPartitions {
     /// Removes and returns the changed slots.
     pub(crate) fn take(&self) -> Vec<u32> {
-        std::mem::take(&mut *self.slots.lock())
+        std::mem::take(&mut *self.state.lock()).slots
     }
 
     /// Waits until at least one slot has changed.
     pub(crate) async fn wait(&self) {
-        while self.slots.lock().is_empty() {
-            self.pushed.notified().await;
+        poll_fn(|cx| {
+            let mut state = self.state.lock();
+            if !state.slots.is_empty() {
+                return Poll::Ready(());
+            }
+            state.waker = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Records the change at once. Only the wakeup may be deferred, so a new fetch never misses the change.
+    fn push(&self, slot: u32) {
+        let mut state = self.state.lock();
+        state.slots.push(slot);
+        // The waker stays registered, so a thread that blocks before its deferred wakeup delays no other partition.
+        if let Some(waker) = state.waker.clone() {
+            drop(state);
+            storage::wake_or_defer(waker);
         }
     }
 }
@@ -138,8 +163,7 @@ impl Waiter {
                     return self.is_waiting();
                 }
                 if let Some(changes) = changes.upgrade() {
-                    changes.slots.lock().push(*slot);
-                    changes.pushed.notify_one();
+                    changes.push(*slot);
                 }
                 false
             }
@@ -149,6 +173,9 @@ impl Waiter {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Wake};
+
     use super::*;
 
     #[tokio::test]
@@ -191,6 +218,26 @@ mod tests {
         waiters.watch(&changes, 8, OffsetKind::LogEnd);
         waiters.unwatch(&changes);
         assert_eq!(waiters.count.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_deferred_wakeup_neither_hides_its_change_nor_delays_other_threads() {
+        struct WakeCounter(AtomicUsize);
+        impl Wake for WakeCounter {
+            fn wake(self: Arc<Self>) {
+                self.0.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        let (changes, wakes) = (ChangedPartitions::default(), Arc::new(WakeCounter(0.into())));
+        let (waker, fetch) = (Waker::from(wakes.clone()), pin!(changes.wait()));
+        assert!(fetch.poll(&mut Context::from_waker(&waker)).is_pending());
+        storage::with_deferred_wakes(|| {
+            changes.push(1);
+            assert_eq!(wakes.0.load(Ordering::Relaxed), 0);
+            std::thread::scope(|scope| _ = scope.spawn(|| changes.push(2)));
+            assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
+            assert_eq!(changes.take(), [1, 2]);
+        });
     }
 
     #[test]

@@ -1,5 +1,9 @@
 //! Tests of a real leader over the network, with the test acting as its follower.
 
+use std::pin::pin;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Wake, Waker};
+
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use controller::command::{
@@ -12,6 +16,7 @@ use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
+use super::purgatory::{ChangedPartitions, OffsetKind};
 use crate::run::testing::TestNode;
 
 const FOLLOWER: BrokerId = BrokerId(7);
@@ -332,5 +337,38 @@ async fn new_leader_withholds_the_latest_offset_until_it_is_committed() {
     for isolation_level in [0, 1] {
         assert_eq!(latest(5, isolation_level).await, (ErrorCode::None, 1));
     }
+    fixture.node.stop().await;
+}
+
+/// Reports the log end offset at each wakeup.
+struct EndOffsetProbe(Arc<storage::Log>, mpsc::Sender<i64>);
+
+impl Wake for EndOffsetProbe {
+    fn wake(self: Arc<Self>) {
+        self.1.send(self.0.log_end_offset().0).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_produce_request_wakes_a_fetch_only_after_its_last_batch() {
+    let fixture = Fixture::new(&[]).await;
+    let partition = fixture.node.broker().replicas().partition("t", 0).unwrap();
+    let (changes, (sender, wakeups)) = (Arc::<ChangedPartitions>::default(), mpsc::channel());
+    partition.purgatory().watch(&changes, 0, OffsetKind::LogEnd);
+    let waker = Waker::from(Arc::new(EndOffsetProbe(partition.log().unwrap().clone(), sender)));
+    let mut fetch = pin!(changes.wait());
+    assert!(fetch.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+
+    let mut batch = BatchBuilder::new();
+    batch.append(0, None, Some(b"value"), &[]).unwrap();
+    let records = Some(batch.build().unwrap().into());
+    let topic = produce::TopicProduceData {
+        topic_id: fixture.topic_id,
+        partition_data: vec![produce::PartitionProduceData { index: 0, records }; 3],
+        ..Default::default()
+    };
+    let request = produce::Request { acks: 1, topic_data: vec![topic], ..Default::default() };
+    fixture.client().call(13, &request).await.unwrap();
+    assert_eq!(wakeups.try_iter().collect::<Vec<_>>(), [3]);
     fixture.node.stop().await;
 }
