@@ -50,7 +50,8 @@ impl FlushSchedule {
         if self.unscheduled_bytes < step && !ring.is_nearly_full() {
             return Vec::new();
         }
-        let lap_max = ring.capacity() / 3 * 2;
+        // The live frames also include the step that is being flushed, and the next one.
+        let lap_max = (ring.capacity() / 3 * 2).saturating_sub(2 * step);
         let share = (lap_max / dirty.len().max(1) as u64).clamp(1, step);
         let mut count = (self.unscheduled_bytes / share) as usize;
         self.unscheduled_bytes %= share;

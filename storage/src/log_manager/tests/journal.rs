@@ -79,7 +79,8 @@ fn growing_journal_stays_usable_after_a_checkpoint() {
         run(&logs[0]);
         syncs_per_commit.push(syncs(&machine) - before);
     }
-    assert_eq!(syncs_per_commit.iter().position(|syncs| *syncs != 1), None);
+    syncs_per_commit.retain(|syncs| *syncs != 1);
+    assert_eq!(syncs_per_commit, [2, 2], "each MiB of frames adds one flush");
 }
 
 #[test]

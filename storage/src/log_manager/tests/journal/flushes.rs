@@ -43,7 +43,7 @@ fn logs_share_a_step_if_the_journal_is_too_small_for_them() {
     let logs = journaled_logs(&manager, 40);
     let flushes = load(&machine, &logs, 3000, 24);
     assert!(flushes.iter().all(|count| *count <= 12), "{flushes:?}");
-    assert!(flushes.iter().sum::<usize>() <= 4 * 40, "a lap has about 8 MiB: {flushes:?}");
+    assert!(flushes.iter().sum::<usize>() <= 5 * 40, "a lap has about 6 MiB: {flushes:?}");
 }
 
 #[test]
