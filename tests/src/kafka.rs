@@ -33,9 +33,9 @@ appender.out.type=Console\nappender.out.name=out\nappender.out.layout.type=Patte
 appender.out.layout.pattern=%d %p %m%n\n";
 
 /// A wrapper script that kills the broker when its standard input closes, however the test ends. A line of input stops
-/// the broker cleanly.
+/// the broker cleanly. The script must survive Ctrl-C, because a background process ignores it.
 const GUARD: &str =
-    r#""$@" & pid=$!; if read -r _; then kill $pid; else kill -9 $pid; fi; wait $pid"#;
+    r#"trap '' INT; "$@" & pid=$!; if read -r _; then kill $pid; else kill -9 $pid; fi; wait $pid"#;
 
 /// Disables ELR, which Barnabas does not finalize yet. With ELR, Kafka moves `min.insync.replicas` to the cluster
 /// level.
