@@ -22,9 +22,11 @@ const SEGMENT_BYTES_MIN: f64 = 24_576.0;
 pub(super) const SEGMENTS_MAX: usize = 64;
 /// The segments win a near tie, because they leave bandwidth for reads and wear the disk less.
 const SEGMENTS_DISCOUNT: f64 = 0.8;
-/// The delay wins a near tie, because fewer commits need less CPU time and fewer disk operations.
-const DELAY_DISCOUNT: f64 = 0.85;
-/// Producers at a fixed rate reach the same throughput with a delay, but a higher latency. They let the delay expire.
+/// The weights of the time without a delay. At equal throughput, the delay wins only if the disk is otherwise busy for two
+/// thirds of the time. It then saves fsyncs that matter, and else only adds latency.
+const BUSY_WEIGHT: f64 = 1.25;
+const IDLE_WEIGHT: f64 = 0.5;
+/// Producers that do not wait for responses keep sending during a commit, so the delay grows until it expires.
 const EXPIRY_PENALTY: f64 = 3.0;
 /// The delay lasts at most as long as this many commits, and at most [`DELAY_MAX`].
 const DELAY_COMMITS: f64 = 4.0;
@@ -126,12 +128,13 @@ impl CommitPolicy {
         // Each choice changes the cost of the other, so only one is on trial at a time.
         let measures_path = self.has_choice() && path == self.path() && !self.delay.is_trial();
         if !(measures_path && self.segments.is_trial()) {
-            let weight = match (self.delay.is_on(), sample.has_delay_expired) {
-                (false, _) => 1.0,
-                (true, false) => DELAY_DISCOUNT,
-                (true, true) => EXPIRY_PENALTY,
+            let gap = sample.gap.as_secs_f64();
+            let cost = match (self.delay.is_on(), sample.has_delay_expired) {
+                (false, _) => IDLE_WEIGHT * gap + BUSY_WEIGHT * seconds,
+                (true, false) => gap + seconds,
+                (true, true) => EXPIRY_PENALTY * (gap + seconds),
             };
-            self.delay.record(weight * (sample.gap.as_secs_f64() + seconds), bytes);
+            self.delay.record(cost, bytes);
         }
         if measures_path && !self.delay.is_trial() {
             // The limit keeps one stalled flush from ruling the journal out.

@@ -89,6 +89,25 @@ fn commits_are_delayed_only_while_that_raises_the_throughput() {
     assert!(overlapping < 5, "{overlapping} %");
 }
 
+/// A delay that waits for two periodic requests never expires, and costs no throughput.
+#[test]
+fn a_mostly_idle_disk_ends_the_delay() {
+    let mut policy = CommitPolicy::default();
+    run(&mut policy, CLOUD);
+    let commits = (0..10_000).map(|_| {
+        let periods = if policy.delay.is_on() { 2 } else { 1 };
+        policy.record_commit(CommitSample {
+            size: CommitSize { bytes: 30_000 * periods, logs: 12, ..CommitSize::default() },
+            gap: Duration::from_millis(5 * periods - 2),
+            duration: Duration::from_millis(2),
+            has_delay_expired: false,
+            requests: 12 * periods as usize,
+        });
+        periods
+    });
+    assert!(commits.skip(5000).filter(|periods| *periods == 2).count() < 250);
+}
+
 #[test]
 fn a_single_request_is_never_delayed() {
     let mut policy = CommitPolicy::default();
