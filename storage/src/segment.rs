@@ -34,7 +34,7 @@ use thiserror::Error;
 
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::watch::{Latency, run_blocking};
-use crate::fs::{File, Fs, OpenMode, ensure_len, write_all_at};
+use crate::fs::{File, Fs, OpenMode, WriteBack, ensure_len, write_all_at};
 use crate::lazy_box::LazyBox;
 use aborted::TxnIndexState;
 use indexes::Indexes;
@@ -277,6 +277,11 @@ impl Segment {
     /// See [`File::write_back_step`]. A closed file has no dirty pages.
     pub(crate) fn write_back_step(&self) -> io::Result<bool> {
         self.log.write_back_step()
+    }
+
+    /// Calls [`File::write_back_range`] for the whole file.
+    pub(crate) fn write_back(&self, mode: WriteBack) -> io::Result<()> {
+        self.log.write_back(self.size(), mode)
     }
 
     /// Fsyncs the whole file, including bytes that an earlier process wrote.

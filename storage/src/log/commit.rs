@@ -98,7 +98,7 @@ pub(super) fn commit<'a>(
     if direct.is_empty() {
         return group.write_frame(journal, parts).map(|()| group);
     }
-    let syncs = SegmentSyncs::new(direct.iter().map(|part| (part.log, &part.active)));
+    let syncs = SegmentSyncs::prepare(direct.iter().map(|part| (part.log, &part.active)));
     share(&syncs, direct.len() - usize::from(parts.is_empty()));
     let written = group.write_frame(journal, parts);
     let are_synced = syncs.finish();

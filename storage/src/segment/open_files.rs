@@ -32,8 +32,8 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
 use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
-use crate::fs::File;
 use crate::fs::watch::IoWatch;
+use crate::fs::{File, WriteBack};
 use clock::ClockRing;
 
 /// Maximum number of files that the CLOCK hand examines in a first attempt to evict one.
@@ -271,6 +271,11 @@ impl Handle {
     pub(crate) fn write_back_step(&self) -> io::Result<bool> {
         let open = self.slot.get().and_then(|slot| slot.open.load_full());
         open.map_or(Ok(false), |open| open.file.write_back_step())
+    }
+
+    /// Calls [`File::write_back_range`] for the first `bytes` of the file.
+    pub(crate) fn write_back(&self, bytes: u64, mode: WriteBack) -> io::Result<()> {
+        self.get().map_or(Ok(()), |open| open.file.write_back_range(0, bytes, mode).map(drop))
     }
 
     /// Closes the file without an fsync, because its data is no longer needed.

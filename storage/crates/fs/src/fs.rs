@@ -27,6 +27,7 @@ pub mod watch;
 mod watched;
 mod window;
 
+pub use crate::platform::WriteBack;
 pub use faulty::{Fault, FaultRule, FaultyFs, Op};
 pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
 pub use real::RealFs;
@@ -132,7 +133,12 @@ pub trait File: Debug + Send + Sync + 'static {
     fn sync_data(&self) -> io::Result<()>;
     /// Writes the dirty pages of a range to the disk without making them durable, and returns the time that this took.
     /// Returns `None` if that is not supported. An error counts as a failed fsync, which would not report it again.
-    fn write_back_range(&self, _position: u64, _bytes: u64) -> io::Result<Option<Duration>> {
+    fn write_back_range(
+        &self,
+        _position: u64,
+        _bytes: u64,
+        _mode: WriteBack,
+    ) -> io::Result<Option<Duration>> {
         Ok(None)
     }
     /// Waits until the disk has nearly caught up with the writes, if the file is in a log directory. A background task

@@ -13,6 +13,16 @@ use std::sync::LazyLock;
 /// macOS rejects a soft limit above `OPEN_MAX`, even if the hard limit is unlimited (`man 2 setrlimit`).
 const PORTABLE_OPEN_FILES_MAX: u64 = 10_240;
 
+/// What a writeback does with the pages of its range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteBack {
+    /// Starts writing the dirty pages.
+    Start,
+    /// Waits for the writes that have started.
+    Wait,
+    StartAndWait,
+}
+
 /// Returns whether the portable paths are in use. File names may then be case-insensitive, as on APFS.
 #[must_use]
 pub fn is_portable() -> bool {
@@ -147,10 +157,15 @@ pub(crate) fn sync_file_system(path: &Path) -> io::Result<()> {
     linux_or!(Ok(rustix::fs::syncfs(File::open(path)?)?), unsupported())
 }
 
-/// Writes the dirty pages in a range of `file`, and waits for them. Fails with `Unsupported` if [`is_portable`].
+/// Writes the dirty pages in a range of `file`, or waits for them. Fails with `Unsupported` if [`is_portable`].
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-pub(crate) fn write_back_range(file: &File, position: u64, bytes: u64) -> io::Result<()> {
-    linux_or!(linux::write_back_range(file, position, bytes), unsupported())
+pub(crate) fn write_back_range(
+    file: &File,
+    position: u64,
+    bytes: u64,
+    mode: WriteBack,
+) -> io::Result<()> {
+    linux_or!(linux::write_back_range(file, position, bytes, mode), unsupported())
 }
 
 /// Returns the boot ID, and an ID that changes whenever the file system of `dir` is mounted again. Fails with
@@ -184,6 +199,8 @@ mod linux {
     use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, statfs, statx};
     use rustix::io::{ReadWriteFlags, preadv2};
     use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+
+    use super::WriteBack;
 
     /// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
     const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
@@ -228,15 +245,24 @@ mod linux {
     }
 
     #[expect(unsafe_code, reason = "rustix does not support this system call")]
-    pub(super) fn write_back_range(file: &File, position: u64, bytes: u64) -> io::Result<()> {
-        // SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE and SYNC_FILE_RANGE_WAIT_AFTER (`linux/fs.h`).
-        const WRITE_AND_WAIT: c_uint = 7;
+    pub(super) fn write_back_range(
+        file: &File,
+        position: u64,
+        bytes: u64,
+        mode: WriteBack,
+    ) -> io::Result<()> {
         unsafe extern "C" {
             fn sync_file_range(file: c_int, position: i64, bytes: i64, flags: c_uint) -> c_int;
         }
+        // The bits are SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE and SYNC_FILE_RANGE_WAIT_AFTER (`linux/fs.h`).
+        let flags = match mode {
+            WriteBack::Wait => 1,
+            WriteBack::Start => 2,
+            WriteBack::StartAndWait => 7,
+        };
         let (position, bytes) = (position.cast_signed(), bytes.cast_signed());
         // SAFETY: The file is open, and the call takes no pointers.
-        let result = unsafe { sync_file_range(file.as_raw_fd(), position, bytes, WRITE_AND_WAIT) };
+        let result = unsafe { sync_file_range(file.as_raw_fd(), position, bytes, flags) };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 

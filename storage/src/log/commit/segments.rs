@@ -3,10 +3,12 @@
 //! The committing thread takes whatever the other threads have not started. It never waits for a free thread, because
 //! all of them may be waiting for the locks that it holds.
 
+use std::io;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::fs::WriteBack;
 use crate::isolate::isolated;
 use crate::log::Log;
 use crate::segment::Segment;
@@ -26,11 +28,23 @@ struct SyncProgress {
 }
 
 impl SegmentSyncs {
-    pub(super) fn new<'a>(
+    /// Writes the records of the segments to the disk, and returns the fsyncs that make them durable.
+    ///
+    /// Otherwise, the first fsync to finish its data would commit the file system's journal alone, and the others would
+    /// wait for a second commit. With 12 segments on a cloud volume, that took 18 instead of 12 ms.
+    pub(super) fn prepare<'a>(
         segments: impl Iterator<Item = (&'a Arc<Log>, &'a Arc<Segment>)>,
     ) -> Arc<Self> {
         let waiting: Vec<_> =
             segments.map(|(log, segment)| (Arc::clone(log), Arc::clone(segment))).collect();
+        if waiting.len() > 1 {
+            for mode in [WriteBack::Start, WriteBack::Wait] {
+                for (log, segment) in &waiting {
+                    // After an error, the log's fsync fails too.
+                    log.try_sync(segment, &|| segment.write_back(mode));
+                }
+            }
+        }
         let progress = SyncProgress { unfinished: waiting.len(), waiting, has_failed: false };
         Arc::new(Self { progress: Mutex::new(progress), finished: Condvar::new() })
     }
@@ -44,7 +58,7 @@ impl SegmentSyncs {
         loop {
             // A separate statement, so that the lock is released during the fsync.
             let Some((log, segment)) = self.progress.lock().waiting.pop() else { return };
-            let is_synced = log.sync_for_commit(&segment);
+            let is_synced = log.try_sync(&segment, &|| segment.sync());
             let mut progress = self.progress.lock();
             progress.has_failed |= !is_synced;
             progress.unfinished -= 1;
@@ -64,16 +78,16 @@ impl SegmentSyncs {
 }
 
 impl Log {
-    /// Returns whether the segment is durable. If not, the log is no longer writable, so the fsync is never retried.
-    fn sync_for_commit(&self, segment: &Segment) -> bool {
+    /// Returns whether `sync` has succeeded. If not, the log is no longer writable, so no fsync is retried.
+    fn try_sync(&self, segment: &Segment, sync: &dyn Fn() -> io::Result<()>) -> bool {
         let _file_guard = self.file_lock.lock();
         // A concurrent background flush may have failed.
         if self.check_writable().is_err() {
             return false;
         }
-        match isolated(|| self.sync_segment(segment)) {
+        match isolated(sync) {
             Ok(Ok(())) => return true,
-            Ok(Err((error, operation))) => self.handle_sync_error(&error, &operation),
+            Ok(Err(error)) => self.handle_sync_error(&error, &format!("cannot sync {segment}")),
             Err(panic) => self.fail(&format!("a panic while it was synced: {panic}")),
         }
         false

@@ -8,10 +8,11 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WriteBack};
 
 /// The operations that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,7 @@ pub enum Op {
     Read,
     /// The page cache lookup of [`File::read_cached_at`]. A `Read` follows unless it fails.
     CacheLookup,
+    WriteBack,
     SyncData,
     SyncDir,
     SyncAll,
@@ -272,6 +274,16 @@ impl File for FaultyFile {
     fn sync_data(&self) -> io::Result<()> {
         self.fs.check(Op::SyncData, &self.path)?;
         self.inner.sync_data()
+    }
+
+    fn write_back_range(
+        &self,
+        position: u64,
+        bytes: u64,
+        mode: WriteBack,
+    ) -> io::Result<Option<Duration>> {
+        self.fs.check(Op::WriteBack, &self.path)?;
+        self.inner.write_back_range(position, bytes, mode)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

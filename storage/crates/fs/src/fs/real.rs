@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WriteBack};
 use crate::platform;
 
 /// The real file system, accessed through `std::fs` and `rustix`.
@@ -151,12 +151,17 @@ impl File for RealFile {
         fsync_if_enabled(|| self.0.sync_data())
     }
 
-    fn write_back_range(&self, position: u64, bytes: u64) -> io::Result<Option<Duration>> {
+    fn write_back_range(
+        &self,
+        position: u64,
+        bytes: u64,
+        mode: WriteBack,
+    ) -> io::Result<Option<Duration>> {
         if IS_FSYNC_DISABLED.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let start = Instant::now();
-        match platform::write_back_range(&self.0, position, bytes) {
+        match platform::write_back_range(&self.0, position, bytes, mode) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
             written => written.map(|()| Some(start.elapsed())),
         }

@@ -6,11 +6,12 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::pacing::UnwrittenRange;
 use super::watch::IoWatch;
 use super::watch::Latency::{Long, Short};
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WriteBack};
 
 #[derive(Debug)]
 pub struct WatchedFs {
@@ -121,9 +122,18 @@ impl File for WatchedFile {
         self.watch.call(Long, || self.inner.sync_data())
     }
 
+    fn write_back_range(
+        &self,
+        position: u64,
+        bytes: u64,
+        mode: WriteBack,
+    ) -> io::Result<Option<Duration>> {
+        self.watch.call(Long, || self.inner.write_back_range(position, bytes, mode))
+    }
+
     fn write_back_step(&self) -> io::Result<bool> {
         self.unwritten.write_back(&self.watch.step, |position, bytes| {
-            self.watch.call(Long, || self.inner.write_back_range(position, bytes))
+            self.write_back_range(position, bytes, WriteBack::StartAndWait)
         })
     }
 

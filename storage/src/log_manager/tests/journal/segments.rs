@@ -48,6 +48,19 @@ fn a_failed_fsync_is_not_retried_and_acknowledges_nothing() {
     assert!(logs.iter().all(|log| log.high_watermark() == Offset(1)));
 }
 
+/// The kernel reports the error only once, so the fsync would succeed.
+#[test]
+fn a_failed_writeback_counts_as_a_failed_fsync() {
+    for skip in 0..6 {
+        let machine = machine();
+        let (manager, _) = machine.start();
+        let logs = journaled_logs(&manager, 3);
+        machine.faulty.add(FaultRule { skip, ..FaultRule::next(Op::WriteBack, 1, Fault::Io) });
+        assert!(commit(&logs, CommitPath::Segments).iter().all(Result::is_err));
+        assert!(logs[0].dir().is_offline());
+    }
+}
+
 /// The policy tries each choice within its first 200 commits, whatever they cost.
 #[test]
 fn threads_use_both_paths_and_lose_nothing() {
