@@ -57,7 +57,9 @@ impl LaggingConsumer {
             if end - *offset <= self.lag {
                 continue;
             }
-            let request = frame(self.topic, partition.unsigned_abs() as usize, *offset, 1 << 20);
+            // With records of 1 KiB, one fetch must not use up more than an eighth of the lag.
+            let max_bytes = (self.lag * 128).min(1 << 20) as i32;
+            let request = frame(self.topic, partition.unsigned_abs() as usize, *offset, max_bytes);
             let mut response = self.connection.call(&request);
             let _ =
                 (response.i32(), response.i32(), response.string(), response.i32(), response.i32());
