@@ -65,8 +65,8 @@ impl Log {
         segments.last().map(|active| (active.base_offset(), active.size())).unwrap_or_default()
     }
 
-    /// Records that the whole log is durable.
-    pub(super) fn mark_checkpointed(&self) {
+    /// Records the position after recovery. A log that stays there needs no checkpoint.
+    pub(super) fn record_opened_position(&self) {
         self.checkpointed.lock().opened = self.active_position();
     }
 

@@ -203,7 +203,7 @@ impl Log {
         }
         log.start_at(open)?;
         log.load_removal_offset(open, &names)?;
-        log.mark_checkpointed();
+        log.record_opened_position();
         Ok((log, recovery))
     }
 

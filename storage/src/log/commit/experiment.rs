@@ -48,7 +48,7 @@ impl Experiment {
         self.costs[0] = cost / bytes;
         self.blocks += 1;
         match self.cost_to_beat {
-            Some(cost_to_beat) => self.judge(cost_to_beat),
+            Some(cost_to_beat) => self.evaluate_trial(cost_to_beat),
             None if self.blocks >= self.interval_blocks.max(INTERVAL_BLOCKS_MIN) => {
                 self.cost_to_beat = Some(self.median());
                 (self.is_on, self.interval_blocks, self.blocks) = (!self.is_on, self.blocks, 0);
@@ -57,7 +57,7 @@ impl Experiment {
         }
     }
 
-    fn judge(&mut self, cost_to_beat: f64) {
+    fn evaluate_trial(&mut self, cost_to_beat: f64) {
         let is_hopeless = self.blocks == EARLY_BLOCKS
             && self.costs[..EARLY_BLOCKS].iter().all(|cost| *cost > HOPELESS_RATIO * cost_to_beat);
         if !is_hopeless && self.blocks < TRIAL_BLOCKS {

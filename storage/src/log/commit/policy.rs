@@ -36,7 +36,7 @@ const AWAITED_PERCENT: usize = 90;
 /// The flush step is this size for each millisecond that a commit takes. A slower disk needs larger steps to amortize
 /// its fsyncs.
 pub(in crate::log) const FLUSH_STEP_BYTES: u64 = 1 << 20;
-const FLUSH_STEPS_MAX: u64 = 4;
+const FLUSH_STEP_FACTOR_MAX: u64 = 4;
 /// The weight of the latest value in a moving average.
 const SMOOTHING: f64 = 0.125;
 
@@ -109,7 +109,7 @@ impl CommitPolicy {
 
     /// Returns the journaled bytes between two background flushes.
     pub(in crate::log) fn flush_step(&self) -> u64 {
-        FLUSH_STEP_BYTES * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEPS_MAX)
+        FLUSH_STEP_BYTES * ((self.seconds * 1000.0) as u64).clamp(1, FLUSH_STEP_FACTOR_MAX)
     }
 
     /// Records a background flush of `bytes` journaled bytes.
