@@ -21,7 +21,7 @@
 //!
 //! Invariants of the crate:
 //!
-//! - The crate uses no network, async runtime or clock. The current time is a parameter.
+//! - The crate uses no network or async runtime. The current time is a parameter, and a clock only times disk work.
 //! - All disk access goes through [`fs::Fs`] and [`fs::File`].
 //! - Data read from disk is untrusted. Corruption is an error with a file and position, never a panic or a silent
 //!   truncation of acknowledged data.

@@ -98,8 +98,8 @@ pub struct LogManagerConfig {
     pub sync_threads_per_data_dir: usize,
     /// Maximum number of open segment files across all log directories.
     pub open_files_max: usize,
-    /// Maximum size of each log directory's journal. `None` disables the journal, so segment files are fsynced
-    /// directly.
+    /// Maximum size of each log directory's journal. A small disk lowers it. `None` disables the journal, so segment
+    /// files are fsynced directly.
     pub journal_bytes_max: Option<u64>,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub recovery_point_checkpoint_interval_ms: i64,

@@ -1,6 +1,6 @@
-//! Runs the last step of a flush, which writes indexes and leader epochs, on at most one sync thread at a time.
+//! Runs the last step of a flush, which writes indexes and leader epochs, on at most one fsync thread at a time.
 //!
-//! The partitions of a topic tend to roll and to change their leader together. This step would then occupy all sync
+//! The partitions of a topic tend to roll and to change their leader together. This step would then occupy all fsync
 //! threads, although no commit depends on it.
 
 use std::collections::BTreeMap;

@@ -70,7 +70,7 @@ struct QueueShared {
 
 #[derive(Debug, Default)]
 struct PendingSyncs {
-    /// Logs for the next journal commit.
+    /// Logs for the next group commit.
     to_commit: Vec<Arc<Log>>,
     /// Number of fsync requests since the last commit began. A producer causes one per batch.
     requests: usize,

@@ -13,13 +13,14 @@ use std::sync::LazyLock;
 /// macOS rejects a soft limit above `OPEN_MAX`, even if the hard limit is unlimited (`man 2 setrlimit`).
 const PORTABLE_OPEN_FILES_MAX: u64 = 10_240;
 
-/// What a writeback does with the pages of its range.
+/// The mode of a writeback. No mode makes the pages durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteBack {
     /// Starts writing the dirty pages.
     Start,
     /// Waits for the writes that have started.
     Wait,
+    /// Writes the dirty pages and waits for them.
     StartAndWait,
 }
 

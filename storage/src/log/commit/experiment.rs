@@ -1,6 +1,6 @@
-//! Decides whether an option pays off by occasionally trying the opposite. It does no I/O and reads no clock.
+//! Decides whether an option lowers the cost by occasionally trying the opposite. It does no I/O and reads no clock.
 //!
-//! Costs are compared by the median of short blocks of commits, so that one pause of a client or the disk decides nothing.
+//! Costs are compared by the median of short blocks of commits, so that one stall of a client or the disk is ignored.
 
 /// Large and small commits often alternate, so a block has an even number of them.
 const BLOCK_COMMITS: u32 = 4;

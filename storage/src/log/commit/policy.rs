@@ -23,7 +23,7 @@ pub(super) const SEGMENTS_MAX: usize = 64;
 /// The segments win a near tie, because they leave bandwidth for reads and wear the disk less.
 const SEGMENTS_DISCOUNT: f64 = 0.8;
 /// The weights of the time without a delay. At equal throughput, the delay wins only if the disk is otherwise busy for two
-/// thirds of the time. It then saves fsyncs that matter, and else only adds latency.
+/// thirds of the time. On a less busy disk, the saved fsyncs do not justify the added latency.
 const BUSY_WEIGHT: f64 = 1.25;
 const IDLE_WEIGHT: f64 = 0.5;
 /// Producers that do not wait for responses keep sending during a commit, so the delay grows until it expires.

@@ -1,6 +1,6 @@
 //! Fsyncs the segments of one commit concurrently, so that they share the disk's latency and its cache flushes.
 //!
-//! The committing thread takes whatever the other threads have not started. It never waits for a free thread, because
+//! The commit thread runs the fsyncs that no other thread has started. It never waits for a free thread, because
 //! all of them may be waiting for the locks that it holds.
 
 use std::io;

@@ -127,7 +127,7 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
     totals.corrupt_files = broker.log_manager().corrupt_files();
 }
 
-/// Writes the metrics of reassignments, tiered storage, delayed delivery, group commits, directory moves and truncations.
+/// Writes the metrics of reassignments, tiered storage, delayed delivery, commits, directory moves and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     broker.replicas().throttles().collect(&broker.config().replication, out);
     if let Some(tier) = broker.tier() {

@@ -61,7 +61,7 @@ fn a_failed_writeback_counts_as_a_failed_fsync() {
     }
 }
 
-/// The policy tries each choice within its first 200 commits, whatever they cost.
+/// The policy tries each choice within its first 200 commits, regardless of their cost.
 #[test]
 fn threads_use_both_paths_and_lose_nothing() {
     for threads in [1, 16] {
