@@ -3,9 +3,9 @@
 //! Whenever the journal has taken another *step* of bytes, about as many are flushed, oldest partition first. The disk
 //! therefore sees an even load, and a commit waits behind one step at most.
 //!
-//! Each partition has its turn once per *lap* of one step per dirty partition. The live frames take about one lap, so the
-//! journal grows with the number of busy partitions, and each fsync writes a whole step. Only when a lap no longer fits
-//! into the journal do several partitions share a step.
+//! Each partition has its turn once per *lap* of one step per dirty partition. The live frames take about one lap, so
+//! the journal grows with the number of busy partitions, and each fsync writes a whole step. Only when a lap no longer
+//! fits into the journal do several partitions share a step.
 
 use super::dirty_table::PartitionKey;
 use super::ring::FrameRing;

@@ -51,7 +51,8 @@ struct CheckpointDraft {
 }
 
 impl Log {
-    /// Returns the bytes of the active segment that a recovery would have to scan, or 0 if it is unchanged since startup.
+    /// Returns the bytes of the active segment that a recovery would have to scan, or 0 if it is unchanged since
+    /// startup.
     pub(crate) fn bytes_since_checkpoint(&self) -> u64 {
         let (base_offset, size) = self.active_position();
         let state = self.checkpointed.lock();

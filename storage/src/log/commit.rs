@@ -3,8 +3,8 @@
 //! A log takes part if it has few new bytes and its directory entries and `partition.metadata` are durable. Otherwise
 //! another thread flushes it on its own (`durable.rs`), so that it does not delay the group.
 //!
-//! The new bytes take one of two paths, as `policy.rs` decides. The journal needs one fsync for all logs, but writes each
-//! byte twice. The segments need one fsync each, and these run concurrently (`segments.rs`).
+//! The new bytes take one of two paths, as `policy.rs` decides. The journal needs one fsync for all logs, but writes
+//! each byte twice. The segments need one fsync each, and these run concurrently (`segments.rs`).
 //!
 //! The commit holds each log's `sync_lock` from planning to publishing, so that none is truncated or closed meanwhile.
 //! It only tries to take the locks: a busy log waits for the next commit instead of delaying the others. Waiters are
@@ -117,8 +117,8 @@ pub(super) fn commit<'a>(
     Ok(group)
 }
 
-/// Removes the parts that become durable in their segments. The fsync of a dirty log also writes its journaled bytes, so
-/// only one such log changes its path per commit.
+/// Removes the parts that become durable in their segments. The fsync of a dirty log also writes its journaled bytes,
+/// so only one such log changes its path per commit.
 fn take_direct<'a>(
     journal: &Journal,
     parts: &mut Vec<CommitPart<'a>>,

@@ -154,8 +154,8 @@ impl SegmentCopy {
 }
 
 impl Log {
-    /// Captures the segments for a pass. The caller holds `maintenance_lock` and `sync_lock`, so that no segment is being
-    /// sealed or changed.
+    /// Captures the segments for a pass. The caller holds `maintenance_lock` and `sync_lock`, so that no segment is
+    /// being sealed or changed.
     fn begin_pass(&self, writer: &Writer) -> Pass {
         let list = self.segments.load_full();
         let copy = |(segment, next_base): (&Arc<Segment>, Option<Offset>)| SegmentCopy {

@@ -3,7 +3,8 @@
 //! A log that has moved keeps one location for each log directory. References to a location therefore stay valid, and
 //! reading the current one takes no lock.
 //!
-//! Invariant: the location changes only while `maintenance_lock`, `sync_lock`, `file_lock` and the writer lock are held.
+//! Invariant: the location changes only while `maintenance_lock`, `sync_lock`, `file_lock` and the writer lock are
+//! held.
 
 use std::path::Path;
 use std::sync::Arc;

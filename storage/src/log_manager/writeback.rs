@@ -20,8 +20,8 @@ const PASS_BYTES: u64 = 4 << 20;
 const PASS_BYTES_PER_LOG: u64 = 2 << 10;
 /// The most writeback steps for one log in a pass, so that checkpoints continue on an overloaded disk.
 const PASS_STEPS_MAX: usize = 32;
-/// The busy logs divide these bytes among them. A log drafts a checkpoint after one share, and is flushed if it grows by
-/// another share without a flush.
+/// The busy logs divide these bytes among them. A log drafts a checkpoint after one share, and is flushed if it grows
+/// by another share without a flush.
 const SHARED_BYTES: u64 = 128 << 20;
 /// The appended bytes after which the recovery points are written, so that recovery skips newly sealed segments.
 const RECOVERY_POINT_BYTES: u64 = 256 << 20;
@@ -31,7 +31,8 @@ const RECOVERY_POINT_BYTES: u64 = 256 << 20;
 pub(super) struct Writeback {
     index: usize,
     timer: IntervalTimer,
-    /// The directory's count of appended bytes at the last call, the last pass and the last write of the recovery points.
+    /// The directory's count of appended bytes at the last call, the last pass and the last write of the recovery
+    /// points.
     at_call: u64,
     at_pass: u64,
     at_recovery_points: u64,
@@ -112,8 +113,8 @@ impl LogManager {
         !dirty.is_empty()
     }
 
-    /// Advances the checkpoints of `logs`. Flushes those that have grown by `overdue_bytes` since their draft, until the
-    /// flushes have covered `budget_bytes`.
+    /// Advances the checkpoints of `logs`. Flushes those that have grown by `overdue_bytes` since their draft, until
+    /// the flushes have covered `budget_bytes`.
     fn checkpoint_some(
         &self,
         dir: &ManagedDir,

@@ -1,8 +1,8 @@
 //! The CRC-32C of a `.log` file, updated by each append, so that a sealed segment need not be read again.
 //!
 //! A batch already has the CRC of all but its first bytes. CRCs are linear: that of `a` followed by `b` is
-//! `crc(a) * x^(8 * len(b)) + crc(b)`, modulo the CRC's polynomial. `crc32c::crc32c_combine` computes the same, but builds
-//! its tables in every call.
+//! `crc(a) * x^(8 * len(b)) + crc(b)`, modulo the CRC's polynomial. `crc32c::crc32c_combine` computes the same, but
+//! builds its tables in every call.
 
 use std::array::from_fn;
 use std::io::IoSlice;

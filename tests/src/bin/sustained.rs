@@ -2,8 +2,8 @@
 //!
 //!     cargo build --release -p broker -p tests && sudo target/release/sustained
 //!
-//! A default Java producer and consumer run with retention and a lagging consumer, first below the limit of the volumes and
-//! then without a rate limit. The exit code is 1 after an ISR shrink, an OOM kill or an error.
+//! A default Java producer and consumer run with retention and a lagging consumer, first below the limit of the volumes
+//! and then without a rate limit. The exit code is 1 after an ISR shrink, an OOM kill or an error.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
 

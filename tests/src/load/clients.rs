@@ -1,7 +1,8 @@
 //! One producer and one consumer of a real client library, with default configs.
 //!
-//! The producer writes values of [`VALUE_BYTES`] with distinct keys. The consumer is assigned all partitions and commits
-//! no offsets. Every method panics if a record is rejected, or if the count or the sum of the consumed keys is wrong.
+//! The producer writes values of [`VALUE_BYTES`] with distinct keys. The consumer is assigned all partitions and
+//! commits no offsets. Every method panics if a record is rejected, or if the count or the sum of the consumed keys is
+//! wrong.
 
 mod java;
 mod librdkafka;

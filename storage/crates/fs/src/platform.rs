@@ -255,7 +255,8 @@ mod linux {
         unsafe extern "C" {
             fn sync_file_range(file: c_int, position: i64, bytes: i64, flags: c_uint) -> c_int;
         }
-        // The bits are SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE and SYNC_FILE_RANGE_WAIT_AFTER (`linux/fs.h`).
+        // The bits are SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE and SYNC_FILE_RANGE_WAIT_AFTER
+        // (`linux/fs.h`).
         let flags = match mode {
             WriteBack::Wait => 1,
             WriteBack::Start => 2,

@@ -1,10 +1,11 @@
-//! Adapts the group commit to the disk and the load. It does no I/O and reads no clock, and no choice affects durability.
+//! Adapts the group commit to the disk and the load. It does no I/O and reads no clock, and no choice affects
+//! durability.
 //!
-//! - **The path.** The journal costs one fsync and a second copy of each byte. The segments cost an fsync each, with file
-//!   metadata. The path that occupies the disk for less time is used.
+//! - **The path.** The journal costs one fsync and a second copy of each byte. The segments cost an fsync each, with
+//!   file metadata. The path that occupies the disk for less time is used.
 //! - **The commit delay.** A producer with five requests in flight sends the next ones as soon as a commit responds. A
-//!   commit that starts at once misses most of them, so each request waits for two fsyncs. With the delay, a commit waits
-//!   until as many requests have arrived as were in flight before. It is used while it raises the throughput.
+//!   commit that starts at once misses most of them, so each request waits for two fsyncs. With the delay, a commit
+//!   waits until as many requests have arrived as were in flight before. It is used while it raises the throughput.
 //!
 //! Both depend on the device, the file system and the clients, so they are measured (`experiment.rs`).
 
@@ -15,15 +16,15 @@ use std::time::Duration;
 
 use super::experiment::Experiment;
 
-/// The segments are tried only if a commit has this many bytes per log on average. On ext4, an fsync writes about 12 KiB
-/// besides the records, so smaller ones save too little.
+/// The segments are tried only if a commit has this many bytes per log on average. On ext4, an fsync writes about
+/// 12 KiB besides the records, so smaller ones save too little.
 const SEGMENT_BYTES_MIN: f64 = 24_576.0;
 /// A commit of more logs uses the journal.
 pub(super) const SEGMENTS_MAX: usize = 64;
 /// The segments win a near tie, because they leave bandwidth for reads and wear the disk less.
 const SEGMENTS_DISCOUNT: f64 = 0.8;
-/// The weights of the time without a delay. At equal throughput, the delay wins only if the disk is otherwise busy for two
-/// thirds of the time. On a less busy disk, the saved fsyncs do not justify the added latency.
+/// The weights of the time without a delay. At equal throughput, the delay wins only if the disk is otherwise busy for
+/// two thirds of the time. On a less busy disk, the saved fsyncs do not justify the added latency.
 const BUSY_WEIGHT: f64 = 1.25;
 const IDLE_WEIGHT: f64 = 0.5;
 /// Producers that do not wait for responses keep sending during a commit, so the delay grows until it expires.

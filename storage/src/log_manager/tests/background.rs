@@ -24,7 +24,8 @@ fn commit(log: &Arc<Log>, records: usize) {
     assert_eq!(log.durable_end(), log.log_end_offset());
 }
 
-/// Commits on another thread during each fsync of `work` that finds the log durable. Returns the number of those fsyncs.
+/// Commits on another thread during each fsync of `work` that finds the log durable. Returns the number of those
+/// fsyncs.
 fn commit_during(machine: &Machine, log: &Arc<Log>, work: impl FnOnce()) -> usize {
     let (worker, log, (count, counted)) =
         (thread::current().id(), Arc::clone(log), mpsc::channel());

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Appends `records` to each of the `busy` logs in turn, until they hold `mebibytes`. Returns the number of flushes after
-/// each commit.
+/// Appends `records` to each of the `busy` logs in turn, until they hold `mebibytes`. Returns the number of flushes
+/// after each commit.
 fn load(machine: &Machine, busy: &[Arc<Log>], records: usize, mebibytes: usize) -> Vec<usize> {
     let batch = batch(records);
     let commit = |log: &Arc<Log>| {

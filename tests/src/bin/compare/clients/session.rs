@@ -157,7 +157,8 @@ impl Session {
         Rc::clone(self.kafka.insert(entrant.nodes))
     }
 
-    /// Runs short passes until the clients' JIT compilers are quiet. The first also creates the broker's internal state.
+    /// Runs short passes until the clients' JIT compilers are quiet. The first also creates the broker's internal
+    /// state.
     fn warm_up_clients(&mut self, run: &mut Run<'_>, entrant: &Entrant) {
         let (started, duration) = (Instant::now(), run.options.client_duration / 5);
         loop {
