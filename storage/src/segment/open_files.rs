@@ -9,7 +9,9 @@
 //! - A file with unsynced writes is never closed. The kernel reports a write-back error only to the descriptors that
 //!   are open at the time, so after a reopen the next fsync could wrongly succeed. Such a file is fsynced first, and a
 //!   failure takes its log directory offline.
-//! - Using an open file takes no lock.
+//! - After a failed fsync or writeback, all later ones of that file fail. The kernel reports an error to only one call,
+//!   so they run one at a time. Otherwise an eviction could consume the error while a commit succeeds.
+//! - Reading or writing an open file takes no lock.
 //!
 //! If connections use up all of the process's descriptors, files are closed to free some
 //! ([`OpenFiles::with_descriptor`]).
@@ -86,6 +88,8 @@ struct Slot {
 pub(crate) struct OpenFile {
     file: Arc<dyn File>,
     slot: Arc<Slot>,
+    /// Held during an fsync or a writeback.
+    has_sync_failed: Mutex<bool>,
 }
 
 impl Default for OpenFiles {
@@ -198,7 +202,8 @@ impl FileCache {
         if let Some(file) = slot.open.load_full()
             && slot.is_dirty()
             && !slot.log_dir.is_offline()
-            && let Err(error) = file.sync_data()
+            && let Some(mut has_failed) = file.has_sync_failed.try_lock()
+            && let Err(error) = file.sync_locked(&mut has_failed)
         {
             slot.log_dir.take_offline(&format!("cannot fsync a file before closing it: {error}"));
         }
@@ -270,12 +275,16 @@ impl Handle {
     /// See [`File::write_back_step`]. This does not count as a use of the file.
     pub(crate) fn write_back_step(&self) -> io::Result<bool> {
         let open = self.slot.get().and_then(|slot| slot.open.load_full());
-        open.map_or(Ok(false), |open| open.file.write_back_step())
+        open.map_or(Ok(false), |open| {
+            unless_failed(&mut open.has_sync_failed.lock(), || open.file.write_back_step())
+        })
     }
 
     /// Calls [`File::write_back_range`] for the first `bytes` of the file.
     pub(crate) fn write_back(&self, bytes: u64, mode: WriteBack) -> io::Result<()> {
-        self.get().map_or(Ok(()), |open| open.file.write_back_range(0, bytes, mode).map(drop))
+        let Some(open) = self.get() else { return Ok(()) };
+        let mut has_failed = open.has_sync_failed.lock();
+        unless_failed(&mut has_failed, || open.file.write_back_range(0, bytes, mode)).map(drop)
     }
 
     /// Closes the file without an fsync, because its data is no longer needed.
@@ -332,13 +341,28 @@ impl Slot {
 impl OpenFile {
     fn new(file: Arc<dyn File>, slot: &Arc<Slot>) -> Arc<Self> {
         slot.files.open.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Self { file, slot: Arc::clone(slot) })
+        Arc::new(Self { file, slot: Arc::clone(slot), has_sync_failed: Mutex::new(false) })
+    }
+
+    fn sync_locked(&self, has_failed: &mut bool) -> io::Result<()> {
+        let written = self.slot.written.load(Ordering::Acquire);
+        unless_failed(has_failed, || self.file.sync_data())?;
+        self.slot.synced.fetch_max(written, Ordering::AcqRel);
+        Ok(())
     }
 
     /// Records a completed write, which an fsync that started earlier does not cover.
     fn mark_dirty(&self) {
         self.slot.written.fetch_add(1, Ordering::AcqRel);
     }
+}
+
+/// Runs an fsync or a writeback and records its failure, unless an earlier one has failed.
+fn unless_failed<T>(has_failed: &mut bool, sync: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    if *has_failed {
+        return Err(io::Error::other("an earlier fsync or writeback of this file has failed"));
+    }
+    sync().inspect_err(|_| *has_failed = true)
 }
 
 impl Drop for OpenFile {
@@ -364,10 +388,7 @@ impl File for OpenFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let written = self.slot.written.load(Ordering::Acquire);
-        self.file.sync_data()?;
-        self.slot.synced.fetch_max(written, Ordering::AcqRel);
-        Ok(())
+        self.sync_locked(&mut self.has_sync_failed.lock())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -161,6 +161,26 @@ fn failed_fsync_keeps_file_open_and_takes_directory_offline() {
 }
 
 #[test]
+fn an_error_that_only_an_eviction_has_seen_fails_the_next_fsync() {
+    let dir = Dir::new(1, 2);
+    dir.inodes[0].sync_fails.store(true, Ordering::SeqCst);
+    dir.write(0);
+    drop(dir.open(1));
+    dir.inodes[0].sync_fails.store(false, Ordering::SeqCst);
+    assert!(dir.handles[0].sync().is_err());
+}
+
+#[test]
+fn eviction_skips_a_file_that_is_being_fsynced() {
+    let dir = Dir::new(1, 2);
+    dir.write(0);
+    let file = dir.open(0);
+    let _syncing = file.has_sync_failed.lock();
+    drop(dir.open(1));
+    assert_eq!((dir.inodes[0].synced.load(Ordering::SeqCst), dir.files.count()), (0, 2));
+}
+
+#[test]
 fn file_in_use_is_not_closed() {
     let dir = Dir::new(1, 3);
     let held = dir.open(0);
