@@ -84,6 +84,8 @@ struct PendingSyncs {
     dirty: VecDeque<Arc<Log>>,
     /// Number of logs in `dirty`, plus those being flushed.
     dirty_remaining: usize,
+    /// A log in `files` has overtaken those in `dirty`.
+    is_turn_of_dirty: bool,
     /// The last of these flushes frees the journal's space at once. Otherwise the next commit does so at no cost.
     must_reclaim: bool,
     /// The newest frame at the last call of [`SyncQueue::expire_dirty`].
@@ -461,16 +463,22 @@ impl PendingSyncs {
         logs
     }
 
-    /// Prefers fsyncs, which have waiters, to background flushes.
+    /// Prefers the running commit. The other two kinds take turns: a full journal sends all logs to `files`, and stays
+    /// full until `dirty` is empty.
     fn take_task(&mut self) -> Option<SyncTask> {
         if let Some(syncs) = self.segments.upgrade().filter(|syncs| syncs.has_waiting()) {
             return Some(SyncTask::Commit(syncs));
         }
-        if let Some(log) = self.files.pop_front() {
-            *log.queue_state.0.lock() = SyncState::Syncing;
-            return Some(SyncTask::Sync(log));
-        }
         let flushing = self.dirty_remaining - self.dirty.len();
-        self.dirty.pop_front_if(|_| flushing < self.pool.flushes_max()).map(SyncTask::FlushDirty)
+        if (self.is_turn_of_dirty || self.files.is_empty())
+            && let Some(log) = self.dirty.pop_front_if(|_| flushing < self.pool.flushes_max())
+        {
+            self.is_turn_of_dirty = false;
+            return Some(SyncTask::FlushDirty(log));
+        }
+        let log = self.files.pop_front()?;
+        *log.queue_state.0.lock() = SyncState::Syncing;
+        self.is_turn_of_dirty = !self.dirty.is_empty();
+        Some(SyncTask::Sync(log))
     }
 }

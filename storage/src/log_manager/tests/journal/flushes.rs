@@ -59,6 +59,30 @@ fn a_busy_log_does_not_wait_for_the_turns_of_quiet_logs() {
 }
 
 #[test]
+fn logs_that_fsync_their_own_files_do_not_starve_the_flushes() {
+    let machine = machine_with_journal(64);
+    let (manager, _) = machine.start();
+    let logs = journaled_logs(&manager, 2);
+    // The second batch is too large for a group commit.
+    let (busy, batches) = (logs.clone(), [batch(2500), batch(20_000)]);
+    let (sender, recovery_points) = mpsc::channel();
+    machine.faulty.on_each_sync(move || {
+        if busy[0].log_end_offset() < Offset(150_000) {
+            sender.send(busy[0].recovery_point()).unwrap();
+            for (log, batch) in busy.iter().zip(&batches) {
+                log.append_as_leader(batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
+                log.sync_queue().push(log);
+            }
+        }
+    });
+    drop(append_acks_all(&logs[0], 1));
+    run(&logs[0]);
+    machine.faulty.on_each_sync(|| {});
+    let flushed: Vec<_> = recovery_points.try_iter().map(|point| point > Offset(1)).collect();
+    assert_eq!((flushed[5], flushed[59]), (false, true));
+}
+
+#[test]
 fn quiet_logs_are_flushed_over_several_ticks() {
     let machine = machine_with_journal(64);
     let (manager, _) = machine.start();
