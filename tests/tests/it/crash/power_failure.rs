@@ -2,6 +2,8 @@
 //!
 //! The in-memory tests in `storage/src` cover harsher write reorderings than ext4 produces.
 
+mod commit_paths;
+
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};
 
