@@ -34,7 +34,7 @@ use thiserror::Error;
 
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::watch::{Latency, run_blocking};
-use crate::fs::{File, Fs, OpenMode, WriteBack, ensure_len, write_all_at};
+use crate::fs::{File, Fs, OpenMode, WritebackMode, ensure_len, write_all_at};
 use crate::lazy_box::LazyBox;
 use aborted::TxnIndexState;
 use indexes::Indexes;
@@ -280,7 +280,7 @@ impl Segment {
     }
 
     /// Calls [`File::write_back_range`] for the whole file.
-    pub(crate) fn write_back(&self, mode: WriteBack) -> io::Result<()> {
+    pub(crate) fn write_back(&self, mode: WritebackMode) -> io::Result<()> {
         self.log.write_back(self.size(), mode)
     }
 

@@ -25,7 +25,7 @@ use super::high_watermark::Notifications;
 use crate::fs::read_exact_at;
 use crate::journal::{CommitError, DirtyRange, Frame, Journal, PartitionKey};
 use crate::segment::Segment;
-use policy::{CommitPath, CommitSize, SEGMENTS_MAX};
+use policy::{CommitPath, CommitSummary, SEGMENTS_MAX};
 use segments::SegmentSyncs;
 
 /// A log with more new bytes is flushed on its own. Cloud volumes count up to 256 KiB as one operation, so from about
@@ -67,7 +67,7 @@ pub(super) struct GroupCommit<'a> {
     pub(super) outcomes: Vec<(&'a Arc<Log>, CommitOutcome)>,
     /// The journal had no space.
     pub(super) is_full: bool,
-    pub(super) size: CommitSize,
+    pub(super) summary: CommitSummary,
     /// The callbacks that the caller must run.
     pub(super) notifications: Vec<(&'a Log, Notifications)>,
 }
@@ -94,7 +94,8 @@ pub(super) fn commit<'a>(
     let direct = take_direct(journal, &mut parts, path);
     let is_mixed = direct.iter().any(|part| journal.is_dirty(part.key));
     let taken = if direct.is_empty() { CommitPath::Journal } else { CommitPath::Segments };
-    group.size = CommitSize { bytes, logs: parts.len() + direct.len(), path: taken, is_mixed };
+    group.summary =
+        CommitSummary { bytes, logs: parts.len() + direct.len(), path: taken, is_mixed };
     if direct.is_empty() {
         return group.write_frame(journal, parts).map(|()| group);
     }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::Log;
-use super::commit::policy::{CommitPolicy, CommitSize, FLUSH_STEP_BYTES};
+use super::commit::policy::{CommitPolicy, CommitSummary, FLUSH_STEP_BYTES};
 use super::commit::segments::SegmentSyncs;
 use super::commit::{CommitOutcome, GroupCommit, commit};
 use super::deferred_wakes::with_deferred_wakes;
@@ -108,10 +108,10 @@ pub struct CommitTotals {
 }
 
 impl CommitTotals {
-    fn add(&mut self, size: CommitSize, duration: Duration) {
-        self.commits += u64::from(size.logs > 0);
+    fn add(&mut self, summary: CommitSummary, duration: Duration) {
+        self.commits += u64::from(summary.logs > 0);
         self.duration += duration;
-        self.journaled_bytes += if size.path == CommitPath::Journal { size.bytes } else { 0 };
+        self.journaled_bytes += if summary.path == CommitPath::Journal { summary.bytes } else { 0 };
     }
 }
 
@@ -119,7 +119,7 @@ impl CommitTotals {
 struct CommitReport {
     /// When the logs became durable.
     end: Instant,
-    size: CommitSize,
+    summary: CommitSummary,
     /// All queued logs are busy.
     is_blocked: bool,
     /// Number of fsync requests that arrived before the commit notified its waiters.
@@ -346,8 +346,12 @@ impl SyncQueue {
             }
         }
         let is_blocked = postponed.len() == logs.len() && queue.to_commit.is_empty();
-        let report =
-            CommitReport { size: committed.size, end, is_blocked, new_requests: queue.requests };
+        let report = CommitReport {
+            summary: committed.summary,
+            end,
+            is_blocked,
+            new_requests: queue.requests,
+        };
         // These logs come first, so that a full commit does not postpone them again.
         queue.to_commit.splice(..0, postponed);
         drop(queue);

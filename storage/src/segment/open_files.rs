@@ -35,7 +35,7 @@ use parking_lot::Mutex;
 
 use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
 use crate::fs::watch::IoWatch;
-use crate::fs::{File, WriteBack};
+use crate::fs::{File, WritebackMode};
 use clock::ClockRing;
 
 /// Maximum number of files that the CLOCK hand examines in a first attempt to evict one.
@@ -281,7 +281,7 @@ impl Handle {
     }
 
     /// Calls [`File::write_back_range`] for the first `bytes` of the file.
-    pub(crate) fn write_back(&self, bytes: u64, mode: WriteBack) -> io::Result<()> {
+    pub(crate) fn write_back(&self, bytes: u64, mode: WritebackMode) -> io::Result<()> {
         let Some(open) = self.get() else { return Ok(()) };
         let mut has_failed = open.has_sync_failed.lock();
         unless_failed(&mut has_failed, || open.file.write_back_range(0, bytes, mode)).map(drop)

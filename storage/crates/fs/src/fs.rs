@@ -27,7 +27,7 @@ pub mod watch;
 mod watched;
 mod window;
 
-pub use crate::platform::WriteBack;
+pub use crate::platform::WritebackMode;
 pub use faulty::{Fault, FaultRule, FaultyFs, Op};
 pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
 pub use real::RealFs;
@@ -137,7 +137,7 @@ pub trait File: Debug + Send + Sync + 'static {
         &self,
         _position: u64,
         _bytes: u64,
-        _mode: WriteBack,
+        _mode: WritebackMode,
     ) -> io::Result<Option<Duration>> {
         Ok(None)
     }

@@ -15,7 +15,7 @@ const PORTABLE_OPEN_FILES_MAX: u64 = 10_240;
 
 /// The mode of a writeback. No mode makes the pages durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteBack {
+pub enum WritebackMode {
     /// Starts writing the dirty pages.
     Start,
     /// Waits for the writes that have started.
@@ -164,7 +164,7 @@ pub(crate) fn write_back_range(
     file: &File,
     position: u64,
     bytes: u64,
-    mode: WriteBack,
+    mode: WritebackMode,
 ) -> io::Result<()> {
     linux_or!(linux::write_back_range(file, position, bytes, mode), unsupported())
 }
@@ -201,7 +201,7 @@ mod linux {
     use rustix::io::{ReadWriteFlags, preadv2};
     use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
-    use super::WriteBack;
+    use super::WritebackMode;
 
     /// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
     const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
@@ -250,7 +250,7 @@ mod linux {
         file: &File,
         position: u64,
         bytes: u64,
-        mode: WriteBack,
+        mode: WritebackMode,
     ) -> io::Result<()> {
         unsafe extern "C" {
             fn sync_file_range(file: c_int, position: i64, bytes: i64, flags: c_uint) -> c_int;
@@ -258,9 +258,9 @@ mod linux {
         // The bits are SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE and SYNC_FILE_RANGE_WAIT_AFTER
         // (`linux/fs.h`).
         let flags = match mode {
-            WriteBack::Wait => 1,
-            WriteBack::Start => 2,
-            WriteBack::StartAndWait => 7,
+            WritebackMode::Wait => 1,
+            WritebackMode::Start => 2,
+            WritebackMode::StartAndWait => 7,
         };
         let (position, bytes) = (position.cast_signed(), bytes.cast_signed());
         // SAFETY: The file is open, and the call takes no pointers.

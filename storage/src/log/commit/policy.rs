@@ -53,7 +53,7 @@ pub enum CommitPath {
 
 /// The contents of a commit.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::log) struct CommitSize {
+pub(in crate::log) struct CommitSummary {
     pub(in crate::log) bytes: u64,
     pub(in crate::log) logs: usize,
     pub(in crate::log) path: CommitPath,
@@ -64,7 +64,7 @@ pub(in crate::log) struct CommitSize {
 /// The measurements of a commit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::log) struct CommitSample {
-    pub(in crate::log) size: CommitSize,
+    pub(in crate::log) summary: CommitSummary,
     /// The time from the end of the previous commit to the start of this one.
     pub(in crate::log) gap: Duration,
     pub(in crate::log) duration: Duration,
@@ -120,7 +120,7 @@ impl CommitPolicy {
     }
 
     pub(in crate::log) fn record_commit(&mut self, sample: CommitSample) {
-        let CommitSize { bytes, logs, path, is_mixed } = sample.size;
+        let CommitSummary { bytes, logs, path, is_mixed } = sample.summary;
         self.requests = if logs == 0 { 0 } else { sample.requests };
         if logs == 0 || is_mixed {
             return;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::fs::WriteBack;
+use crate::fs::WritebackMode;
 use crate::isolate::isolated;
 use crate::log::Log;
 use crate::segment::Segment;
@@ -38,7 +38,7 @@ impl SegmentSyncs {
         let waiting: Vec<_> =
             segments.map(|(log, segment)| (Arc::clone(log), Arc::clone(segment))).collect();
         if waiting.len() > 1 {
-            for mode in [WriteBack::Start, WriteBack::Wait] {
+            for mode in [WritebackMode::Start, WritebackMode::Wait] {
                 for (log, segment) in &waiting {
                     // After an error, the log's fsync fails too.
                     log.try_sync(segment, &|| segment.write_back(mode));

@@ -77,19 +77,19 @@ impl SyncQueue {
             let report = self.commit(&group, false, path, flush_step);
             drop(group);
             queue = self.shared.queue.lock();
-            let Some(CommitReport { size, end, is_blocked, new_requests }) = report else {
+            let Some(CommitReport { summary, end, is_blocked, new_requests }) = report else {
                 continue;
             };
             let (gap, duration) = (start - previous_end, end - start);
             let requests = requests + new_requests;
             queue.policy.record_commit(CommitSample {
-                size,
+                summary,
                 gap,
                 duration,
                 has_delay_expired,
                 requests,
             });
-            queue.totals.add(size, duration);
+            queue.totals.add(summary, duration);
             previous_end = end;
             if is_blocked && queue.requests == 0 && !queue.stopped {
                 self.shared.wake_commit.wait_for(&mut queue, BUSY_RETRY);

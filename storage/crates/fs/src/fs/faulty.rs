@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WriteBack};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WritebackMode};
 
 /// The operations that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -280,7 +280,7 @@ impl File for FaultyFile {
         &self,
         position: u64,
         bytes: u64,
-        mode: WriteBack,
+        mode: WritebackMode,
     ) -> io::Result<Option<Duration>> {
         self.fs.check(Op::WriteBack, &self.path)?;
         self.inner.write_back_range(position, bytes, mode)

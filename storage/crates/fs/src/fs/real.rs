@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WriteBack};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WritebackMode};
 use crate::platform;
 
 /// The real file system, accessed through `std::fs` and `rustix`.
@@ -155,7 +155,7 @@ impl File for RealFile {
         &self,
         position: u64,
         bytes: u64,
-        mode: WriteBack,
+        mode: WritebackMode,
     ) -> io::Result<Option<Duration>> {
         if IS_FSYNC_DISABLED.load(Ordering::Relaxed) {
             return Ok(None);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::pacing::UnwrittenRange;
 use super::watch::IoWatch;
 use super::watch::Latency::{Long, Short};
-use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WriteBack};
+use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WritebackMode};
 
 #[derive(Debug)]
 pub struct WatchedFs {
@@ -126,14 +126,14 @@ impl File for WatchedFile {
         &self,
         position: u64,
         bytes: u64,
-        mode: WriteBack,
+        mode: WritebackMode,
     ) -> io::Result<Option<Duration>> {
         self.watch.call(Long, || self.inner.write_back_range(position, bytes, mode))
     }
 
     fn write_back_step(&self) -> io::Result<bool> {
         self.unwritten.write_back(&self.watch.step, |position, bytes| {
-            self.write_back_range(position, bytes, WriteBack::StartAndWait)
+            self.write_back_range(position, bytes, WritebackMode::StartAndWait)
         })
     }
 

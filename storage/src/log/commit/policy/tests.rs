@@ -48,7 +48,7 @@ fn run(policy: &mut CommitPolicy, model: Model) -> (u32, u32) {
             policy.record_flush(bytes, Duration::from_micros(transfer));
         }
         policy.record_commit(CommitSample {
-            size: CommitSize { bytes, logs: model.logs, path, is_mixed: false },
+            summary: CommitSummary { bytes, logs: model.logs, path, is_mixed: false },
             gap: Duration::from_micros(arrived * model.request),
             duration: Duration::from_micros(duration),
             has_delay_expired: missing > in_time,
@@ -97,7 +97,11 @@ fn a_mostly_idle_disk_ends_the_delay() {
     let commits = (0..10_000).map(|_| {
         let periods = if policy.delay.is_on() { 2 } else { 1 };
         policy.record_commit(CommitSample {
-            size: CommitSize { bytes: 30_000 * periods, logs: 12, ..CommitSize::default() },
+            summary: CommitSummary {
+                bytes: 30_000 * periods,
+                logs: 12,
+                ..CommitSummary::default()
+            },
             gap: Duration::from_millis(5 * periods - 2),
             duration: Duration::from_millis(2),
             has_delay_expired: false,
@@ -113,7 +117,7 @@ fn a_single_request_is_never_delayed() {
     let mut policy = CommitPolicy::default();
     run(&mut policy, CLOUD);
     assert!(policy.delay().is_some());
-    let size = CommitSize { bytes: 100, logs: 1, ..CommitSize::default() };
-    policy.record_commit(CommitSample { size, requests: 1, ..CommitSample::default() });
+    let summary = CommitSummary { bytes: 100, logs: 1, ..CommitSummary::default() };
+    policy.record_commit(CommitSample { summary, requests: 1, ..CommitSample::default() });
     assert_eq!(policy.delay(), None);
 }
