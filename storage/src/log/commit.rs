@@ -94,8 +94,13 @@ pub(super) fn commit<'a>(
     let direct = take_direct(journal, &mut parts, path);
     let is_mixed = direct.iter().any(|part| journal.is_dirty(part.key));
     let taken = if direct.is_empty() { CommitPath::Journal } else { CommitPath::Segments };
-    group.summary =
-        CommitSummary { bytes, logs: parts.len() + direct.len(), path: taken, is_mixed };
+    group.summary = CommitSummary {
+        bytes,
+        logs: parts.len() + direct.len(),
+        path: taken,
+        is_mixed,
+        journaled_bytes: 0,
+    };
     if direct.is_empty() {
         return group.write_frame(journal, parts).map(|()| group);
     }
@@ -146,9 +151,12 @@ impl<'a> GroupCommit<'a> {
         let unreadable = parts.extract_if(.., |part| part.add_to(&mut frame).is_err());
         self.outcomes.extend(unreadable.map(by_files));
         match frame.commit() {
-            Ok(()) => parts.iter().for_each(|part| self.publish(part)),
+            Ok(()) => {
+                self.summary.journaled_bytes = parts.iter().map(|part| part.bytes as u64).sum();
+                parts.iter().for_each(|part| self.publish(part));
+            }
             Err(CommitError::Full) => {
-                self.is_full = true;
+                (self.is_full, self.summary.is_mixed) = (true, true);
                 self.outcomes.extend(parts.into_iter().map(by_files));
             }
             Err(error) => return Err(error),

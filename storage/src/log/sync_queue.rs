@@ -103,7 +103,7 @@ pub struct CommitTotals {
     pub commits: u64,
     /// The time for which the commits waited for the disk.
     pub duration: Duration,
-    /// The bytes of the commits that used the journal. These are written twice.
+    /// The bytes of records in the journal's frames. These are written twice.
     pub journaled_bytes: u64,
 }
 
@@ -111,7 +111,7 @@ impl CommitTotals {
     fn add(&mut self, summary: CommitSummary, duration: Duration) {
         self.commits += u64::from(summary.logs > 0);
         self.duration += duration;
-        self.journaled_bytes += if summary.path == CommitPath::Journal { summary.bytes } else { 0 };
+        self.journaled_bytes += summary.journaled_bytes;
     }
 }
 

@@ -55,9 +55,10 @@ pub enum CommitPath {
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::log) struct CommitSummary {
     pub(in crate::log) bytes: u64,
+    pub(in crate::log) journaled_bytes: u64,
     pub(in crate::log) logs: usize,
     pub(in crate::log) path: CommitPath,
-    /// Logs were still changing from the journal to their segments, so the cost is typical of neither path.
+    /// Logs were still leaving the journal, or it was full, so the cost is typical of neither path.
     pub(in crate::log) is_mixed: bool,
 }
 
@@ -120,7 +121,7 @@ impl CommitPolicy {
     }
 
     pub(in crate::log) fn record_commit(&mut self, sample: CommitSample) {
-        let CommitSummary { bytes, logs, path, is_mixed } = sample.summary;
+        let CommitSummary { bytes, logs, path, is_mixed, .. } = sample.summary;
         self.requests = if logs == 0 { 0 } else { sample.requests };
         if logs == 0 || is_mixed {
             return;

@@ -48,7 +48,7 @@ fn run(policy: &mut CommitPolicy, model: Model) -> (u32, u32) {
             policy.record_flush(bytes, Duration::from_micros(transfer));
         }
         policy.record_commit(CommitSample {
-            summary: CommitSummary { bytes, logs: model.logs, path, is_mixed: false },
+            summary: CommitSummary { bytes, logs: model.logs, path, ..CommitSummary::default() },
             gap: Duration::from_micros(arrived * model.request),
             duration: Duration::from_micros(duration),
             has_delay_expired: missing > in_time,
