@@ -185,12 +185,13 @@ impl ScrubWorker {
         let computed: Vec<SegmentChecksums> = sealed
             .filter(|segment| bases.contains(&segment.base_offset()))
             .map(|segment| {
+                let truncations = segment.truncations();
                 let known = segment.crc().map(|crc| FileChecksum { bytes: segment.size(), crc });
                 let fs: &dyn Fs = if known.is_some() { log.fs() } else { &throttled };
                 let checksums = checksum_segment_with(fs, log.path(), segment.base_offset(), known);
-                (segment, checksums)
+                (segment, truncations, checksums)
             })
-            .filter(|(_, checksums)| checksums.is_ok() || !self.stop.is_set())
+            .filter(|(.., checksums)| checksums.is_ok() || !self.stop.is_set())
             .collect();
         store_checksums(log, &computed);
     }
@@ -206,9 +207,10 @@ impl ScrubWorker {
     }
 
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
+        let truncations = segment.truncations();
         let found = scrub_segment(&self.throttled(log), log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed.
-        if self.stop.is_set() || !log.is_sealed(segment) {
+        if self.stop.is_set() || !is_unchanged(log, segment, truncations) {
             return;
         }
         for corruption in found {
@@ -240,9 +242,13 @@ fn scrub_segment(
     let (dir, base) = (log.path(), segment.base_offset());
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
     if checksums.get(&name(dir, base, SEGMENT_SUFFIXES[0])).is_none() {
+        let truncations = segment.truncations();
         let found = check_sealed(fs, dir, base, next_base);
         if found.is_empty() {
-            store_checksums(log, &[(Arc::clone(segment), checksum_segment(fs, dir, base))]);
+            store_checksums(
+                log,
+                &[(Arc::clone(segment), truncations, checksum_segment(fs, dir, base))],
+            );
         }
         return found;
     }
@@ -277,20 +283,29 @@ fn name(dir: &Path, base: Offset, suffix: &str) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-type SegmentChecksums = (Arc<Segment>, io::Result<Vec<(String, FileChecksum)>>);
+/// Returns whether `segment` is sealed and still has this truncation count. A throttled read can outlast a truncation
+/// and the next roll.
+fn is_unchanged(log: &Log, segment: &Arc<Segment>, truncations: u32) -> bool {
+    log.is_sealed(segment) && segment.truncations() == truncations
+}
+
+/// A segment, its truncation count before it was read, and the checksums of its files.
+type SegmentChecksums = (Arc<Segment>, u32, io::Result<Vec<(String, FileChecksum)>>);
 
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
     let (fs, dir) = (log.shared_fs(), log.path());
     let _guard = log.dir().sealed().lock();
     // If the log has moved to another log directory, the lock may be the wrong one.
-    if !computed.iter().any(|(segment, _)| log.is_sealed(segment)) {
+    if !computed.iter().any(|(segment, ..)| log.is_sealed(segment)) {
         return;
     }
     let bases: Vec<Offset> = log.segment_offsets();
     let Ok(mut checksums) = SealedChecksums::read(&*fs, dir) else { return };
     checksums.retain(|base| bases.contains(&base));
-    for (segment, files) in computed.iter().filter(|(segment, _)| log.is_sealed(segment)) {
+    let unchanged =
+        computed.iter().filter(|(segment, count, _)| is_unchanged(log, segment, *count));
+    for (segment, _, files) in unchanged {
         match files {
             Ok(files) => {
                 files.iter().for_each(|(name, checksum)| checksums.set(name.clone(), *checksum))

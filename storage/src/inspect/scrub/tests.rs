@@ -279,3 +279,20 @@ fn a_new_segment_is_checksummed_without_reading_its_records() {
         assert_eq!(SealedChecksums::read(&fs, log.path()).unwrap().get(name), Some(expected));
     }
 }
+
+#[test]
+fn checksums_from_before_a_truncation_are_discarded() {
+    let fs = MemFs::new();
+    let (manager, log) = start(&fs);
+    append_segments(&log, 2);
+    let (segment, _) = log.sealed_segments().remove(0);
+    let (truncations, outdated) =
+        (segment.truncations(), checksum_segment(&fs, log.path(), Offset(0)));
+    log.force_truncate_to(5).unwrap();
+    append_segments(&log, 1);
+    assert!(log.is_sealed(&segment));
+    store_checksums(&log, &[(segment, truncations, outdated)]);
+    assert!(checksummed_files(&fs).is_empty());
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0]));
+}
