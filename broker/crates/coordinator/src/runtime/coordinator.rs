@@ -246,6 +246,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
                 let wait_ms = u64::try_from(deadline_ms.saturating_sub(shared.now().ms));
                 let wait = Duration::from_millis(wait_ms.unwrap_or(0));
                 tokio::select! {
+                    biased;
                     () = notified => {}
                     () = tokio::time::sleep(wait) => {}
                 }

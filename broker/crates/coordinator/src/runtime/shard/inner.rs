@@ -1,6 +1,6 @@
 //! The state under a shard's lock: the state machine and its pending requests.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use protocol_codec::ErrorCode;
@@ -17,7 +17,8 @@ pub(super) struct ShardState<M: StateMachine> {
     /// The error that closed the shard, unless the coordinator closed it.
     pub(super) failure: Option<AppendError>,
     pub(super) next_token: u64,
-    pub(super) waiters: HashMap<Token, oneshot::Sender<Reply<M::Response>>>,
+    /// Ordered, so that a closing shard fails them in the same order in each run of a simulation.
+    pub(super) waiters: BTreeMap<Token, oneshot::Sender<Reply<M::Response>>>,
     pub(super) writes: WriteQueue<M>,
     /// Released background tasks that have not been taken yet.
     pub(super) tasks: Vec<M::Task>,
@@ -29,7 +30,7 @@ impl<M: StateMachine> ShardState<M> {
             machine: Some(Box::new(machine)),
             failure: None,
             next_token: 0,
-            waiters: HashMap::new(),
+            waiters: BTreeMap::new(),
             writes: WriteQueue::after_replay(batch_bytes_max),
             tasks: Vec::new(),
         }
@@ -74,7 +75,7 @@ impl<M: StateMachine> ShardState<M> {
         self.machine = None;
         self.writes = WriteQueue::after_replay(0);
         self.tasks.clear();
-        for (_, waiter) in self.waiters.drain() {
+        for waiter in std::mem::take(&mut self.waiters).into_values() {
             let _ = waiter.send(Err(error));
         }
     }
