@@ -22,6 +22,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 /// How long a worker waits for a [`DiskPermit`] before it assumes that the holders are blocked.
 const PERMIT_WAIT: Duration = Duration::from_millis(1);
 
+/// How long a spare thread waits for work before it exits. Spare threads take over a worker's tasks in turn, and each then
+/// keeps a few MB in the allocator. With Tokio's default of 10 s, the threads of a burst never exit on a slow disk.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
+
 /// The number of workers that may still enter a short disk call.
 static DISK_PERMITS: AtomicUsize = AtomicUsize::new(0);
 
@@ -41,6 +45,7 @@ pub fn runtime() -> io::Result<Runtime> {
         .enable_all()
         .worker_threads(permits + 1)
         .thread_name("worker")
+        .thread_keep_alive(THREAD_KEEP_ALIVE)
         .on_thread_start(|| {
             set_blocking_hook(Some(call_disk));
         })
