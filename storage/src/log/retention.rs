@@ -31,6 +31,9 @@ use crate::log::config::LogConfig;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
 
+/// A timestamp is reported only if it is this far ahead, because records arrive after a retention check has read the clock.
+const FUTURE_WARNING_MS: i64 = 60_000;
+
 /// Files scheduled for deletion.
 #[derive(Debug)]
 pub(super) struct DeletedFiles {
@@ -444,7 +447,7 @@ impl Log {
         let mut newest_ms = segment.largest_timestamp(self.fs())?;
         if newest_ms > now.latest_ms && is_tiered {
             newest_ms = segment.modified_ms(self.fs())?;
-        } else if newest_ms > now.latest_ms {
+        } else if newest_ms > now.latest_ms.saturating_add(FUTURE_WARNING_MS) {
             tracing::warn!(
                 log = %self.topic_partition, %segment, newest_ms,
                 "Segment has timestamps in the future, which delay its deletion"
