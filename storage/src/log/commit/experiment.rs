@@ -11,6 +11,8 @@ const EARLY_BLOCKS: usize = 2;
 /// The blocks between two trials. The interval doubles while the trials lose, until they take about 1 % of the commits.
 const INTERVAL_BLOCKS_MIN: usize = 16;
 const INTERVAL_BLOCKS_MAX: usize = 512;
+/// On a slow disk, the interval also ends once its commits have taken this long.
+const INTERVAL_SECONDS_MAX: f64 = 12.0;
 
 /// The choice for one option, which is off at first.
 #[derive(Debug, Default)]
@@ -23,6 +25,8 @@ pub(super) struct Experiment {
     /// Number of complete blocks since a trial began or ended.
     blocks: usize,
     interval_blocks: usize,
+    /// The duration of the commits since the last trial began.
+    seconds: f64,
     /// The commits, cost and bytes of the incomplete block.
     block: (u32, f64, f64),
 }
@@ -36,8 +40,9 @@ impl Experiment {
         self.cost_to_beat.is_some()
     }
 
-    /// Records the `cost` of a commit of `bytes` bytes that used the current choice.
-    pub(super) fn record(&mut self, cost: f64, bytes: f64) {
+    /// Records the `cost` of a commit of `bytes` bytes that used the current choice and took `seconds`.
+    pub(super) fn record(&mut self, cost: f64, bytes: f64, seconds: f64) {
+        self.seconds += seconds;
         let (commits, cost, bytes) = (self.block.0 + 1, self.block.1 + cost, self.block.2 + bytes);
         self.block = (commits, cost, bytes);
         if commits < BLOCK_COMMITS {
@@ -47,9 +52,11 @@ impl Experiment {
         self.costs.rotate_right(1);
         self.costs[0] = cost / bytes;
         self.blocks += 1;
+        let is_due = self.blocks >= self.interval_blocks || self.seconds >= INTERVAL_SECONDS_MAX;
         match self.cost_to_beat {
             Some(cost_to_beat) => self.evaluate_trial(cost_to_beat),
-            None if self.blocks >= self.interval_blocks.max(INTERVAL_BLOCKS_MIN) => {
+            None if is_due && self.blocks >= INTERVAL_BLOCKS_MIN => {
+                self.seconds = 0.0;
                 self.cost_to_beat = Some(self.median());
                 (self.is_on, self.interval_blocks, self.blocks) = (!self.is_on, self.blocks, 0);
             }

@@ -28,7 +28,7 @@ const SEGMENTS_DISCOUNT: f64 = 0.8;
 const BUSY_WEIGHT: f64 = 1.25;
 const IDLE_WEIGHT: f64 = 0.5;
 /// Producers that do not wait for responses keep sending during a commit, so the delay grows until it expires.
-const EXPIRY_PENALTY: f64 = 3.0;
+const EXPIRY_PENALTY: f64 = 2.0;
 /// The delay lasts at most as long as this many commits, and at most [`DELAY_MAX`].
 const DELAY_COMMITS: f64 = 4.0;
 const DELAY_MAX: Duration = Duration::from_millis(10);
@@ -134,9 +134,9 @@ impl CommitPolicy {
             let cost = match (self.delay.is_on(), sample.has_delay_expired) {
                 (false, _) => IDLE_WEIGHT * gap + BUSY_WEIGHT * seconds,
                 (true, false) => gap + seconds,
-                (true, true) => EXPIRY_PENALTY * (gap + seconds),
+                (true, true) => EXPIRY_PENALTY * gap + seconds,
             };
-            self.delay.record(cost, bytes);
+            self.delay.record(cost, bytes, seconds);
         }
         if measures_path && !self.delay.is_trial() {
             // The limit keeps one stalled flush from ruling the journal out.
@@ -145,7 +145,7 @@ impl CommitPolicy {
                 CommitPath::Journal => seconds + copy,
                 CommitPath::Segments => seconds * SEGMENTS_DISCOUNT,
             };
-            self.segments.record(cost, bytes);
+            self.segments.record(cost, bytes, seconds);
         }
         smooth(&mut self.seconds, seconds);
         smooth(&mut self.bytes, bytes);
