@@ -17,8 +17,6 @@ mod lifecycle;
 mod metadata_listener;
 pub mod settings;
 mod shutdown;
-#[cfg(test)]
-mod simulation;
 mod startup;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
