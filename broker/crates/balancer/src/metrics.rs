@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_client::admin::balancer::{AlertCode, MoveReason, Status};
 use broker_common::prometheus::exposition::Exposition;
+use broker_metrics::Gauges;
 use parking_lot::Mutex;
 
 const REASONS: [(MoveReason, &str); 6] = [
@@ -19,9 +20,9 @@ const REASONS: [(MoveReason, &str); 6] = [
 #[derive(Debug, Default)]
 pub struct BalancerMetrics(pub(crate) Mutex<Option<(Status, BTreeMap<MoveReason, u64>)>>);
 
-impl BalancerMetrics {
+impl Gauges for BalancerMetrics {
     /// Writes the metrics, unless this node is not the active controller.
-    pub fn collect(&self, out: &mut Exposition) {
+    fn collect(&self, out: &mut Exposition) {
         let Some((status, completed)) = &*self.0.lock() else { return };
         for (state, count) in
             [("running", status.running), ("queued", status.queued), ("blocked", status.blocked)]

@@ -10,6 +10,7 @@ pub mod archive_metrics;
 pub mod coordinator;
 pub mod key;
 pub mod leader_memory;
+pub mod metrics;
 pub mod offset_ranges;
 pub mod partition;
 pub mod session;

@@ -13,12 +13,8 @@ pub mod cleaner;
 pub mod controller;
 pub mod kafka;
 mod process;
-pub mod quorum;
 mod requests;
 pub mod runtime;
-pub mod schedule;
-pub mod shares;
-pub mod tier;
 mod topics;
 pub mod transactions;
 
@@ -32,7 +28,6 @@ use broker_security::metrics::LoginMetrics;
 use parking_lot::{Mutex, RwLock};
 
 pub use requests::RequestMetrics;
-pub use shares::ShareMetrics;
 pub use topics::{TopicCounters, TopicMetrics};
 pub use transactions::TransactionMetrics;
 
@@ -42,19 +37,12 @@ pub trait Gauges: Send + Sync {
     fn collect(&self, out: &mut Exposition);
 }
 
-impl Gauges for broker_balancer::BalancerMetrics {
-    fn collect(&self, out: &mut Exposition) {
-        Self::collect(self, out);
-    }
-}
-
 /// All metrics of one broker.
 #[derive(Default)]
 pub struct Metrics {
     pub requests: RequestMetrics,
     pub topics: TopicMetrics,
     pub transactions: TransactionMetrics,
-    pub shares: ShareMetrics,
     /// Shared with the authentication code, which runs before the broker exists.
     pub logins: Arc<LoginMetrics>,
     /// Console requests that exceeded a size limit or their user's share.
@@ -87,7 +75,6 @@ impl Metrics {
         self.requests.collect(now, &mut out);
         self.topics.collect(&mut out);
         self.transactions.collect(&mut out);
-        self.shares.collect(&mut out);
         self.logins.collect(now, &mut out);
         out.counter(
             "barnabas_http_requests_rejected_total",

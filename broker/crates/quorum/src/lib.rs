@@ -5,6 +5,7 @@
 pub mod brokers;
 pub mod discovery;
 pub mod handshake;
+pub mod metrics;
 pub mod peers;
 
 use std::collections::BTreeMap;

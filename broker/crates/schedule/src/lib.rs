@@ -18,6 +18,7 @@ mod check;
 mod delivery;
 mod error;
 mod index;
+pub mod metrics;
 mod reader;
 mod scheduler;
 mod target;

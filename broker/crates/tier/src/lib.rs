@@ -15,6 +15,7 @@ mod error;
 mod gc;
 mod leadership;
 mod manifests;
+pub mod metrics;
 pub mod owner;
 mod quota;
 pub mod read;

@@ -195,7 +195,7 @@ impl<'a> ShareLookup<'a> {
         let now_ms = self.broker.clock().monotonic_ms();
         let persisted = leader.acknowledge(now_ms, &member.id, &acks);
         if persisted.is_ok() {
-            self.broker.metrics().shares.acknowledged(&acks);
+            self.broker.shares().metrics().acknowledged(&acks);
         }
         self.broker.shares().follow_up(&leader);
         persisted

@@ -11,9 +11,9 @@ use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::transaction::view::StateCounts;
 use broker_metrics::controller::{ControllerGauges, local_state};
 use broker_metrics::kafka::{self, ListenerGauges, PartitionGauges, ReplicaManagerGauges};
-use broker_metrics::quorum::QuorumGauges;
 use broker_metrics::runtime::WorkerIdleness;
 use broker_metrics::{Gauges, cleaner};
+use broker_quorum::metrics::QuorumGauges;
 use broker_quorum::peers::QuorumPeers;
 use broker_quota::metrics;
 use controller::MetadataImage;
@@ -101,8 +101,7 @@ impl Gauges for BrokerGauges {
         broker.authorizer().collect(Instant::now(), out);
         groups::collect(&broker, out);
         broker.fetch_sessions().collect(out);
-        broker.shares().collect_memory(out);
-        broker.shares().archive_metrics().collect(out);
+        broker.shares().collect(out);
         broker.net().processing.collect(out);
         transactions(&broker, out);
         broker.telemetry().collect(broker.clock().monotonic_ms(), out);
@@ -131,9 +130,9 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     broker.replicas().throttles().collect(&broker.config().replication, out);
     if let Some(tier) = broker.tier() {
-        broker_metrics::tier::collect(tier, out);
+        broker_tier::metrics::collect(tier, out);
     }
-    broker_metrics::schedule::collect(broker.scheduler(), broker.clock().estimate_ms(), out);
+    broker_schedule::metrics::collect(broker.scheduler(), broker.clock().estimate_ms(), out);
     for (dir, totals) in broker.log_manager().commit_totals() {
         kafka::group_commits(out, dir.path(), totals);
     }

@@ -15,6 +15,7 @@ use broker_coordinator::share::archive_metrics::ArchiveMetrics;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::leader_memory::LeaderMemory;
+use broker_coordinator::share::metrics::{self, ShareMetrics};
 use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use broker_coordinator::share::session::{SessionMember, ShareSessions};
 use controller::image::configs::ConfigResourceType;
@@ -44,6 +45,7 @@ pub struct ShareManager {
     dlq_queue: Mutex<Vec<(Arc<ShareLeader>, ArchivedRange)>>,
     copy_limits: CopyLimits,
     archive_metrics: ArchiveMetrics,
+    metrics: ShareMetrics,
     wake: Notify,
 }
 
@@ -91,6 +93,7 @@ impl ShareManager {
             dlq_queue,
             copy_limits,
             archive_metrics,
+            metrics: ShareMetrics::default(),
             wake,
         }
     }
@@ -105,10 +108,18 @@ impl ShareManager {
         &self.sessions
     }
 
-    /// Writes the metrics of the memory for sessions and share partitions.
-    pub fn collect_memory(&self, out: &mut Exposition) {
+    /// Writes the metrics of the sessions and the share partitions.
+    pub fn collect(&self, out: &mut Exposition) {
         self.sessions.collect(out);
         self.memory.collect(out);
+        self.archive_metrics.collect(out);
+        self.metrics.collect(out);
+        metrics::sessions(out, self.sessions.len());
+    }
+
+    /// Returns the counters of acknowledged records.
+    pub fn metrics(&self) -> &ShareMetrics {
+        &self.metrics
     }
 
     /// Returns the memory limits of dead-letter writes.

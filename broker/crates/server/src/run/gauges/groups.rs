@@ -12,7 +12,7 @@ use broker_coordinator::group::metrics::GroupGauges;
 use broker_coordinator::group::view::PROTOCOLS;
 use broker_coordinator::runtime::budget::{PoolUsage, StateBudget};
 use broker_coordinator::share::state::NO_OFFSET;
-use broker_metrics::{kafka, shares};
+use broker_metrics::kafka;
 use protocol_codec::{Offset, StrBytes, Uuid};
 
 use crate::broker::Broker;
@@ -67,7 +67,6 @@ pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
     let (active, loading) = broker.shares().coordinator().partitions();
     let name = "kafka_server_share_coordinator_metrics_num_partitions";
     metrics::coordinator_partitions(out, name, active, loading);
-    shares::sessions(out, broker.shares().sessions().len());
     state_budget(&broker.groups().config().budget, broker.log_manager().producer_count(), out);
 }
 

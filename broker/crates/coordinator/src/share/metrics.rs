@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
+
+use crate::share::partition::acknowledge::{Ack, AckType};
 
 /// Acknowledged records by acknowledgement type. Gaps are not counted.
 #[derive(Debug, Default)]
@@ -30,7 +31,8 @@ impl ShareMetrics {
         }
     }
 
-    pub(crate) fn collect(&self, out: &mut Exposition) {
+    /// Writes one counter for each acknowledgement type.
+    pub fn collect(&self, out: &mut Exposition) {
         for (ack_type, counter) in [
             ("Accept", &self.accepted),
             ("Release", &self.released),

@@ -1,7 +1,8 @@
 //! The metrics of delayed delivery. A broker exports them only while it leads a partition of a schedule topic.
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_schedule::Scheduler;
+
+use crate::Scheduler;
 
 /// The upper bounds of the lateness buckets, as a label and in microseconds.
 const BOUNDS: [(&str, u64); 9] = [

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_tier::Tier;
-use broker_tier::status::TierCounters;
+
+use crate::Tier;
+use crate::status::TierCounters;
 
 /// The sums over the partitions of one topic that this broker leads.
 #[derive(Default)]
