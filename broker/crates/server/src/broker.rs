@@ -15,6 +15,11 @@ use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_metrics::Metrics;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
+use broker_replication::ReplicaManager;
+use broker_replication::connectivity::Connectivity;
+use broker_replication::fetch_session::FetchSessionCache;
+use broker_replication::node::InterBrokerClients;
+use broker_replication::node::NodeContext;
 use broker_restore::{RestoreGate, RestorePending};
 use broker_schedule::Scheduler;
 use broker_security::authenticator::Authenticator;
@@ -31,13 +36,8 @@ use storage::LogManager;
 
 use crate::api::check::declares;
 use crate::auto_topics::AutoTopicCreator;
-use crate::connectivity::Connectivity;
 use crate::net::NetContext;
-use crate::node::InterBrokerClients;
-use crate::node::NodeContext;
 use crate::readiness::{NotReady, Readiness};
-use crate::replication::ReplicaManager;
-use crate::replication::fetch_session::FetchSessionCache;
 use crate::share::ShareManager;
 use crate::share::context::ShareContext;
 use crate::transaction::blocked_readers::BlockedReaders;
@@ -132,10 +132,10 @@ impl Broker {
             config: parts.config.clone(),
             controller: parts.controller.clone(),
             connectivity: parts.connectivity.clone(),
-            net: parts.net.clone(),
+            draining: parts.net.draining.clone(),
             to_brokers: parts.to_peers.brokers.clone(),
             links: InterBrokerClients::default(),
-            tier: parts.tier.clone(),
+            remote_log: parts.tier.clone().map(|tier| tier as _),
         });
         let share_context = Arc::new(ShareContext {
             node: node.clone(),
@@ -143,6 +143,7 @@ impl Broker {
             shares: parts.shares.clone(),
             groups: parts.groups.clone(),
             auto_topics: parts.auto_topics.clone(),
+            tier: parts.tier.clone(),
         });
         let transaction_context = Arc::new(TransactionContext {
             node: node.clone(),
@@ -306,7 +307,7 @@ impl Broker {
 
     /// Returns this node's connection to another broker, or `None` if `id` is this broker or is not registered.
     pub fn inter_broker_client(&self, id: BrokerId) -> Option<broker_client::Client> {
-        crate::inter_broker::client_for(&self.node, id)
+        broker_replication::inter_broker::client_for(&self.node, id)
     }
 
     /// Returns the automatic topic creator.
@@ -406,7 +407,8 @@ impl Broker {
 
     /// Returns whether this or another broker sent the request for a delivery or a dead-letter queue.
     pub(crate) fn is_own_request(&self, context: &RequestContext) -> bool {
-        let is_writer = |id: &str| crate::inter_broker::is_writer_client_id(&self.node, id);
+        let is_writer =
+            |id: &str| broker_replication::inter_broker::is_writer_client_id(&self.node, id);
         context.connection.is_internal()
             || context.client_id.as_deref().is_some_and(is_writer)
                 && self.would_allow(context, Operation::ClusterAction, Resource::Cluster)

@@ -14,6 +14,9 @@ use std::time::Duration;
 
 use broker_common::blocking;
 use broker_coordinator::runtime::{CoordinatorRuntime, StateMachine};
+use broker_replication::Partition;
+use broker_replication::connectivity::ConnectivityStatus;
+use broker_replication::connectivity_monitor::TICK;
 use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use controller::image::topics::PartitionRegistration;
@@ -23,9 +26,6 @@ use storage::catch_panic;
 use tokio::time::sleep;
 
 use crate::broker::{Broker, CONSOLE_CLIENT_ID};
-use crate::connectivity::ConnectivityStatus;
-use crate::connectivity_monitor::TICK;
-use crate::replication::Partition;
 use crate::response::MaybeLast;
 
 /// A follower counts as lost when its next fetch is this much later than `replica.fetch.wait.max.ms`.

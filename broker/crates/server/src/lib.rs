@@ -1,4 +1,4 @@
-//! The Kafka server: listeners, request handlers, replication, startup and shutdown.
+//! The Kafka server: listeners, request handlers, startup and shutdown.
 //!
 //! A request passes through [`connection`], [`dispatch`] and one of the [`handlers`]. [`api`] is the table of served APIs.
 //! [`broker`] holds the components that handlers use, and [`run`] starts and stops them.
@@ -12,19 +12,17 @@ pub mod api;
 mod auto_topics;
 pub mod broker;
 pub mod connection;
-mod connectivity;
-mod connectivity_monitor;
+mod consumer_read;
+mod coordinator_log;
 mod dispatch;
-mod error_mapping;
 mod group_tasks;
 mod handlers;
-mod inter_broker;
 mod isolation;
 mod net;
-mod node;
 mod quorum_bootstrap;
 pub mod readiness;
-mod replication;
+#[cfg(test)]
+mod replication_tests;
 mod response;
 pub mod run;
 mod schedule;

@@ -62,7 +62,7 @@ pub struct NetContext {
     pub clients: watch::Sender<()>,
     settings: ArcSwap<NetSettings>,
     connections: AtomicU64,
-    draining: AtomicBool,
+    pub(crate) draining: Arc<AtomicBool>,
 }
 
 /// The limit that caused a connection to be rejected.
@@ -134,7 +134,7 @@ impl NetContext {
             clients: watch::Sender::new(()),
             settings: ArcSwap::from_pointee(settings),
             connections: AtomicU64::new(0),
-            draining: AtomicBool::new(false),
+            draining: Arc::default(),
         }
     }
 

@@ -12,13 +12,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_common::task::spawn;
+use broker_replication::node::NodeContext;
+use broker_replication::{Partition, ReplicaManager};
 use controller::{ControllerState, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use storage::TopicPartition;
-
-use crate::node::NodeContext;
-use crate::replication::{Partition, ReplicaManager};
 
 /// The interval between checks of the partitions that this broker has not rejoined yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use broker_common::blocking;
 use broker_common::task::spawn;
+use broker_replication::inter_broker::{LocalProducer, produce_batch};
+use broker_replication::node::NodeContext;
+use broker_replication::produce_wait::DelayedProduce;
+use broker_replication::{Partition, ReplicaManager};
 use broker_schedule::{DeliveryError, Host, SchedulePartition, Scheduler, Target, deliver};
 use bytes::Bytes;
 use controller::BoxFuture;
@@ -14,11 +18,6 @@ use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId};
 use storage::{RequiredAcks, TopicPartition};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-
-use crate::inter_broker::{LocalProducer, produce_batch};
-use crate::node::NodeContext;
-use crate::replication::produce_wait::DelayedProduce;
-use crate::replication::{Partition, ReplicaManager};
 
 /// How long a write waits for followers before it is reported as failed and repeated.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +30,7 @@ pub(crate) struct ScheduleContext {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) scheduler: Arc<Scheduler>,
+    pub(crate) tier: Option<Arc<broker_tier::Tier>>,
     pub(crate) local: LocalProducer,
     pub(crate) producer_ids: ProducerIds,
 }
@@ -84,7 +84,7 @@ pub(crate) async fn run(context: Arc<ScheduleContext>) {
 
 /// Delivers the records of a partition, after restoring them if the cluster is being restored.
 async fn lead(leader: Leader, state: Arc<SchedulePartition>) {
-    if let Some(tier) = &leader.context.node.tier {
+    if let Some(tier) = &leader.context.tier {
         let key = (leader.partition.topic_id(), state.topic_partition().partition);
         broker_restore::restore_schedule(tier, &leader, &state, key, leader.epoch).await;
     }

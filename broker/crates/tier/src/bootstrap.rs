@@ -1,7 +1,7 @@
 //! Starts a follower's log at the committed end offset, so that it does not copy the uploaded records (KIP-1023).
 //!
 //! The follower downloads the manifest and the producer snapshot of the last remote segment, and resets its log to
-//! their state. The download runs in its own task. The fetcher calls [`FollowerBootstrap::advance`] between two
+//! their state. The download runs in its own task. The fetcher calls [`Bootstrap::advance`] between two
 //! fetches, so no response to an earlier fetch offset can follow the reset.
 //!
 //! A bootstrap is *required* after `OFFSET_MOVED_TO_TIERED_STORAGE`. It is *optional* for an out-of-sync follower that
@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
 use controller::image::tier::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::Log;
@@ -50,24 +51,14 @@ impl Default for DownloadSlots {
 
 /// The bootstrap of one follower. Dropping it cancels the download.
 #[derive(Debug)]
-pub struct FollowerBootstrap {
+struct FollowerBootstrap {
+    tier: Arc<Tier>,
     key: PartitionKey,
     is_required: bool,
     started: Instant,
     download: Option<oneshot::Receiver<Result<RemoteState, String>>>,
     failures: u32,
     retry_at: Instant,
-}
-
-/// The fetcher's next action for a partition with a bootstrap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BootstrapStep {
-    /// Drop the bootstrap, and fetch from the log end offset, which may have changed.
-    Done,
-    /// Keep the bootstrap, and fetch from the leader in the meantime.
-    Fetch,
-    /// Do not fetch the partition for this long.
-    Wait(Duration),
 }
 
 /// The state of a log at the committed end offset.
@@ -79,33 +70,32 @@ struct RemoteState {
     producer_snapshot: Option<Vec<u8>>,
 }
 
-impl FollowerBootstrap {
-    /// Returns a bootstrap for an out-of-sync follower if its log is empty or far behind the committed end offset.
-    pub fn optional(tier: &Tier, key: PartitionKey, log: &Log) -> Option<Self> {
-        let pointer = tier.image().tier.pointer(key);
-        is_worthwhile(&pointer, log.log_end_offset(), log.size() == 0)
-            .then(|| Self { is_required: false, ..Self::required(key) })
+impl RemoteLog for Tier {
+    fn should_skip(&self, key: PartitionKey, log: &Log) -> bool {
+        is_worthwhile(&self.image().tier.pointer(key), log.log_end_offset(), log.size() == 0)
     }
 
-    /// Returns a bootstrap for a follower whose next records are no longer in the leader's local log.
-    pub fn required(key: PartitionKey) -> Self {
+    fn bootstrap(self: Arc<Self>, key: PartitionKey) -> Box<dyn Bootstrap> {
         let now = Instant::now();
-        Self { key, is_required: true, started: now, download: None, failures: 0, retry_at: now }
+        Box::new(FollowerBootstrap {
+            tier: self,
+            key,
+            is_required: false,
+            started: now,
+            download: None,
+            failures: 0,
+            retry_at: now,
+        })
     }
+}
 
-    /// Makes the bootstrap required, and keeps its download and backoff.
-    pub fn require(&mut self) {
+impl Bootstrap for FollowerBootstrap {
+    fn require(&mut self) {
         self.is_required = true;
     }
 
-    /// Starts or checks the download, and resets `log` once it is complete. Only the reset blocks. `log` must be a
-    /// follower in `leader_epoch` with no fetch in flight.
-    pub fn advance(
-        &mut self,
-        tier: &Arc<Tier>,
-        log: &Arc<Log>,
-        leader_epoch: LeaderEpoch,
-    ) -> BootstrapStep {
+    fn advance(&mut self, log: &Arc<Log>, leader_epoch: LeaderEpoch) -> BootstrapStep {
+        let tier = &self.tier;
         let pointer = tier.image().tier.pointer(self.key);
         if !pointer.has_records() || log.log_end_offset() >= pointer.end_offset {
             return BootstrapStep::Done;

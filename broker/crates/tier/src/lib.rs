@@ -7,7 +7,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod backup;
-pub mod bootstrap;
+mod bootstrap;
 mod commits;
 mod compaction;
 mod duty;

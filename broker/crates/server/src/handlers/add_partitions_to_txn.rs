@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
+use broker_replication::inter_broker::TopicPartitionKey;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::add_partitions_to_txn::{
@@ -18,7 +19,6 @@ use protocol_codec::{ErrorCode, StrBytes};
 use super::init_producer_id::error_for_version;
 use super::produce::is_internal;
 use crate::broker::Broker;
-use crate::inter_broker::TopicPartitionKey;
 use crate::response::InterBrokerResponse;
 use crate::transaction::verification::{self, VerificationMode};
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use broker_common::{blocking, java_text};
 use broker_config::alter::{WRONG_BROKER_FOR_CONFIGS, check_is_local_broker};
+use broker_replication::error_mapping::ToErrorCode as _;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
@@ -15,7 +16,6 @@ use protocol_codec::messages::alter_configs::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode as _;
 use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";

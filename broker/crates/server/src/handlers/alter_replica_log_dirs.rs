@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::alter_replica_log_dirs::{
@@ -12,7 +13,6 @@ use protocol_codec::{ErrorCode, StrBytes};
 use storage::{MoveLogError, TopicPartition};
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 
 pub(crate) async fn handle(
     broker: &Broker,

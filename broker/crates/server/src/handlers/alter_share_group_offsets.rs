@@ -7,6 +7,7 @@ use broker_coordinator::group::share::states::{InitializedPartition, StatesError
 use broker_coordinator::runtime::owned::owned_str;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
+use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::alter_share_group_offsets::{
@@ -19,7 +20,6 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use super::share_offsets::group_message;
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
-use crate::error_mapping::default_message;
 use crate::share::persister;
 
 pub(crate) async fn handle(

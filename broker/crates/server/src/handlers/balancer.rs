@@ -3,6 +3,7 @@
 use broker_balancer::CallError;
 use broker_client::admin::balancer::BalancerRequest;
 use broker_client::admin::json_api::{JsonResponse as _, parse_request};
+use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
@@ -10,7 +11,6 @@ use controller::ApiError;
 use protocol_codec::messages::balancer::{Request, Response};
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 use crate::handlers::submit::denied;
 
 pub(crate) async fn handle(

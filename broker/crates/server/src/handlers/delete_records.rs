@@ -4,6 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_replication::Partition;
+use broker_replication::deletion::{DelayedDeleteRecords, await_deletions, commit_start_offsets};
+use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::delete_records::{
@@ -14,11 +17,8 @@ use protocol_codec::{ErrorCode, Offset, Uuid};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::absent_by_name;
 use crate::handlers::by_topic::ByTopic;
-use crate::replication::Partition;
-use crate::replication::deletion::{DelayedDeleteRecords, await_deletions, commit_start_offsets};
 
 /// The offset that means "delete up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;

@@ -1,6 +1,7 @@
 //! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
 use broker_coordinator::group::share::group::StatePartitions;
+use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::delete_share_group_offsets::{
@@ -11,7 +12,6 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use super::share_offsets::group_message;
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
-use crate::error_mapping::default_message;
 use crate::share::deletion;
 
 pub(crate) async fn handle(

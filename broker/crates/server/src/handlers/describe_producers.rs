@@ -4,6 +4,9 @@
 
 use std::collections::HashSet;
 
+use broker_replication::HostedPartition;
+use broker_replication::error_mapping::{NOT_HOSTED, ToErrorCode};
+use broker_replication::replica_manager::LocalTopics;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::state::topic_name;
@@ -15,11 +18,8 @@ use protocol_codec::{ErrorCode, Offset};
 use storage::log::producer_state::ProducerStateEntry;
 
 use crate::broker::Broker;
-use crate::error_mapping::{NOT_HOSTED, ToErrorCode};
 use crate::handlers::absent::absent_by_name;
 use crate::handlers::submit::{code_and_message, denied};
-use crate::replication::HostedPartition;
-use crate::replication::replica_manager::LocalTopics;
 
 pub(crate) async fn handle(
     broker: &Broker,

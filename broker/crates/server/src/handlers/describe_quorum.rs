@@ -2,6 +2,7 @@
 
 use broker_common::address::Address;
 use broker_common::clock::system_ms;
+use broker_replication::error_mapping::NOT_HOSTED;
 use broker_security::context::RequestContext;
 use controller::QuorumStatus;
 use protocol_codec::messages::describe_quorum::{
@@ -11,7 +12,6 @@ use protocol_codec::messages::describe_quorum::{
 use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
-use crate::error_mapping::NOT_HOSTED;
 
 /// The only topic and partition that the quorum replicates.
 const TOPIC: &str = "__cluster_metadata";

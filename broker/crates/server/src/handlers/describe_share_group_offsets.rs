@@ -3,6 +3,7 @@
 use broker_coordinator::group::share::states::StatesError;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::NO_OFFSET;
+use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::describe_share_group_offsets::{
@@ -15,7 +16,6 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
-use crate::error_mapping::default_message;
 use crate::share::end_offsets::high_watermark;
 use crate::share::persister;
 

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::blocking;
+use broker_replication::fetch_session::{FetchSession, SessionOwner};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::fetch::{Request, Response};
@@ -33,8 +34,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::replication::consumer_read::Source;
-use crate::replication::fetch_session::{FetchSession, SessionOwner};
+use crate::consumer_read::Source;
 use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::blocked_readers;
 use read::{FetchParams, MayRead, PartitionRead, read_all};

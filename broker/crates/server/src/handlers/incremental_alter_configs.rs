@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker_config::alter::{AlterConfigError, WRONG_BROKER_FOR_LOGGERS, check_is_local_broker};
+use broker_replication::error_mapping::ToErrorCode as _;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::ApiError;
@@ -13,7 +14,6 @@ use protocol_codec::messages::incremental_alter_configs::{
 };
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode as _;
 use crate::handlers::alter_configs::{alter, resource_of};
 use crate::handlers::describe_configs::BROKER_LOGGER;
 use crate::handlers::submit::{code_and_message, denied};

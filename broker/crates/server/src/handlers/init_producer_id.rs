@@ -4,13 +4,13 @@ use broker_coordinator::transaction::api::ProducerOutcome;
 use broker_coordinator::transaction::event::InitProducer;
 use broker_coordinator::transaction::producer_ids::ProducerIdError;
 use broker_coordinator::transaction::state::ProducerIdAndEpoch;
+use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, ResourceType};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::init_producer_id::{Request, Response};
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 
 /// The first version whose clients understand `PRODUCER_FENCED`.
 const VERSION_FENCED: i16 = 4;

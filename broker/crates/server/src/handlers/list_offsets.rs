@@ -6,6 +6,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::replica_manager::LocalTopics;
+use broker_replication::{HostedPartition, Partition};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use broker_tier::read::{LookupError, TimestampQuery};
@@ -21,11 +24,8 @@ use storage::log::timestamps::TimestampLookup;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::absent_by_name;
 use crate::handlers::by_topic::ByTopic;
-use crate::replication::replica_manager::LocalTopics;
-use crate::replication::{HostedPartition, Partition};
 
 const MAX_TIMESTAMP: i64 = -3;
 /// The first offset on local disk. Without tiered storage it equals the earliest offset.

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use broker_common::blocking;
+use broker_replication::replica_manager::LocalTopics;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::MetadataImage;
@@ -21,7 +22,6 @@ use super::produce::is_internal;
 use super::submit::mutating_client;
 use crate::broker::{self, Broker, NodeAddress};
 use crate::isolation;
-use crate::replication::replica_manager::LocalTopics;
 use crate::response::MaybeLast;
 
 /// The first version in which an empty topic list means no topics. In earlier versions it means all topics.

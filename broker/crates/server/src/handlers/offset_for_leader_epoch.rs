@@ -1,5 +1,8 @@
 //! OffsetForLeaderEpoch: returns the end offset of a leader epoch, so that clients can detect truncation (KIP-320).
 
+use broker_replication::HostedPartition;
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::replica_manager::LocalTopics;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::offset_for_leader_epoch::{
@@ -9,10 +12,7 @@ use protocol_codec::messages::offset_for_leader_epoch::{
 use protocol_codec::{ErrorCode, LeaderEpoch};
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::absent_by_name;
-use crate::replication::HostedPartition;
-use crate::replication::replica_manager::LocalTopics;
 
 pub(crate) async fn handle(
     broker: &Broker,

@@ -16,6 +16,10 @@ use broker_common::blocking;
 use broker_common::watchdog;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
+use broker_replication::Partition;
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::produce_wait::DelayedProduce;
+use broker_replication::replica_manager::TopicReplicas;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use parking_lot::Mutex;
@@ -37,11 +41,7 @@ use self::leaders::{add_leader_hints, find_topic};
 use self::rejection::{BatchRejection, append_rejection, empty_response, set_error};
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::{absent, absent_by_name};
-use crate::replication::Partition;
-use crate::replication::produce_wait::DelayedProduce;
-use crate::replication::replica_manager::TopicReplicas;
 use crate::response::{Fault, IntoReply, Reply};
 
 /// The only client id that may write to internal topics, as in Kafka.

@@ -1,9 +1,8 @@
 //! The error messages of DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets.
 
 use broker_coordinator::group::share::states::StatesError;
+use broker_replication::error_mapping::default_message;
 use protocol_codec::StrBytes;
-
-use crate::error_mapping::default_message;
 
 /// Returns Kafka's message for an error that concerns the whole group.
 pub(super) fn group_message(error: StatesError, group: &str) -> Option<StrBytes> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckType};
 use broker_coordinator::share::session::{SessionMember, TopicIdPartition};
+use broker_replication::Leadership;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::MetadataImage;
@@ -14,7 +15,6 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::absent::absent;
 use crate::broker::Broker;
-use crate::replication::Leadership;
 use crate::share::leader::{AckFailure, AckReceiver, ShareLeader};
 
 /// An acknowledgement batch as it appears in the request, before validation.

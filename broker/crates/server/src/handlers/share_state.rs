@@ -4,12 +4,12 @@ use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::coordinator::event::{Refusal, StateRequest};
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
+use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
-use crate::error_mapping::default_message;
 use crate::response::InterBrokerResponse;
 
 /// The context of one share state request.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Resource, changes};
 use controller::command::MutatingClient;
@@ -10,7 +11,6 @@ use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 
 /// Submits a client's command, waits for its outcome and logs the change with the client's principal.
 ///

@@ -11,6 +11,7 @@ use broker_coordinator::group::event::TxnCommit;
 use broker_coordinator::group::offsets::error_response;
 use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
+use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::offset_commit::{
@@ -25,7 +26,6 @@ use storage::Verification;
 
 use super::offset_commit::{Committer, commit};
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
 
 /// The first version that identifies topics by id.

@@ -17,12 +17,11 @@ use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waitin
 use broker_common::clock::{Clock, boot_ms, system_ms};
 use broker_common::task::spawn;
 use broker_config::BrokerConfig;
+use broker_replication::node::NodeContext;
 use protocol_codec::ApiKey;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::node::NodeContext;
 
 const FILE: &str = "barnabas-clock";
 const FILE_HEADER: &str = "barnabas-clock 1\n";
@@ -75,7 +74,7 @@ async fn run(
     let (clock, started) = (node.clock, Instant::now());
     let mut saver = Saver::default();
     let (mut surveyed_at, mut last_inputs, mut was_suspect) = (started, None, false);
-    while !node.net.is_draining() {
+    while !node.is_draining() {
         let (before, confirm_ms) = (clock.trust(), node.config().clock_confirm_ms);
         let inputs = (peers(&node), confirm_ms);
         let is_stable = before.is_enabled

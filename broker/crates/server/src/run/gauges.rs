@@ -16,14 +16,14 @@ use broker_metrics::{Gauges, cleaner};
 use broker_quorum::metrics::QuorumGauges;
 use broker_quorum::peers::QuorumPeers;
 use broker_quota::metrics;
+use broker_replication::Partition;
+use broker_replication::partition::ReplicaSummary;
 use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
 
 use crate::broker::Broker;
-use crate::replication::Partition;
-use crate::replication::partition::ReplicaSummary;
 
 /// The gauges of one broker. It does not keep the broker alive.
 #[derive(Debug)]

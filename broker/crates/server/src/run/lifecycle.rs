@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::task::spawn;
+use broker_replication::ReplicaManager;
+use broker_replication::connectivity::Connectivity;
 use controller::command::{BrokerIntent, HeartbeatState};
 use controller::command::{Command, CommandOutcome, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
@@ -17,8 +19,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::startup::StartError;
-use crate::connectivity::Connectivity;
-use crate::replication::ReplicaManager;
 
 /// The heartbeat interval while the broker waits to be unfenced or to be allowed to shut down.
 const FAST_INTERVAL: Duration = Duration::from_millis(50);

@@ -11,6 +11,8 @@ use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_quorum::QuorumIdentity;
 use broker_quota::Quotas;
+use broker_replication::ReplicaManager;
+use broker_replication::connectivity::Connectivity;
 use broker_schedule::Scheduler;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
@@ -20,8 +22,6 @@ use protocol_codec::BrokerId;
 use storage::catch_panic;
 
 use super::address_conflicts;
-use crate::connectivity::Connectivity;
-use crate::replication::ReplicaManager;
 use crate::share::ShareManager;
 
 /// All components that react to metadata changes.

@@ -34,6 +34,10 @@ use broker_metrics::Metrics;
 use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_quorum::peers::QuorumPeers;
 use broker_quota::Quotas;
+use broker_replication::connectivity::Connectivity;
+use broker_replication::connectivity_monitor;
+use broker_replication::inter_broker::client_on;
+use broker_replication::node::Link;
 use broker_security::advice;
 use broker_security::authenticator::Authenticator;
 use broker_security::tls::{NodeTls, TlsError};
@@ -60,12 +64,11 @@ use super::{clock_monitor, disk_monitor, settings};
 use crate::auto_topics::AutoTopicCreator;
 use crate::broker::{Broker, BrokerParts, RequestGuards};
 use crate::connection::acceptor::spawn_acceptors;
-use crate::connectivity::Connectivity;
 use crate::group_tasks;
+use crate::isolation;
 use crate::net::listener::BindError;
 use crate::quorum_bootstrap::respond_during;
 use crate::share::{self, ShareManager};
-use crate::{connectivity_monitor, isolation};
 
 /// The reason that a node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -395,7 +398,8 @@ impl Node {
         background::start_replication(&self.broker, &self.epoch);
         if let Some(tier) = self.broker.tier() {
             tier.start();
-            let peers = crate::inter_broker::backup_peers(self.broker.node().clone());
+            let node = self.broker.node().clone();
+            let peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
             let coordinators =
                 (self.broker.groups().clone(), self.broker.shares().coordinator().clone());
             broker_restore::start_backups(tier, coordinators, peers);

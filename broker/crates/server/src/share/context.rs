@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use broker_coordinator::group::GroupCoordinator;
+use broker_replication::ReplicaManager;
+use broker_replication::node::NodeContext;
+use broker_tier::Tier;
 
 use super::ShareManager;
 use crate::auto_topics::AutoTopicCreator;
-use crate::node::NodeContext;
-use crate::replication::ReplicaManager;
 
 /// The components that load and persist the state of share partitions.
 #[derive(Debug)]
@@ -17,4 +18,6 @@ pub struct ShareContext {
     pub(crate) shares: Arc<ShareManager>,
     pub(crate) groups: GroupCoordinator,
     pub(crate) auto_topics: Arc<AutoTopicCreator>,
+    /// `None` if this node has no bucket.
+    pub(crate) tier: Option<Arc<Tier>>,
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use broker_common::backoff::Backoff;
 use broker_common::{blocking, watchdog};
 use broker_coordinator::share::partition::ArchivedRange;
+use broker_replication::inter_broker::{LocalProducer, produce_batch};
 use controller::command::{Command, CreateTopics, NewTopic};
 use controller::image::configs::ConfigResource;
 use protocol_codec::{BrokerId, ErrorCode};
@@ -22,7 +23,6 @@ use tokio::time::Instant;
 use self::batch::{DeadLetterBatch, Format, Omission};
 use super::leader::ShareLeader;
 use super::persister::RETRY_TIMEOUT;
-use crate::inter_broker::{LocalProducer, produce_batch};
 use crate::share::context::ShareContext;
 
 /// The topic config that allows share groups to write DLQ records to it.
@@ -212,7 +212,7 @@ async fn build_batch<'a>(
         bytes_max: memory.num_permits(),
         timestamp_ms: context.node.clock.wall_ms(),
     };
-    let (leader, tier) = (Arc::clone(from), context.node.tier.clone());
+    let (leader, tier) = (Arc::clone(from), context.tier.clone());
     // The permits stay with this task, so a hung disk does not stop the partitions on other disks.
     let build = async move {
         blocking::allow_if(copies, || batch::build(&leader, tier.as_ref(), range, format))

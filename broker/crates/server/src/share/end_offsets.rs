@@ -1,11 +1,11 @@
 //! Looks up the high watermarks of local and remote partitions, for the lag of share groups.
 
 use broker_client::list_offsets::{self, Isolation};
+use broker_replication::inter_broker::send_to_leader;
 use protocol_codec::StrBytes;
 use protocol_codec::codes::offset_spec::LATEST;
 use storage::TopicPartition;
 
-use crate::inter_broker::send_to_leader;
 use crate::share::context::ShareContext;
 
 /// A ListOffsets version that all brokers support.

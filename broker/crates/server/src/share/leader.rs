@@ -19,6 +19,8 @@ use broker_coordinator::share::offset_ranges::OffsetRange;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
 use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
 use broker_coordinator::share::state::{NO_OFFSET, PersistedState};
+use broker_replication::Partition;
+use broker_replication::purgatory::Purgatory;
 use broker_tier::read::TimestampQuery;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes};
@@ -27,8 +29,6 @@ use tokio::sync::{Notify, oneshot};
 pub(crate) use self::read::{FetchedRecords, PartitionFetch};
 use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
-use crate::replication::Partition;
-use crate::replication::purgatory::Purgatory;
 use crate::share::context::ShareContext;
 
 /// Receives the result of the state write for an acknowledgement.
@@ -327,7 +327,7 @@ impl ShareLeader {
                 let since_ms = context.node.clock.estimate_ms().saturating_sub(ago_ms);
                 let key = (self.key.topic_id, self.key.partition);
                 let lookup =
-                    TimestampQuery::AtLeast(since_ms).run(context.node.tier.as_deref(), key, log);
+                    TimestampQuery::AtLeast(since_ms).run(context.tier.as_deref(), key, log);
                 // While the object store is unavailable, this error makes the caller check its leadership and retry.
                 let found = tokio::time::timeout(persister::RETRY_TIMEOUT, lookup).await;
                 let found = found.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;

@@ -18,6 +18,8 @@ use broker_coordinator::share::leader_memory::LeaderMemory;
 use broker_coordinator::share::metrics::{self, ShareMetrics};
 use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use broker_coordinator::share::session::{SessionMember, ShareSessions};
+use broker_replication::Partition;
+use broker_replication::inter_broker::LocalProducer;
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
@@ -26,8 +28,6 @@ use tokio::sync::Notify;
 
 use super::dead_letters::{self, CopyLimits};
 use super::leader::{FollowUp, ShareLeader};
-use crate::inter_broker::LocalProducer;
-use crate::replication::Partition;
 use crate::share::context::ShareContext;
 
 /// The share group state of a broker: its share coordinator, sessions and share partitions.

@@ -12,6 +12,7 @@ use broker_coordinator::share::coordinator::event::{Refusal, StateRequest, State
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::{PersistedState, batches_of};
+use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,
@@ -20,7 +21,6 @@ use protocol_codec::messages::{
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 use tokio::time::Instant;
 
-use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::share::context::ShareContext;
 
 /// How long a request is retried while its coordinator is unavailable.

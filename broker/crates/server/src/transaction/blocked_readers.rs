@@ -10,9 +10,9 @@ pub(crate) mod readers;
 use broker_client::Client;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_coordinator::transaction::view::TransactionFilter;
+use broker_replication::inter_broker::client_for;
 use protocol_codec::messages::{describe_transactions, list_transactions};
 
-use crate::inter_broker::client_for;
 use crate::transaction::context::TransactionContext;
 
 /// The groups and partitions that open transactions are blocking.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_metrics::Metrics;
+use broker_replication::ReplicaManager;
+use broker_replication::node::NodeContext;
 
 use super::blocked_readers::BlockedReaders;
-use crate::node::NodeContext;
-use crate::replication::ReplicaManager;
 
 /// The components that connect the transaction coordinator with partition leaders and group coordinators.
 #[derive(Debug)]

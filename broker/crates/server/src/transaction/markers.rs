@@ -26,6 +26,9 @@ use broker_coordinator::group::event::GroupResponse;
 use broker_coordinator::runtime::{Reply, ShardTask, await_reply};
 use broker_coordinator::transaction::event::{Event, MarkerTask};
 use broker_coordinator::transaction::state::Decision;
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
+use broker_replication::{HostedPartition, Leadership, Partition};
 use controller::MetadataImage;
 use parking_lot::Mutex;
 use protocol_codec::messages::write_txn_markers::{
@@ -41,9 +44,6 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use self::queue::MarkerQueue;
-use crate::error_mapping::ToErrorCode;
-use crate::inter_broker::{TopicPartitionKey, send_to_leader};
-use crate::replication::{HostedPartition, Leadership, Partition};
 use crate::transaction::context::TransactionContext;
 
 /// The backoff after a leader was unreachable or could not write.

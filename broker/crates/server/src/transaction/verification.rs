@@ -15,6 +15,7 @@ use broker_config::{AddPartitionsRetry, BrokerConfig};
 use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::machine::MARKER_WAIT_MS;
 use broker_coordinator::transaction::state::Partitions;
+use broker_replication::inter_broker::send_to_leader;
 use controller::image::features::TRANSACTION_VERSION;
 use protocol_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, Request, Response,
@@ -23,7 +24,6 @@ use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 use storage::Verification;
 use tokio::time::Instant;
 
-use crate::inter_broker::send_to_leader;
 use crate::transaction::context::TransactionContext;
 
 /// The AddPartitionsToTxn version between brokers.

@@ -70,17 +70,18 @@ async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_but_no_open_transact
     let log = tier.logs().get(broker.log(0).topic_partition()).unwrap();
     log.become_follower(EPOCH);
 
-    let mut bootstrap = FollowerBootstrap::optional(&tier, broker.key(0), &log).unwrap();
-    let mut step = bootstrap.advance(&tier, &log, EPOCH);
+    assert!(tier.should_skip(broker.key(0), &log));
+    let mut bootstrap = tier.clone().bootstrap(broker.key(0));
+    let mut step = bootstrap.advance(&log, EPOCH);
     while let BootstrapStep::Wait(time) = step {
         sleep(time).await;
-        step = bootstrap.advance(&tier, &log, EPOCH);
+        step = bootstrap.advance(&log, EPOCH);
     }
     assert_eq!((step, log.log_end_offset()), (BootstrapStep::Fetch, Offset::ZERO));
 
     broker.store.clear_hook();
     bootstrap.require();
-    while let BootstrapStep::Wait(time) = bootstrap.advance(&tier, &log, EPOCH) {
+    while let BootstrapStep::Wait(time) = bootstrap.advance(&log, EPOCH) {
         sleep(time).await;
     }
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset::ZERO, Offset(1)));

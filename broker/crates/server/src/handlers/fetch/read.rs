@@ -2,6 +2,14 @@
 
 use std::time::Duration;
 
+use broker_replication::Leadership;
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::fetch_session::{
+    CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
+};
+use broker_replication::fetch_tags::LeaderTags;
+use broker_replication::partition::{PartitionData, PartitionError};
+use broker_replication::purgatory::OffsetKind;
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
@@ -12,15 +20,7 @@ use storage::Log;
 use super::reader::{FetchReader, Follower};
 use super::replica_selector::RackAwareSelector;
 use crate::broker::Broker;
-use crate::error_mapping::ToErrorCode;
-use crate::replication::Leadership;
-use crate::replication::consumer_read::{ConsumerRead, ConsumerReadError, Source};
-use crate::replication::fetch_session::{
-    CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
-};
-use crate::replication::fetch_tags::LeaderTags;
-use crate::replication::partition::{PartitionData, PartitionError};
-use crate::replication::purgatory::OffsetKind;
+use crate::consumer_read::{ConsumerRead, ConsumerReadError, Source};
 
 /// The `isolation_level` that hides records of open transactions.
 const READ_COMMITTED: i8 = 1;

@@ -6,6 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_replication::fetch_session::{FetchPosition, FetchSession};
+use broker_replication::follower::FULL_DISK_MAX_BYTES;
+use broker_replication::leader::{FollowerFetch, IdleFetch, LastFetch};
+use broker_replication::partition::PartitionError;
+use broker_replication::throttle::Transfer;
+use broker_replication::{Leadership, Partition};
 use broker_security::context::RequestContext;
 use controller::MetadataImage;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
@@ -15,12 +21,6 @@ use storage::Log;
 
 use super::read::{PartitionRead, diverging_epoch};
 use crate::broker::Broker;
-use crate::replication::fetch_session::{FetchPosition, FetchSession};
-use crate::replication::follower::FULL_DISK_MAX_BYTES;
-use crate::replication::leader::{FollowerFetch, IdleFetch, LastFetch};
-use crate::replication::partition::PartitionError;
-use crate::replication::throttle::Transfer;
-use crate::replication::{Leadership, Partition};
 
 /// The first version in which consumers can fetch from followers.
 const FOLLOWERS_READ_FROM: i16 = 11;

@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 
 use broker_config::ReplicaSelector;
 use broker_coordinator::runtime::owned::owned_str;
+use broker_replication::Partition;
 use broker_security::context::RequestContext;
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, Offset, StrBytes};
 
 use crate::broker::Broker;
-use crate::replication::Partition;
 
 /// Selects replicas in the rack of one consumer.
 pub(super) struct RackAwareSelector<'a> {

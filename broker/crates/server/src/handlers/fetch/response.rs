@@ -4,6 +4,8 @@
 //! start offset. A partition with an error is always included, and once more after the error clears. Idle partitions
 //! are not read, so they are omitted too.
 
+use broker_replication::Leadership;
+use broker_replication::fetch_session::{CachedPartition, FetchKey, FetchSession};
 use bytes::Bytes;
 use protocol_codec::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
@@ -18,8 +20,6 @@ use storage::LogSlices;
 use super::FetchReply;
 use super::read::PartitionRead;
 use crate::broker::{Broker, NodeAddress};
-use crate::replication::Leadership;
-use crate::replication::fetch_session::{CachedPartition, FetchKey, FetchSession};
 
 /// The first versions whose responses include the current leader and its endpoint (KIP-951).
 const CURRENT_LEADER_FROM: i16 = 12;

@@ -1,17 +1,17 @@
 //! Resolves a Fetch request and its fetch session to a list of partitions (KIP-227).
 
 use broker_coordinator::runtime::owned::owned_str;
+use broker_replication::HostedPartition;
+use broker_replication::fetch_session::{
+    FINAL_EPOCH, FetchKey, FetchPosition, FetchSession, INITIAL_EPOCH, SessionOwner, next_epoch,
+};
+use broker_replication::fetch_tags::FollowerTags;
 use protocol_codec::messages::fetch::{FetchPartition, ForgottenTopic, Request};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use super::read::PartitionRead;
 use crate::broker::Broker;
 use crate::handlers::absent::absent;
-use crate::replication::HostedPartition;
-use crate::replication::fetch_session::{
-    FINAL_EPOCH, FetchKey, FetchPosition, FetchSession, INITIAL_EPOCH, SessionOwner, next_epoch,
-};
-use crate::replication::fetch_tags::FollowerTags;
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;

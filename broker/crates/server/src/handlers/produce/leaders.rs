@@ -1,5 +1,6 @@
 //! Leader hints in Produce responses, for partitions that this broker does not lead (KIP-951).
 
+use broker_replication::Leadership;
 use broker_security::context::RequestContext;
 use controller::MetadataImage;
 use controller::image::topics::TopicImage;
@@ -8,7 +9,6 @@ use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use super::IDS_FROM;
 use crate::broker::{Broker, NodeAddress};
-use crate::replication::Leadership;
 
 /// The first version whose response includes the current leader (KIP-951).
 const LEADER_HINTS_FROM: i16 = 10;

@@ -1,14 +1,13 @@
 //! The error that a Produce response reports for a rejected batch.
 
+use broker_replication::Partition;
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::partition::PartitionError;
 use broker_schedule::InvalidRecord;
 use protocol_codec::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use protocol_codec::records::{RecordError, RefusedRecord};
 use protocol_codec::{ErrorCode, Offset, StrBytes};
 use storage::{AppendError, Log, TopicPartition};
-
-use crate::error_mapping::ToErrorCode;
-use crate::replication::Partition;
-use crate::replication::partition::PartitionError;
 
 /// The reason that one batch was rejected.
 pub(super) struct BatchRejection {

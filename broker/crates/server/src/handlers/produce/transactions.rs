@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
+use broker_replication::Partition;
+use broker_replication::inter_broker::TopicPartitionKey;
+use broker_replication::partition::PartitionError;
 use protocol_codec::messages::produce::Response;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, StrBytes};
@@ -14,9 +17,6 @@ use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
 use super::rejection::BatchRejection;
 use super::{ProduceContext, WriteOutcome};
-use crate::inter_broker::TopicPartitionKey;
-use crate::replication::Partition;
-use crate::replication::partition::PartitionError;
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
 
 /// The Produce versions that introduced the KIP-890 behaviors.

@@ -15,6 +15,12 @@ use broker_coordinator::group::{GroupConfig, GroupCoordinator};
 use broker_coordinator::runtime::{CoordinatorClock, Now};
 use broker_coordinator::share::coordinator::{ShareCoordinator, ShareCoordinatorConfig};
 use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
+use broker_replication::ReplicaManager;
+use broker_replication::inter_broker::LocalProducer;
+use broker_replication::isr_changes::IsrChangeQueue;
+use broker_replication::isr_checks::IsrChecks;
+use broker_replication::partition::{IsrCounters, ReplicaContext};
+use broker_replication::start_checks::StartChecks;
 use broker_security::tls::NodeTls;
 use controller::Command;
 use controller::command::ReplicaDirectory;
@@ -25,15 +31,9 @@ use tokio::sync::{Notify, oneshot, watch};
 use super::super::settings;
 use super::StartError;
 use crate::broker::Broker;
+use crate::coordinator_log::ReplicaLog;
 use crate::handlers::init_producer_id::next_producer_id;
 use crate::handlers::produce::handle_internal;
-use crate::inter_broker::LocalProducer;
-use crate::replication::ReplicaManager;
-use crate::replication::coordinator_log::ReplicaLog;
-use crate::replication::isr_changes::IsrChangeQueue;
-use crate::replication::isr_checks::IsrChecks;
-use crate::replication::partition::{IsrCounters, ReplicaContext};
-use crate::replication::start_checks::StartChecks;
 use crate::schedule::{self, ScheduleContext};
 use crate::share::ShareManager;
 
@@ -124,7 +124,7 @@ pub(super) fn start_replication(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
     let lag_broker = broker.clone();
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
-    if node.tier.is_some() {
+    if node.remote_log.is_some() {
         let (node, replicas) = (node.clone(), replicas.clone());
         spawn(async move { replicas.retry_resets(&node).await });
     }
@@ -305,6 +305,7 @@ pub(super) fn start_delayed_delivery(broker: &Arc<Broker>, clock_checked: onesho
         node: broker.node().clone(),
         replicas: broker.replicas().clone(),
         scheduler: broker.scheduler().clone(),
+        tier: broker.tier().cloned(),
         local: local_producer(broker),
         producer_ids: Arc::new(move || {
             let broker = own.clone();

@@ -17,7 +17,7 @@ use protocol_codec::records::{
 };
 use storage::ReadError;
 
-use crate::replication::consumer_read::{self, ConsumerRead, ConsumerReadError};
+use crate::consumer_read::{self, ConsumerRead, ConsumerReadError};
 use crate::share::leader::ShareLeader;
 
 /// The largest decompressed size of a source batch whose records are copied.

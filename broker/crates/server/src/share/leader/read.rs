@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use broker_coordinator::share::partition::acquire::{AcquireRequest, Acquired, LogBatch};
+use broker_replication::error_mapping::ToErrorCode;
+use broker_replication::partition::PartitionData;
 use broker_tier::Tier;
 use bytes::Bytes;
 use protocol_codec::records::split_batches;
@@ -12,9 +14,7 @@ use protocol_codec::{ErrorCode, Offset};
 use storage::{AbortedTxn, Log, ReadError};
 
 use super::ShareLeader;
-use crate::error_mapping::ToErrorCode;
-use crate::replication::consumer_read::{ConsumerRead, ConsumerReadError, Source};
-use crate::replication::partition::PartitionData;
+use crate::consumer_read::{ConsumerRead, ConsumerReadError, Source};
 
 /// The maximum number of reads per fetch when the records were acquired by others, or were only markers and aborted
 /// records. Other members then get their turn.

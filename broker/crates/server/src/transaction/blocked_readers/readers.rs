@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use broker_common::prometheus::exposition::Exposition;
 use broker_common::task::spawn;
 use broker_coordinator::runtime::owned::owned_str;
+use broker_replication::Partition;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_transactions::TransactionState;
 use protocol_codec::{Offset, StrBytes};
 use storage::TopicPartition;
 
 use super::{Coordinators, coordinators, seconds_left, transaction_of};
-use crate::replication::Partition;
 use crate::transaction::context::TransactionContext;
 
 /// Most transactions end sooner, and are not reported.

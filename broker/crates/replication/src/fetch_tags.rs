@@ -1,0 +1,77 @@
+//! The tagged fields of Fetch with which a leader and its followers compare their logs.
+//!
+//! A default value is not encoded, and has the same effect as the fetch of a release without these fields.
+
+use protocol_codec::Offset;
+use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
+use storage::Log;
+
+/// The state of a follower's log, in its request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FollowerTags {
+    /// See [`Log::confirmed_start_offset`].
+    pub confirmed_start: Offset,
+    /// See [`Log::removal_offset`]. It is `None` if the log has never been compacted.
+    pub removal_offset: Option<Offset>,
+    /// The log start offset is not confirmed, but [`Log::is_start_expired`] is true.
+    pub is_start_expired: bool,
+}
+
+/// The state of a leader's log, in its response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LeaderTags {
+    /// The confirmed start offset, if it is below the log start offset.
+    pub confirmed_start: Option<Offset>,
+    /// The removal offset, if it is above the fetch offset.
+    pub removal_offset: Option<Offset>,
+    pub is_tiered: bool,
+    /// The follower must discard its log and copy it again. The response has the error `OFFSET_OUT_OF_RANGE`.
+    pub must_recopy: bool,
+}
+
+impl FollowerTags {
+    pub(crate) fn of(log: &Log) -> Self {
+        let confirmed_start = log.confirmed_start_offset();
+        Self {
+            confirmed_start,
+            removal_offset: log.may_be_compacted().then(|| log.removal_offset()),
+            is_start_expired: confirmed_start < log.log_start_offset() && log.is_start_expired(),
+        }
+    }
+
+    pub fn decode(partition: &FetchPartition) -> Self {
+        Self {
+            confirmed_start: Offset(partition.barnabas_confirmed_start),
+            removal_offset: Offset::from_wire(partition.barnabas_removal_offset),
+            is_start_expired: partition.barnabas_start_expired,
+        }
+    }
+
+    /// Returns a request with only these fields.
+    pub fn encode(self) -> FetchPartition {
+        FetchPartition {
+            barnabas_confirmed_start: self.confirmed_start.0,
+            barnabas_removal_offset: Offset::to_wire(self.removal_offset),
+            barnabas_start_expired: self.is_start_expired,
+            ..FetchPartition::default()
+        }
+    }
+}
+
+impl LeaderTags {
+    pub fn decode(data: &PartitionData) -> Self {
+        Self {
+            confirmed_start: Offset::from_wire(data.barnabas_confirmed_start),
+            removal_offset: Offset::from_wire(data.barnabas_removal_offset),
+            is_tiered: data.barnabas_tiered,
+            must_recopy: data.barnabas_recopy,
+        }
+    }
+
+    pub fn encode(self, data: &mut PartitionData) {
+        data.barnabas_confirmed_start = Offset::to_wire(self.confirmed_start);
+        data.barnabas_removal_offset = Offset::to_wire(self.removal_offset);
+        data.barnabas_tiered = self.is_tiered;
+        data.barnabas_recopy = self.must_recopy;
+    }
+}

@@ -1,0 +1,273 @@
+//! Applies a leader's Fetch response to one partition. The decision logic is in [`crate::follower`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol_codec::messages::fetch::PartitionData;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
+use storage::log::confirmed_start::PrefixRetention;
+use storage::log::leader_epoch_cache::EpochEndOffset;
+use storage::log::truncate::TruncateError;
+use storage::{CommitLimit, Log};
+
+use super::session::FollowerPosition;
+use super::{RETRY_BACKOFF, key};
+use crate::Partition;
+use crate::fetch_tags::{FollowerTags, LeaderTags};
+use crate::follower::{FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action};
+use crate::remote_log::{Bootstrap, RemoteLog};
+
+/// The backoff before fetching a partition again after a local write failure.
+pub(super) const WRITE_FAILURE_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The fetcher's next action for a partition after a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Followup {
+    /// The next fetch uses the same offset.
+    UpToDate,
+    Advanced,
+    Backoff(Duration),
+    /// The log must be truncated to this offset first.
+    Truncate {
+        to: Offset,
+    },
+    /// The next records are only in tiered storage, so the log needs a [`Bootstrap`].
+    Bootstrap,
+}
+
+/// The state of the leader's log in one response.
+#[derive(Clone, Copy, Debug)]
+struct LeaderLog {
+    epoch: LeaderEpoch,
+    start: Option<Offset>,
+    tags: LeaderTags,
+}
+
+/// Returns the position for a partition's next fetch, or `None` if its log is unavailable.
+pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
+    let log = partition.log().filter(|log| log.failure().is_none())?;
+    // Read the epoch first: an end offset read earlier might not be valid in that epoch.
+    let leader_epoch = partition.leadership().epoch;
+    let end = log.log_end_offset();
+    Some(FollowerPosition {
+        leader_epoch,
+        offset: end,
+        last_fetched_epoch: log.epoch_for_offset(end - 1),
+        log_start_offset: log.log_start_offset(),
+        tags: FollowerTags::of(log),
+    })
+}
+
+/// Returns a bootstrap if the follower should skip the uploaded records. An in-sync follower has them all.
+pub(crate) fn optional_bootstrap(
+    remote: &Arc<dyn RemoteLog>,
+    partition: &Partition,
+) -> Option<Box<dyn Bootstrap>> {
+    let log = partition.log().filter(|_| !partition.replication().is_in_sync_here)?;
+    remote.should_skip(key(partition), log).then(|| remote.clone().bootstrap(key(partition)))
+}
+
+impl Partition {
+    /// Applies a response from the leader of `epoch`.
+    pub(crate) fn follow(&self, epoch: LeaderEpoch, data: &PartitionData, now_ms: i64) -> Followup {
+        let Some(log) = self.log() else { return Followup::Backoff(WRITE_FAILURE_BACKOFF) };
+        let diverging = &data.diverging_epoch;
+        let response = LeaderResponse {
+            error: ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError),
+            diverging: LeaderEpoch::from_wire(diverging.epoch)
+                .map(|epoch| EpochEndOffset { epoch, end_offset: Offset(diverging.end_offset) }),
+            log_start_offset: Offset::from_wire(data.log_start_offset),
+            high_watermark: Offset::from_wire(data.high_watermark),
+        };
+        let leader =
+            LeaderLog { epoch, start: response.log_start_offset, tags: LeaderTags::decode(data) };
+        let own = LocalOffsets { start: log.local_log_start_offset(), end: log.log_end_offset() };
+        match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
+            FollowerAction::Append { high_watermark, log_start_offset } => {
+                self.note_leader_high_watermark(high_watermark);
+                if let Some(followup) = self.check_tombstones(log, &leader, high_watermark) {
+                    return followup;
+                }
+                let records = data.records.as_ref().and_then(|records| records.in_memory());
+                let records = records.cloned().unwrap_or_default();
+                let followup = self.append_from_leader(log, epoch, &records, now_ms);
+                // A full disk may have rejected the records, and only these offsets let it delete older ones.
+                if !matches!(followup, Followup::Backoff(_))
+                    || log.dir().is_full() && self.leadership().epoch == epoch
+                {
+                    log.set_committed(CommitLimit::UpTo(high_watermark));
+                    self.follow_log_start(log, log_start_offset, leader.tags);
+                }
+                followup
+            }
+            FollowerAction::Truncate { to } => {
+                let (end, committed) = (own.end.0, log.high_watermark().0);
+                tracing::info!(
+                    partition = %self.topic_partition(), epoch = epoch.0, end, committed,
+                    "Truncating to offset {to}, where the log diverges from the leader's"
+                );
+                if log.dir().is_full() {
+                    // The truncation may have to wait for the space that this frees.
+                    self.follow_log_start(log, leader.start, leader.tags);
+                }
+                Followup::Truncate { to }
+            }
+            // This response may have been delayed while another fetcher completed the copy and rejoined the ISR.
+            _ if leader.tags.must_recopy && self.replication().is_in_sync_here => {
+                Followup::Backoff(RETRY_BACKOFF)
+            }
+            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.restart(
+                log,
+                &leader,
+                Offset::MAX,
+                "the leader has earlier records than this replica",
+            ),
+            FollowerAction::StartAt(offset) => self.restart(
+                log,
+                &leader,
+                offset,
+                "no local record is known to match the leader's log",
+            ),
+            FollowerAction::Bootstrap => Followup::Bootstrap,
+            FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
+                Followup::Backoff(RETRY_BACKOFF)
+            }
+        }
+    }
+
+    /// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
+    /// committed records from `lost_from` on, or unexpired records before the leader's first one.
+    fn restart(
+        &self,
+        log: &Arc<Log>,
+        leader: &LeaderLog,
+        lost_from: Offset,
+        cause: &str,
+    ) -> Followup {
+        let (own, leader, offset) = (Arc::clone(log), *leader, leader.start.unwrap_or_default());
+        tracing::warn!(
+            partition = %log.topic_partition(), epoch = leader.epoch.0, end = log.log_end_offset().0,
+            "Truncating the log fully and starting at offset {offset}: {cause}"
+        );
+        // A broker that returns after a long time fetches before its clock is confirmed.
+        let wall_ms = Some(self.estimated_wall_ms());
+        let job = move || {
+            // A log that lacks the newer records cannot determine whether the leader has applied `retention.bytes`.
+            let unexpired_from = leader.tags.confirmed_start.filter(|_| {
+                own.config().retention_bytes < 0
+                    && !matches!(
+                        own.retention_before(offset, wall_ms),
+                        Ok(PrefixRetention::Expired)
+                    )
+            });
+            own.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
+        };
+        if run_job(log, "truncate the log fully", job) {
+            return Followup::Advanced;
+        }
+        if log.dir().is_full() {
+            // Unlike the truncation, this needs no free space.
+            let confirmed = leader.tags.confirmed_start.unwrap_or(offset).min(log.high_watermark());
+            self.follow_log_start(log, Some(confirmed), LeaderTags::default());
+        }
+        Followup::Backoff(WRITE_FAILURE_BACKOFF)
+    }
+
+    /// Keeps this log from missing tombstones or markers. Returns `None` if the records of the response may be appended.
+    fn check_tombstones(
+        &self,
+        log: &Arc<Log>,
+        leader: &LeaderLog,
+        high_watermark: Offset,
+    ) -> Option<Followup> {
+        if leader.tags.is_tiered && !log.is_tiered() {
+            // Until the metadata arrives, local compaction could remove the tombstone of an uploaded record.
+            return Some(Followup::Backoff(RETRY_BACKOFF));
+        }
+        let (removal_offset, epoch) = (leader.tags.removal_offset?, leader.epoch);
+        if self.copy_epoch() == Some(epoch) && log.removal_offset() >= removal_offset {
+            // All local records are from this leader, which has removed no tombstone since the first of them.
+            return None;
+        }
+        // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it.
+        if log.size() > 0 && log.log_end_offset() < high_watermark {
+            let cause = format!(
+                "the leader has removed tombstones or transaction markers below offset {removal_offset}"
+            );
+            return Some(self.restart(log, leader, Offset::MAX, &cause));
+        }
+        let (own, is_empty) = (Arc::clone(log), log.size() == 0);
+        let inherit = move || own.inherit_removal_offset(removal_offset, epoch);
+        if !run_job(log, "store the leader's removal offset", inherit) {
+            return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
+        }
+        if is_empty {
+            self.set_copy_epoch(epoch);
+        }
+        None
+    }
+
+    /// Deletes the records below the leader's confirmed start offset, once the local high watermark has reached it. A
+    /// tiered log takes its start offset from the metadata image instead.
+    fn follow_log_start(&self, log: &Log, leader_start: Option<Offset>, tags: LeaderTags) {
+        let Some(start) = leader_start else { return };
+        let (confirmed, own) =
+            (tags.confirmed_start.unwrap_or(start), log.confirmed_start_offset());
+        self.note_leader_start(if confirmed < start { start } else { Offset::ZERO });
+        if start < own {
+            // After an unclean election, these offsets can belong to other records than the deleted ones.
+            log.limit_confirmed_start(confirmed);
+        } else if confirmed > own
+            && confirmed <= log.high_watermark()
+            && !log.is_tiered()
+            && let Err(error) = log.delete_records_before(confirmed)
+        {
+            tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
+        }
+    }
+
+    fn append_from_leader(
+        &self,
+        log: &Arc<Log>,
+        epoch: LeaderEpoch,
+        records: &Bytes,
+        now_ms: i64,
+    ) -> Followup {
+        if !log.check_uploaded_transactions(epoch) {
+            let own = Arc::clone(log);
+            let release = move || own.release_uploaded_transactions(epoch);
+            let released = log.dir().io().run_unless_hung(release);
+            if let Some(Err(error)) = &released {
+                tracing::warn!(partition = %self.topic_partition(), epoch = epoch.0, "Failed to release the uploaded transactions: {error}");
+            }
+            if !matches!(released, Some(Ok(()))) {
+                return Followup::Backoff(WRITE_FAILURE_BACKOFF);
+            }
+        }
+        if records.is_empty() {
+            return Followup::UpToDate;
+        }
+        self.note_initial_copy(log);
+        match log.append_as_follower(records, epoch, now_ms) {
+            Ok(_) => Followup::Advanced,
+            Err(error) => {
+                tracing::warn!(partition = %self.topic_partition(), epoch = epoch.0, "Failed to append records from the leader: {error}");
+                Followup::Backoff(WRITE_FAILURE_BACKOFF)
+            }
+        }
+    }
+}
+
+/// Runs `job` unless the log directory is hung, and returns whether it has succeeded.
+fn run_job(
+    log: &Log,
+    action: &str,
+    job: impl FnOnce() -> Result<(), TruncateError> + Send + 'static,
+) -> bool {
+    let result = log.dir().io().run_unless_hung(job);
+    if let Some(Err(error)) = &result {
+        tracing::error!(partition = %log.topic_partition(), "Failed to {action}: {error}");
+    }
+    matches!(result, Some(Ok(())))
+}

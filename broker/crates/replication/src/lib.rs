@@ -1,0 +1,59 @@
+//! Partition replication: the local replicas, their leadership and ISR, and the requests that wait on them.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`partition`] | one replica: its log, leadership and delayed requests |
+//! | [`replica_manager`] | all replicas of this broker, updated from metadata deltas |
+//! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
+//! | [`isr_reason`] | the reasons for ISR changes, for the log |
+//! | `changes` | logs leader and ISR changes with their causes |
+//! | [`isr_changes`] | sends ISR changes to the controller |
+//! | [`isr_checks`] | the periodic check for lagging followers |
+//! | [`start_checks`] | finds and repairs replicas that lack old records |
+//! | [`fetch_tags`] | the tagged fields of a follower's fetch |
+//! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
+//! | [`fetcher`] | the replica fetchers |
+//! | [`controlled_shutdown`] | moves leadership to other replicas during controlled shutdown |
+//! | [`deletion`] | a DeleteRecords that waits for the followers |
+//! | [`directory_assignments`] | reports each replica's log directory to the controller |
+//! | [`throttle`] | replication quotas and the rate limit of reassignments |
+//! | [`purgatory`] | delayed fetches |
+//! | [`produce_wait`] | a produce that waits until its records are committed |
+//! | [`fetch_session`] | incremental fetch sessions (KIP-227) |
+//! | [`remote_log`] | the interface through which a follower skips the records in remote storage |
+//! | [`node`], [`inter_broker`] | this node's identity, and its requests to other brokers |
+//! | [`connectivity`], [`connectivity_monitor`] | detects unreachable brokers |
+//! | [`error_mapping`] | Kafka's error codes for internal errors |
+//!
+//! With a single replica, the high watermark is the log end offset, except that it stops at the first `acks=all` batch
+//! that has not been fsynced.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+mod changes;
+pub mod connectivity;
+pub mod connectivity_monitor;
+pub mod controlled_shutdown;
+pub mod deletion;
+pub mod directory_assignments;
+pub mod error_mapping;
+pub mod fetch_session;
+pub mod fetch_tags;
+pub mod fetcher;
+pub mod follower;
+pub mod inter_broker;
+pub mod isr_changes;
+pub mod isr_checks;
+pub mod isr_reason;
+pub mod leader;
+pub mod log_reports;
+pub mod node;
+pub mod partition;
+pub mod produce_wait;
+pub mod purgatory;
+pub mod remote_log;
+pub mod replica_manager;
+pub mod start_checks;
+pub mod throttle;
+
+pub use partition::{Leadership, Partition};
+pub use replica_manager::{HostedPartition, ReplicaManager};

@@ -1,0 +1,115 @@
+//! Reports the logs of leaderless partitions to the active controller, which compares them and elects the most
+//! complete replica (unclean recovery, KIP-966).
+//!
+//! The controller keeps the reports in memory only. The broker therefore repeats them, after every metadata change
+//! and at a fixed interval, until the partitions have leaders. The task sleeps while all partitions have one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::broker_epoch::BrokerEpoch;
+use controller::command::{Command, LogEnd, LogReport, LogState, ReportLogs};
+use controller::{ControllerError, ControllerHandle};
+use protocol_codec::{BrokerId, Offset};
+use storage::RemoteAgreement;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use crate::{Partition, ReplicaManager};
+
+/// Limits one request to about a megabyte, so that heartbeats do not queue behind it for long.
+const LOGS_PER_REQUEST_MAX: usize = 5_000;
+
+/// The shortest time between two rounds of reports.
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
+
+/// The longest time between two rounds of reports.
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Sends `ReportLogs` requests while this broker has replicas of leaderless partitions.
+#[derive(Debug, Default)]
+pub struct LogReporter {
+    wake: Notify,
+}
+
+impl LogReporter {
+    /// Wakes the task if one of the changed partitions needs a report.
+    pub(crate) fn note_changed(&self, partitions: &[Arc<Partition>]) {
+        if partitions.iter().any(|partition| partition.needs_log_report()) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Sends reports until the controller stops.
+    pub async fn run(
+        &self,
+        replicas: &ReplicaManager,
+        controller: &ControllerHandle,
+        broker_id: BrokerId,
+        epoch: BrokerEpoch,
+    ) {
+        loop {
+            let applied = controller.image().last_applied.index;
+            let reports = replicas.log_reports();
+            if reports.is_empty() {
+                self.wake.notified().await;
+                continue;
+            }
+            for logs in reports.chunks(LOGS_PER_REQUEST_MAX).map(<[_]>::to_vec) {
+                let request = ReportLogs { broker_id, broker_epoch: epoch.get(), logs };
+                // The heartbeat task logs an unreachable controller, and the next round is the retry.
+                let response =
+                    timeout(INTERVAL_MAX, controller.submit(Command::ReportLogs(request)));
+                if let Ok(Err(ControllerError::Stopped(_))) = response.await {
+                    return;
+                }
+            }
+            sleep(INTERVAL_MIN).await;
+            let _changed_or_due =
+                timeout(INTERVAL_MAX, controller.wait_for_applied(applied + 1)).await;
+        }
+    }
+}
+
+impl ReplicaManager {
+    /// Returns a report for each replica on this broker whose partition has no working leader.
+    pub fn log_reports(&self) -> Vec<LogReport> {
+        let all_dirs_online = self.logs().all_online();
+        self.topics()
+            .partitions()
+            .filter_map(|replica| replica.log_report(all_dirs_online))
+            .collect()
+    }
+}
+
+impl Partition {
+    fn needs_log_report(&self) -> bool {
+        self.leadership().leader.is_none() || self.is_leader() && self.log().is_none()
+    }
+
+    /// Returns the state of this replica's log, or `None` if the partition has a working leader.
+    /// `all_dirs_online` is false if an offline log directory could contain the log.
+    pub fn log_report(&self, all_dirs_online: bool) -> Option<LogReport> {
+        // The log changes its role before the epoch is published, so it cannot grow after this read.
+        let leader_epoch = self.leadership().epoch;
+        if !self.needs_log_report() {
+            return None;
+        }
+        let state = match self.log() {
+            None if all_dirs_online => LogState::Absent,
+            // A hung log may have deferred its role change, and may still complete an append.
+            Some(log) if log.failure().is_none() && !self.is_hung() => {
+                // A leader discards a log that has diverged from tiered storage, so it counts as empty.
+                let agreement = log.remote().and_then(|remote| log.check_remote(&remote).ok());
+                let has_diverged = agreement == Some(RemoteAgreement::Diverged);
+                let end_offset = if has_diverged { Offset::ZERO } else { log.log_end_offset() };
+                let last_epoch = log.epoch_for_offset(end_offset - 1);
+                let high_watermark = log.high_watermark().min(end_offset);
+                LogState::Present(LogEnd { last_epoch, end_offset, high_watermark })
+            }
+            None | Some(_) => LogState::Offline,
+        };
+        let (topic_id, partition_id) = (self.topic_id(), self.topic_partition().partition);
+        Some(LogReport { topic_id, partition_id, leader_epoch, state })
+    }
+}

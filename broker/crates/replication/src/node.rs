@@ -1,0 +1,67 @@
+//! The identity, configuration and cluster connections of this node.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::Guard;
+use broker_client::Client;
+use broker_client::Security;
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use broker_config::{BrokerConfig, LiveConfig};
+use controller::{ControllerHandle, MetadataImage};
+use parking_lot::Mutex;
+use protocol_codec::BrokerId;
+
+use crate::connectivity::Connectivity;
+use crate::remote_log::RemoteLog;
+
+/// The components that a background task needs to read the metadata and to reach other brokers.
+#[derive(Debug)]
+pub struct NodeContext {
+    pub node_id: BrokerId,
+    pub epoch: BrokerEpoch,
+    pub clock: Clock,
+    pub config: Arc<LiveConfig>,
+    pub controller: ControllerHandle,
+    pub connectivity: Arc<Connectivity>,
+    /// See [`NodeContext::is_draining`].
+    pub draining: Arc<AtomicBool>,
+    /// The TLS and SASL credentials for the inter-broker listener.
+    pub to_brokers: Security,
+    pub links: InterBrokerClients,
+    /// `None` if this node has no remote storage.
+    pub remote_log: Option<Arc<dyn RemoteLog>>,
+}
+
+impl NodeContext {
+    /// Returns whether the node is shutting down and starts no new requests.
+    pub fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Acquire)
+    }
+
+    /// Returns the current configuration. Do not hold it across an await.
+    pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
+        self.config.load()
+    }
+
+    /// Returns the current metadata image.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.controller.image()
+    }
+}
+
+/// Connections to the other brokers, by id.
+#[derive(Debug, Default)]
+pub struct InterBrokerClients(pub(crate) Mutex<HashMap<(BrokerId, Link), Client>>);
+
+/// The purpose of a connection to another broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Link {
+    /// Backups that the other broker uploads, which wait for the object store.
+    Backups,
+    Coordinators,
+    /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.
+    Produce,
+}

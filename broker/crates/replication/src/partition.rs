@@ -1,0 +1,590 @@
+//! One local replica of a partition.
+//!
+//! The leader's handling of followers is in `partition/followers.rs`. A partition with a single replica does not use
+//! it.
+
+mod completeness;
+mod followers;
+mod initial_copy;
+mod remote;
+mod replica_summary;
+mod suspension;
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use broker_config::Durability;
+use broker_metrics::TopicCounters;
+use controller::image::topics::PartitionRegistration;
+use protocol_codec::records::ValidatedBatch;
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
+use storage::fs::watch::IoMutex;
+use storage::{
+    AbortedTxn, Admission, AdvancedOffset, AppendError, AppendInfo, CommittedRead, EndTransaction,
+    Log, LogConfig, LogSlices, ReadError, RequiredAcks, TopicPartition,
+};
+use tokio::sync::Notify;
+
+use crate::error_mapping::ToErrorCode;
+use crate::isr_changes::IsrChangeQueue;
+use crate::isr_checks::IsrChecks;
+use crate::leader::{IsrChanged, LeaderState};
+use crate::purgatory::{OffsetKind, Purgatory};
+use crate::start_checks::StartChecks;
+
+pub(crate) use completeness::StartComparison;
+pub use replica_summary::ReplicaSummary;
+
+/// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
+const HUNG_CALLS_MAX: usize = 64;
+
+/// The state shared by all replicas of this broker.
+#[derive(Debug)]
+pub struct ReplicaContext {
+    pub node_id: BrokerId,
+    pub epoch: BrokerEpoch,
+    pub clock: Clock,
+    /// `replica.lag.time.max.ms`.
+    pub lag_time_max_ms: i64,
+    pub isr_changes: IsrChangeQueue,
+    pub isr_checks: IsrChecks,
+    pub start_checks: StartChecks,
+    pub isr_counters: IsrCounters,
+}
+
+/// ISR change counters for the partitions that this broker leads.
+#[derive(Debug, Default)]
+pub struct IsrCounters {
+    pub shrinks: AtomicU64,
+    pub expands: AtomicU64,
+    /// Elections that made this broker the leader although it may lack committed records.
+    pub unclean_elections: AtomicU64,
+}
+
+impl IsrCounters {
+    fn count(&self, before: usize, now: usize) {
+        let counter = if now < before { &self.shrinks } else { &self.expands };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// A partition with a replica on this broker.
+#[derive(Debug)]
+pub struct Partition {
+    topic_partition: TopicPartition,
+    topic_id: Uuid,
+    shared: Arc<ReplicaContext>,
+    /// `None` if its log directory is offline or missing.
+    log: Option<Arc<Log>>,
+    /// Leader and leader epoch, see [`Leadership::pack`].
+    leadership: AtomicU64,
+    /// The replica and ISR counts that are needed to admit writes, see [`ReplicaSummary::pack`].
+    replication: AtomicU64,
+    /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
+    followers: IoMutex<Option<Box<LeaderState>>>,
+    /// The last high watermark received from the leader.
+    leader_high_watermark: AtomicI64,
+    /// See [`Partition::awaits_initial_fsync`].
+    is_initial_copy: AtomicBool,
+    /// See [`Partition::is_suspended`].
+    is_suspended: AtomicBool,
+    /// See [`Partition::awaits_reset`].
+    awaits_reset: AtomicBool,
+    /// Whether this partition is in [`ReplicaContext::isr_checks`].
+    is_isr_check_scheduled: AtomicBool,
+    /// The last result of [`LeaderState::depends_on_full_disks`].
+    depends_on_full_disks: AtomicBool,
+    completeness: completeness::Completeness,
+    this: Weak<Self>,
+    waiters: Purgatory,
+    /// The topic's counters, shared by all of its partitions.
+    counters: Arc<TopicCounters>,
+}
+
+/// A partition's leader and leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    /// `None` if the partition has no leader.
+    pub leader: Option<BrokerId>,
+    pub epoch: LeaderEpoch,
+}
+
+/// The records and offsets that a fetch reads from a partition.
+#[derive(Debug, Default)]
+pub struct PartitionData {
+    pub slices: LogSlices,
+    /// The aborted transactions that a `read_committed` consumer must skip.
+    pub aborted: Vec<AbortedTxn>,
+    pub high_watermark: Offset,
+    /// Never beyond the high watermark.
+    pub last_stable_offset: Offset,
+}
+
+impl PartitionData {
+    /// Returns the log's offsets without any records.
+    pub fn without_records(log: &Log) -> Self {
+        let high_watermark = log.high_watermark();
+        let last_stable_offset = log.last_stable_offset().min(high_watermark);
+        Self { high_watermark, last_stable_offset, ..Self::default() }
+    }
+}
+
+/// The reason that a partition cannot serve a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PartitionError {
+    /// This broker is not the leader. Holds the current leadership, or `None` if the replica is suspended.
+    #[error("this broker is not the leader")]
+    NotLeader(Option<Leadership>),
+    #[error("the leader epoch of the request is older than the broker's")]
+    Fenced(Leadership),
+    #[error("the leader epoch of the request is newer than the broker's")]
+    UnknownEpoch(Leadership),
+    #[error("the log directory is offline")]
+    Offline,
+}
+
+impl Leadership {
+    fn from_registration(registration: &PartitionRegistration) -> Self {
+        Self { leader: registration.leader, epoch: registration.leader_epoch }
+    }
+
+    fn pack(self) -> u64 {
+        let half = |value: i32| u64::from(value.cast_unsigned());
+        (half(BrokerId::to_wire(self.leader)) << 32) | half(self.epoch.0)
+    }
+
+    fn unpack(packed: u64) -> Self {
+        let half = |bits: u64| (bits as u32).cast_signed();
+        Self { leader: BrokerId::from_wire(half(packed >> 32)), epoch: LeaderEpoch(half(packed)) }
+    }
+}
+
+impl Partition {
+    /// Creates the replica and makes its log a leader or a follower, according to `registration`.
+    pub fn new(
+        topic_partition: TopicPartition,
+        topic_id: Uuid,
+        shared: Arc<ReplicaContext>,
+        log: Option<Arc<Log>>,
+        registration: &PartitionRegistration,
+        counters: Arc<TopicCounters>,
+    ) -> Arc<Self> {
+        let leadership = Leadership::from_registration(registration);
+        let replication = ReplicaSummary::new(registration, shared.node_id);
+        let partition = Arc::new_cyclic(|this| Self {
+            topic_partition,
+            topic_id,
+            shared,
+            log,
+            leadership: AtomicU64::new(leadership.pack()),
+            replication: AtomicU64::new(replication.pack()),
+            followers: IoMutex::new(None),
+            leader_high_watermark: AtomicI64::new(0),
+            is_initial_copy: AtomicBool::new(!replication.is_in_sync_here),
+            is_suspended: AtomicBool::new(false),
+            awaits_reset: AtomicBool::new(false),
+            is_isr_check_scheduled: AtomicBool::new(false),
+            depends_on_full_disks: AtomicBool::new(false),
+            completeness: completeness::Completeness::default(),
+            this: this.clone(),
+            waiters: Purgatory::default(),
+            counters,
+        });
+        if let Some(log) = &partition.log {
+            let weak = Arc::downgrade(&partition);
+            log.set_offset_listener(Arc::new(move |advanced| {
+                if let Some(partition) = Weak::upgrade(&weak) {
+                    partition.waiters.wake(match advanced {
+                        AdvancedOffset::HighWatermark => OffsetKind::HighWatermark,
+                        AdvancedOffset::LogStart => {
+                            partition.schedule_start_check();
+                            OffsetKind::All
+                        }
+                    });
+                }
+            }));
+        }
+        partition.note_replicas(registration);
+        partition.take_role(registration, false);
+        partition.update_hwm_and_isr();
+        partition
+    }
+
+    /// Returns the topic name and partition index.
+    pub fn topic_partition(&self) -> &TopicPartition {
+        &self.topic_partition
+    }
+
+    /// Returns the topic id.
+    pub fn topic_id(&self) -> Uuid {
+        self.topic_id
+    }
+
+    /// Returns the current leader and leader epoch.
+    pub fn leadership(&self) -> Leadership {
+        Leadership::unpack(self.leadership.load(Ordering::Acquire))
+    }
+
+    /// Returns the current replica and ISR counts.
+    pub fn replication(&self) -> ReplicaSummary {
+        ReplicaSummary::unpack(self.replication.load(Ordering::SeqCst))
+    }
+
+    /// Returns the log, regardless of the replica's role.
+    pub fn log(&self) -> Option<&Arc<Log>> {
+        self.log.as_ref()
+    }
+
+    /// Returns whether the log directory is offline or missing.
+    pub fn is_offline(&self) -> bool {
+        self.log.as_ref().is_none_or(|log| log.dir().is_offline())
+    }
+
+    /// Returns whether the disk of this replica's log directory does not respond.
+    pub fn is_hung(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| log.dir().is_hung())
+    }
+
+    /// Returns whether clients must be redirected because the log directory is hung. The only in-sync replica keeps
+    /// serving the reads that it can, because the page cache may still have the data.
+    fn must_redirect(&self, log: &Log) -> bool {
+        log.dir().is_hung()
+            && (self.has_other_in_sync() || log.dir().io().calls_in_flight() >= HUNG_CALLS_MAX)
+    }
+
+    /// Returns whether this broker is the leader.
+    pub fn is_leader(&self) -> bool {
+        self.leadership().leader == Some(self.shared.node_id)
+    }
+
+    /// Returns how far this follower is behind the leader's last reported high watermark, or `None` on the leader.
+    pub fn lag(&self) -> Option<i64> {
+        let log = self.log().filter(|_| !self.is_leader())?;
+        let committed = Offset(self.leader_high_watermark.load(Ordering::Relaxed));
+        Some((committed - log.log_end_offset()).max(0))
+    }
+
+    /// Records the leader's high watermark, for [`Self::lag`].
+    pub(crate) fn note_leader_high_watermark(&self, high_watermark: Offset) {
+        self.leader_high_watermark.store(high_watermark.0, Ordering::Relaxed);
+    }
+
+    /// Applies new metadata. Returns the ISR change if this broker remains the leader.
+    pub fn update(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<IsrChanged> {
+        let (before, leadership) = (self.leadership(), Leadership::from_registration(registration));
+        debug_assert!(
+            leadership.epoch > before.epoch || leadership == before,
+            "leader epochs must increase and have one leader each: {before:?}, then {leadership:?}"
+        );
+        let replication = ReplicaSummary::new(registration, self.shared.node_id);
+        self.replication.store(replication.pack(), Ordering::SeqCst);
+        self.note_replicas(registration);
+        let isr_changed = if before == leadership && !self.awaits_reset() {
+            self.update_leader_state(registration)
+        } else {
+            self.take_role(registration, self.is_leader() && !self.awaits_reset());
+            self.leadership.store(leadership.pack(), Ordering::Release);
+            self.is_suspended.store(false, Ordering::Release);
+            None
+        };
+        self.waiters.wake_all();
+        self.update_hwm_and_isr();
+        isr_changed
+    }
+
+    /// Sets the log's role. This happens before the change is published, so that the log rejects late appends.
+    /// `has_led` is true if the log was the leader in the previous epoch, so that it matches tiered storage.
+    fn take_role(&self, registration: &PartitionRegistration, has_led: bool) {
+        let Some(log) = &self.log else { return };
+        self.reset_completeness();
+        let epoch = registration.leader_epoch;
+        let is_leader = registration.leader == Some(self.shared.node_id);
+        if is_leader {
+            log.set_awaits_followers(registration.replicas.len() > 1);
+            // This precedes the check, because it stops the truncations of a fetcher.
+            log.become_leader(epoch);
+        }
+        let awaits_reset = is_leader && !has_led && remote::may_need_reset(log, epoch);
+        if is_leader && !awaits_reset {
+            self.init_leader_state(log, registration);
+        } else {
+            *self.followers.lock() = None;
+            log.become_follower(epoch);
+        }
+        self.awaits_reset.store(awaits_reset, Ordering::Release);
+    }
+
+    /// Applies a changed log config.
+    pub fn update_config(&self, config: Arc<LogConfig>) {
+        if let Some(log) = &self.log {
+            log.update_config(config);
+            self.schedule_start_check();
+            self.schedule_isr_check();
+        }
+    }
+
+    /// Returns the log if this broker leads in the request's epoch. An epoch of `None` skips the epoch check.
+    ///
+    /// # Errors
+    /// This broker is not the leader or is suspended, the epoch differs, or the log is offline.
+    pub fn leader_log(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        self.check_not_suspended()?;
+        self.log_for_follower(current_leader_epoch)
+    }
+
+    /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended.
+    ///
+    /// # Errors
+    /// This broker is not the leader, the epoch differs, or the log is offline.
+    pub fn log_for_follower(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        let (log, leadership) = self.replica_log(current_leader_epoch)?;
+        if leadership.leader != Some(self.shared.node_id) || log.is_some_and(|log| log.is_blocked())
+        {
+            return Err(self.not_leader(leadership));
+        }
+        Ok((log.ok_or(PartitionError::Offline)?, leadership))
+    }
+
+    /// Returns the log for a consumer, on the leader or an in-sync follower (KIP-392). A lagging follower would delay
+    /// it.
+    ///
+    /// # Errors
+    /// The replica is out of sync or suspended, the epoch differs, or the log is offline.
+    pub fn consumer_log(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        self.check_not_suspended()?;
+        let (log, leadership) = self.replica_log(current_leader_epoch)?;
+        if leadership.leader != Some(self.shared.node_id) && !self.replication().is_in_sync_here {
+            return Err(self.not_leader(leadership));
+        }
+        Ok((log.ok_or(PartitionError::Offline)?, leadership))
+    }
+
+    /// A partition that has no leader because this broker's log is missing reports the storage error, as in Kafka.
+    fn not_leader(&self, leadership: Leadership) -> PartitionError {
+        if leadership.leader.is_none() && self.log.is_none() {
+            PartitionError::Offline
+        } else {
+            PartitionError::NotLeader(Some(leadership))
+        }
+    }
+
+    /// Returns the log whether or not the replica is in sync, for tools that compare replicas.
+    ///
+    /// # Errors
+    /// The epoch differs, or the log is offline or hung.
+    pub fn any_log(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        let (log, leadership) = self.replica_log(current_leader_epoch)?;
+        Ok((log.ok_or(PartitionError::Offline)?, leadership))
+    }
+
+    /// Returns the log in any role, or `None` if it is offline. An epoch of `None` skips the epoch check.
+    ///
+    /// # Errors
+    /// The epoch differs, the log directory is hung, or the log awaits a reset.
+    pub fn replica_log(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(Option<&Arc<Log>>, Leadership), PartitionError> {
+        let leadership = self.leadership();
+        if current_leader_epoch.is_some_and(|epoch| epoch < leadership.epoch) {
+            return Err(PartitionError::Fenced(leadership));
+        }
+        if current_leader_epoch > Some(leadership.epoch) {
+            return Err(PartitionError::UnknownEpoch(leadership));
+        }
+        if self.awaits_reset() || self.log.as_ref().is_some_and(|log| self.must_redirect(log)) {
+            return Err(PartitionError::NotLeader(Some(leadership)));
+        }
+        Ok((self.log.as_ref(), leadership))
+    }
+
+    /// Returns whether other brokers have or are adding replicas.
+    pub fn has_followers(&self) -> bool {
+        self.replication().has_others
+    }
+
+    /// Returns the acks level for a coordinator's append. Without followers or a durability guarantee, the local write
+    /// is enough.
+    pub fn coordinator_acks(&self, durability: Durability) -> RequiredAcks {
+        if durability == Durability::PowerLoss || self.has_followers() {
+            RequiredAcks::All
+        } else {
+            RequiredAcks::Leader
+        }
+    }
+
+    /// Returns whether another in-sync replica could become the leader.
+    pub fn has_other_in_sync(&self) -> bool {
+        self.replication().in_sync > 1
+    }
+
+    /// Returns whether every in-sync replica has the whole log.
+    pub fn is_committed(&self) -> bool {
+        self.log.as_ref().is_none_or(|log| log.high_watermark() >= log.log_end_offset())
+    }
+
+    /// Returns whether the ISR is large enough for `acks=all`. As in Kafka, the minimum is capped at the replica count.
+    pub fn has_enough_in_sync(&self, min_insync_replicas: i32) -> bool {
+        self.replication().is_enough(min_insync_replicas)
+    }
+
+    /// Appends a batch to this partition's `log` and wakes delayed fetches.
+    ///
+    /// # Errors
+    /// The log rejected the batch or failed to write it.
+    pub fn append<'a>(
+        &self,
+        log: &Arc<Log>,
+        batch: &ValidatedBatch,
+        admission: impl Into<Admission<'a>>,
+        leader_epoch: LeaderEpoch,
+        acks: RequiredAcks,
+        now_ms: i64,
+    ) -> Result<AppendInfo, AppendError> {
+        self.check_followers_have_space()?;
+        self.append_and_wake(log, || {
+            log.append_verified(batch, admission, leader_epoch, acks, now_ms)
+        })
+    }
+
+    /// Like [`Partition::append`], but for a local coordinator, which may use the reserved space of a full disk.
+    ///
+    /// # Errors
+    /// The log rejected the batch or failed to write it.
+    pub fn append_as_coordinator(
+        &self,
+        log: &Arc<Log>,
+        batch: &ValidatedBatch,
+        leader_epoch: LeaderEpoch,
+        acks: RequiredAcks,
+        now_ms: i64,
+    ) -> Result<AppendInfo, AppendError> {
+        self.append_and_wake(log, || log.append_as_coordinator(batch, leader_epoch, acks, now_ms))
+    }
+
+    /// Appends the marker that ends a producer's transaction in this partition.
+    ///
+    /// # Errors
+    /// The log rejected the marker or failed to write it.
+    pub fn end_transaction(
+        &self,
+        log: &Arc<Log>,
+        end: &EndTransaction,
+        leader_epoch: LeaderEpoch,
+        acks: RequiredAcks,
+        now_ms: i64,
+    ) -> Result<AppendInfo, AppendError> {
+        self.append_and_wake(log, || log.append_end_transaction(end, leader_epoch, acks, now_ms))
+    }
+
+    /// Runs `append` and wakes the waiters. A consumer's fetch is woken only if the high watermark has advanced too.
+    fn append_and_wake(
+        &self,
+        log: &Log,
+        append: impl FnOnce() -> Result<AppendInfo, AppendError>,
+    ) -> Result<AppendInfo, AppendError> {
+        let before = log.high_watermark();
+        let appended = append()?;
+        let is_committed = log.high_watermark() != before;
+        self.waiters.wake(if is_committed { OffsetKind::All } else { OffsetKind::LogEnd });
+        self.schedule_isr_check();
+        Ok(appended)
+    }
+
+    /// Returns the offset up to which consumers may read.
+    pub fn high_watermark(log: &Log) -> Offset {
+        log.high_watermark()
+    }
+
+    /// Reads records for a consumer from `offset`. Transactions are considered only with `read_committed`.
+    ///
+    /// # Errors
+    /// The offset is out of range, or the read failed.
+    pub fn read(
+        log: &Log,
+        offset: Offset,
+        max_bytes: usize,
+        read_committed: bool,
+        min_one_batch: bool,
+    ) -> Result<PartitionData, ReadError> {
+        if read_committed {
+            let CommittedRead { slices, aborted, last_stable_offset } =
+                log.read_committed(offset, max_bytes, min_one_batch)?;
+            let high_watermark = Self::high_watermark(log);
+            return Ok(PartitionData { slices, aborted, high_watermark, last_stable_offset });
+        }
+        let high_watermark = Self::high_watermark(log);
+        let slices = log.read(offset, max_bytes, high_watermark, min_one_batch)?;
+        let last_stable_offset = log.last_stable_offset().min(high_watermark);
+        Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
+    }
+
+    /// Reads records for a follower, up to the log end offset.
+    ///
+    /// # Errors
+    /// The offset is out of range, or the read failed.
+    pub fn read_as_follower(
+        &self,
+        log: &Log,
+        offset: Offset,
+        max_bytes: usize,
+        min_one_batch: bool,
+    ) -> Result<PartitionData, ReadError> {
+        // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
+        let slices = if self.replication().is_adding {
+            log.read_whole_batches(offset, max_bytes, min_one_batch)?
+        } else {
+            log.read(offset, max_bytes, Offset::MAX, min_one_batch)?
+        };
+        let high_watermark = Self::high_watermark(log);
+        let last_stable_offset = log.last_stable_offset().min(high_watermark);
+        Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
+    }
+
+    /// Returns the topic's counters.
+    pub fn counters(&self) -> &TopicCounters {
+        &self.counters
+    }
+
+    /// Registers `waiter` to be woken when there is more to read or the leader changes.
+    pub fn register(&self, waiter: &Arc<Notify>) {
+        self.waiters.register(waiter);
+    }
+
+    /// Returns the waiters, for a fetch session that watches this partition.
+    pub fn purgatory(&self) -> &Purgatory {
+        &self.waiters
+    }
+
+    /// Wakes all delayed requests, for example because the partition is being removed.
+    pub fn wake_waiters(&self) {
+        self.waiters.wake_all();
+    }
+}
+
+impl ToErrorCode for PartitionError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            PartitionError::NotLeader(_) => ErrorCode::NotLeaderOrFollower,
+            PartitionError::Fenced(_) => ErrorCode::FencedLeaderEpoch,
+            PartitionError::UnknownEpoch(_) => ErrorCode::UnknownLeaderEpoch,
+            PartitionError::Offline => ErrorCode::KafkaStorageError,
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! The leader's side of replication: records follower fetches, advances the high watermark and proposes ISR changes.
+//! The decision logic is in [`crate::leader`].
+
+use std::sync::Arc;
+use std::sync::atomic::{Ordering, fence};
+
+use controller::image::topics::PartitionRegistration;
+use protocol_codec::{BrokerId, Offset};
+use storage::{AppendError, CommitLimit, Log, catch_panic};
+
+use super::Partition;
+use super::completeness::lacks_remote_tombstones;
+use crate::leader::{
+    self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
+    LeaderState, ProposalResult, ReadableReplica, RegisteredState,
+};
+
+impl Partition {
+    /// Informs the log whether all replicas are in sync. Followers need this too, because any of them may become the
+    /// leader and have to serve returning replicas.
+    pub(super) fn note_replicas(&self, registration: &PartitionRegistration) {
+        if let Some(log) = &self.log {
+            let is_in_sync = |id| registration.isr.contains(id);
+            log.set_replicated(registration.replicas.len() > 1);
+            log.set_replicas_in_sync(registration.replicas.iter().all(is_in_sync));
+        }
+    }
+
+    /// Initializes the leader state, for a partition with or without followers.
+    pub(super) fn init_leader_state(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
+        let mut followers = self.followers.lock();
+        self.depends_on_full_disks.store(false, Ordering::Relaxed);
+        if registration.replicas.len() <= 1 {
+            *followers = None;
+            log.set_awaits_followers(false);
+            log.set_committed(CommitLimit::SoleReplica);
+            if log.durable_end() < log.log_end_offset() {
+                // Records that were appended during the last step of a reassignment have no second copy anymore.
+                log.sync_queue().push(log);
+            }
+            return;
+        }
+        *followers = Some(Box::new(LeaderState::new(
+            self.shared.node_id,
+            self.shared.lag_time_max_ms,
+            log.log_end_offset(),
+            registered(registration),
+            self.shared.clock.monotonic_ms(),
+        )));
+    }
+
+    /// Applies a replica or ISR change within the same leader epoch.
+    pub(super) fn update_leader_state(
+        &self,
+        registration: &PartitionRegistration,
+    ) -> Option<IsrChanged> {
+        let log = self.log.as_ref().filter(|_| self.is_leader())?;
+        let mut followers = self.followers.lock();
+        match &mut *followers {
+            Some(state) if registration.replicas.len() > 1 => {
+                let now_ms = self.shared.clock.monotonic_ms();
+                let changed = state.apply_metadata(registered(registration), now_ms)?;
+                self.shared.isr_counters.count(changed.before.len(), changed.now.len());
+                Some(changed)
+            }
+            None if registration.replicas.len() <= 1 => None,
+            _ => {
+                drop(followers);
+                self.init_leader_state(log, registration);
+                None
+            }
+        }
+    }
+
+    /// Records a fetch from a follower whose log matches this one up to the fetch offset. If the follower is in sync
+    /// and has all records, returns an [`IdleFetch`] that counts later requests of its `session` as the same fetch.
+    ///
+    /// # Errors
+    /// The broker is not a replica, or its epoch is stale.
+    pub fn follower_fetched(
+        self: &Arc<Self>,
+        log: &Log,
+        mut fetch: FollowerFetch,
+        session: &LastFetch,
+    ) -> Result<Option<IdleFetch>, FollowerFetchError> {
+        let now_ms = self.shared.clock.monotonic_ms();
+        fetch.is_isr_eligible &= !lacks_remote_tombstones(log, &fetch);
+        let (has_deleted, idle) = match &mut *self.followers.lock() {
+            None => return Err(FollowerFetchError::NotAReplica),
+            Some(state) => {
+                let (before, log_end) = (state.low_watermark(), log.log_end_offset());
+                state.apply_idle_fetches();
+                fetch.is_isr_eligible &= !fetch.is_disk_full
+                    || state.needs_full_follower(fetch.broker_id, self.min_isr(log));
+                state.fetched(fetch, log_end, now_ms)?;
+                let has_confirmed = self.compare_follower(log, state, &fetch);
+                let idle = state.start_idle_fetch(fetch.broker_id, log_end, session);
+                (has_confirmed || state.low_watermark() != before, idle)
+            }
+        };
+        if has_deleted {
+            self.waiters.wake_all();
+        }
+        self.update_hwm_and_isr();
+        Ok(idle)
+    }
+
+    /// Returns whether a follower of this leader is in the ISR.
+    pub fn is_in_sync(&self, broker_id: BrokerId) -> bool {
+        self.followers.lock().as_ref().is_some_and(|state| state.is_in_sync(broker_id))
+    }
+
+    /// Returns whether a follower should receive records although its disk is full. `log` must be this partition's log.
+    pub fn needs_full_follower(&self, log: &Log, broker_id: BrokerId) -> bool {
+        let followers = self.followers.lock();
+        followers
+            .as_ref()
+            .is_some_and(|state| state.needs_full_follower(broker_id, self.min_isr(log)))
+    }
+
+    /// Fails if a producer's records could be committed only with the reserved space of a full follower.
+    pub(super) fn check_followers_have_space(&self) -> Result<(), AppendError> {
+        let is_full = self.depends_on_full_disks.load(Ordering::Relaxed);
+        if is_full { Err(AppendError::FollowerFull) } else { Ok(()) }
+    }
+
+    fn min_isr(&self, log: &Log) -> usize {
+        let configured = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
+        configured.min(self.replication().replicas)
+    }
+
+    /// Returns the lowest log start offset in the ISR. Earlier records cannot reappear after a leader change. `log`
+    /// must be this partition's log. Returns `None` if an in-sync follower has not reported its log start offset.
+    pub fn low_watermark(&self, log: &Log) -> Option<Offset> {
+        let followers = self
+            .followers
+            .lock()
+            .as_deref()
+            .map_or(Some(Offset::MAX), LeaderState::low_watermark)?;
+        Some(followers.min(log.log_start_offset()))
+    }
+
+    /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change.
+    pub fn update_hwm_and_isr(self: &Arc<Self>) {
+        if !self.run_isr_update() {
+            self.schedule_isr_check();
+        }
+    }
+
+    /// Schedules a call of [`Partition::check_isr`], if this broker leads and there are followers.
+    pub(super) fn schedule_isr_check(&self) {
+        // With the fence in `check_isr`, either the check sees the caller's change or the flag is false here.
+        fence(Ordering::SeqCst);
+        if !self.is_isr_check_scheduled.load(Ordering::Relaxed)
+            && self.is_leader()
+            && self.has_followers()
+            && !self.is_isr_check_scheduled.swap(true, Ordering::Relaxed)
+        {
+            self.shared.isr_checks.push(self.this.clone());
+        }
+    }
+
+    /// Runs a scheduled check.
+    pub(crate) fn check_isr(self: &Arc<Self>) {
+        self.is_isr_check_scheduled.store(false, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
+        let activity = format_args!("checking the ISR of {}", self.topic_partition());
+        if catch_panic(activity, || self.run_isr_update()) != Some(true) {
+            self.schedule_isr_check();
+        }
+    }
+
+    /// Does the work of [`Partition::update_hwm_and_isr`]. Returns false if it must be repeated after some time.
+    fn run_isr_update(self: &Arc<Self>) -> bool {
+        // Until this process has registered, the metadata may name it as the leader that its predecessor was. An
+        // ISR change of that predecessor may still be in flight, so the known ISR must not commit anything.
+        if self.shared.epoch.get() < 0 {
+            return false;
+        }
+        let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return false };
+        let mut followers = self.followers.lock();
+        let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return false };
+        let now_ms = self.shared.clock.monotonic_ms();
+        state.apply_idle_fetches();
+        if log.awaits_followers() && state.have_successors_fetched() {
+            log.set_awaits_followers(false);
+        }
+        state.limit_epoch_start(log.log_end_offset());
+        let min_isr = self.min_isr(log);
+        self.depends_on_full_disks.store(state.depends_on_full_disks(min_isr), Ordering::Relaxed);
+        log.set_committed(match state.committed(offsets(log), min_isr, now_ms) {
+            leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
+            leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
+            leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
+        });
+        // The fsync completes a reassignment, which must not remove a follower that is about to take over.
+        if let Some(target) = state.flush_target(offsets(log), min_isr)
+            && !(self.may_be_incomplete(log)
+                && state.low_watermark() < Some(log.log_start_offset()))
+        {
+            let partition = Arc::downgrade(self);
+            log.request_sync(move || {
+                if let Some(partition) = partition.upgrade() {
+                    partition.update_hwm_and_isr();
+                }
+            });
+            if log.durable_end() >= target {
+                state.flushed();
+            }
+        }
+        if self.is_hung() {
+            // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
+            return false;
+        }
+        // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
+        let Some(proposal) = state.propose(offsets(log), now_ms) else {
+            return state.is_stable(offsets(log), now_ms);
+        };
+        drop(followers);
+        self.shared.isr_changes.push(self.clone(), proposal);
+        false
+    }
+
+    /// Returns whether this leader cannot determine the latest committed offset yet (KIP-207).
+    pub fn is_behind_epoch(&self, log: &Log) -> bool {
+        self.has_followers()
+            && self
+                .followers
+                .lock()
+                .as_ref()
+                // A broker that is no longer the leader cannot determine it either.
+                .is_none_or(|state| state.is_behind_epoch(log.high_watermark()))
+    }
+
+    /// Returns the followers that can serve `offset` ([`LeaderState::readable_from`]). Empty unless this broker leads.
+    pub fn readable_from(&self, offset: Offset) -> Vec<ReadableReplica> {
+        self.followers.lock().as_mut().map_or_else(Vec::new, |state| {
+            state.apply_idle_fetches();
+            state.readable_from(offset).collect()
+        })
+    }
+
+    /// Handles the controller's response to an ISR proposal.
+    pub fn on_proposal_result(self: &Arc<Self>, partition_epoch: i32, result: ProposalResult) {
+        let now_ms = self.shared.clock.monotonic_ms();
+        if let Some(state) = &mut *self.followers.lock() {
+            state.on_proposal_result(partition_epoch, result, now_ms);
+        }
+        self.update_hwm_and_isr();
+    }
+}
+
+fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
+    RegisteredState {
+        leader_epoch: registration.leader_epoch,
+        partition_epoch: registration.partition_epoch,
+        replicas: &registration.replicas,
+        isr: &registration.isr,
+        has_elr: registration.has_elr(),
+        last_remaining: registration.last_remaining_replica(),
+    }
+}
+
+fn offsets(log: &Log) -> LeaderOffsets {
+    // The two reads are not atomic, so make sure that the end offset is not below the high watermark.
+    let high_watermark = log.high_watermark();
+    LeaderOffsets { end: log.log_end_offset().max(high_watermark), high_watermark }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,262 @@
+//! A race between threads in `update_hwm_and_isr`, which the single-threaded cluster simulation cannot produce, and
+//! the tagged fields of a fetch.
+
+use broker_common::broker_epoch::BrokerEpoch;
+use broker_common::clock::Clock;
+use broker_common::clock::trust::Trust;
+use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Uuid};
+use storage::fs::MemFs;
+use storage::{
+    DataDirsConfig, LockedDirs, LogConfig, LogManager, LogManagerConfig, MetadataLocation,
+    Placement, RequiredAcks, TopicPartition, Verification,
+};
+
+use super::*;
+use crate::fetch_tags::{FollowerTags, LeaderTags};
+use crate::fetcher::follow::Followup;
+use crate::partition::ReplicaContext;
+
+const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
+
+fn open_logs() -> LogManager {
+    let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
+    let config =
+        DataDirsConfig { log_dirs, metadata_dir: None, node_id: BrokerId(0), cluster_id: None };
+    let locked = LockedDirs::lock(&config, MetadataLocation::Remote, &fs).unwrap();
+    let dirs = locked.format(None, &fs).unwrap();
+    let settings = LogManagerConfig { sync_threads_per_data_dir: 0, ..LogManagerConfig::default() };
+    LogManager::open(settings, dirs, Arc::new(fs), 0, &|_| {}).unwrap().0
+}
+
+/// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
+fn lead(logs: &LogManager) -> Arc<Partition> {
+    lead_with_clock(logs, Clock::new())
+}
+
+fn lead_with_clock(logs: &LogManager, clock: Clock) -> Arc<Partition> {
+    let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
+    let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
+    let shared = ReplicaContext {
+        node_id: BrokerId(0),
+        epoch: BrokerEpoch::default(),
+        clock,
+        lag_time_max_ms: 30_000,
+        isr_changes: Default::default(),
+        isr_checks: Default::default(),
+        start_checks: Default::default(),
+        isr_counters: Default::default(),
+    };
+    shared.epoch.set(1);
+    let registration = PartitionRegistration {
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[0, 1]),
+        leader: Some(BrokerId(0)),
+        leader_epoch: LEADER_EPOCH,
+        ..PartitionRegistration::default()
+    };
+    Partition::new(name, topic_id, Arc::new(shared), Some(log), &registration, Arc::default())
+}
+
+fn append_one_record(log: &Arc<Log>) {
+    let mut builder = BatchBuilder::new();
+    builder.append(0, None, Some(b"value"), &[]).unwrap();
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    log.append_verified(&batch, Verification::Missing, LEADER_EPOCH, RequiredAcks::All, 0).unwrap();
+}
+
+/// An append or an fsync on another thread can advance the high watermark while `update_hwm_and_isr` runs. The follower
+/// then lacks a committed record, and the controller could elect it if it joined the ISR.
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
+    for (high_watermark, is_proposed) in [(Offset(1), true), (Offset(2), false)] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        let log = partition.log().unwrap();
+        append_one_record(log);
+        for broker_id in [1, 2].map(BrokerId) {
+            let fetch = FollowerFetch {
+                broker_id,
+                broker_epoch: 1,
+                offset: Offset(1),
+                is_disk_full: false,
+                log_start: Some(Offset::ZERO),
+                tags: Default::default(),
+                is_isr_eligible: true,
+            };
+            let now_ms = partition.shared.clock.monotonic_ms();
+            partition.followers.lock().as_mut().unwrap().fetched(fetch, Offset(1), now_ms).unwrap();
+        }
+        append_one_record(log);
+
+        // This callback stands in for the other thread. It runs inside `update_hwm_and_isr`, after the first read of
+        // the high watermark and before the proposal.
+        let same_log = log.clone();
+        let committed = CommitLimit::UpTo(high_watermark);
+        log.when_committed(
+            Offset(1),
+            LEADER_EPOCH,
+            Box::new(move |_| same_log.set_committed(committed)),
+        );
+        assert_eq!(log.high_watermark(), Offset::ZERO);
+        partition.update_hwm_and_isr();
+
+        assert_eq!(log.high_watermark(), high_watermark);
+        assert_eq!(partition.shared.isr_changes.has_pending(), is_proposed);
+    }
+}
+
+/// Makes `partition` follow broker 1 in `epoch`, and applies a response with one record at `offset`.
+fn receive(partition: &Arc<Partition>, epoch: i32, offset: i64, tags: LeaderTags) -> Followup {
+    partition.update(&PartitionRegistration {
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[1, 2]),
+        leader: Some(BrokerId(1)),
+        leader_epoch: LeaderEpoch(epoch),
+        ..PartitionRegistration::default()
+    });
+    let mut builder = BatchBuilder::new();
+    builder.append(Clock::new().wall_ms(), Some(b"key"), None, &[]).unwrap();
+    let mut batch = builder.build().unwrap().to_vec();
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    let mut data = protocol_codec::messages::fetch::PartitionData {
+        high_watermark: 20,
+        log_start_offset: 0,
+        records: Some(bytes::Bytes::from(batch).into()),
+        ..Default::default()
+    };
+    tags.encode(&mut data);
+    partition.follow(LeaderEpoch(epoch), &data, 0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_appends_no_tombstone_before_it_knows_that_the_topic_is_tiered() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let tiered = Arc::new(LogConfig { remote_storage_enable: true, ..LogConfig::default() });
+    partition.update_config(tiered.clone());
+    let tags = partition.leader_tags(BrokerId(1), Offset::ZERO, Offset::ZERO);
+    for (config, end) in [(Arc::default(), 0), (tiered, 1)] {
+        partition.update_config(config);
+        receive(&partition, 1, 0, tags);
+        assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_below_the_removal_offset_has_one_source() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    for (epoch, removal, end) in
+        [(1, 9, 1), (1, 9, 2), (2, 9, 0), (2, 9, 1), (2, 10, 0), (2, 10, 1)]
+    {
+        let tags = LeaderTags { removal_offset: Some(Offset(removal)), ..LeaderTags::default() };
+        receive(&partition, epoch, log.log_end_offset().0, tags);
+        assert_eq!(log.log_end_offset(), Offset(end), "epoch {epoch}, removal offset {removal}");
+    }
+    assert_eq!(log.removal_offset(), Offset(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_join() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    (0..2).for_each(|_| append_one_record(log));
+    for (uploaded, joins) in [(1, false), (2, true)] {
+        log.set_remote(Some(storage::RemoteRange {
+            start_offset: Offset::ZERO,
+            end_offset: Offset(uploaded),
+            last_epoch: Some(LEADER_EPOCH),
+            min_local_offset: Offset::ZERO,
+            commit_epoch: Some(LEADER_EPOCH),
+        }));
+        let fetch = FollowerFetch {
+            broker_id: BrokerId(2),
+            broker_epoch: 1,
+            offset: Offset(2),
+            log_start: Some(Offset::ZERO),
+            tags: FollowerTags { removal_offset: Some(Offset(2)), ..FollowerTags::default() },
+            is_disk_full: false,
+            is_isr_eligible: true,
+        };
+        partition.follower_fetched(log, fetch, &LastFetch::default()).unwrap();
+        assert_eq!(partition.shared.isr_changes.has_pending(), joins);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_deleted() {
+    for (confirmed, losses) in [(-1, 0), (0, 1)] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        receive(&partition, 1, 0, LeaderTags::default());
+        let data = protocol_codec::messages::fetch::PartitionData {
+            error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+            log_start_offset: 10,
+            barnabas_confirmed_start: confirmed,
+            ..Default::default()
+        };
+        assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
+        assert_eq!(logs.truncations_below_high_watermark(), losses);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_follower_outside_the_isr_discards_its_log() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    receive(&partition, 1, 0, LeaderTags::default());
+    let data = protocol_codec::messages::fetch::PartitionData {
+        error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+        log_start_offset: 0,
+        barnabas_recopy: true,
+        ..Default::default()
+    };
+    for (isr, end) in [(&[0, 1, 2][..], 1), (&[1, 2], 0)] {
+        partition.update(&PartitionRegistration {
+            replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+            isr: BrokerId::list_from_wire(isr),
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(1),
+            ..PartitionRegistration::default()
+        });
+        partition.follow(LeaderEpoch(1), &data, 0);
+        assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end), "ISR {isr:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_follower_reports_no_loss_of_expired_records_before_its_clock_is_confirmed() {
+    let logs = open_logs();
+    let unconfirmed = Clock::checked(Trust { is_enabled: true, ..Trust::default() });
+    let partition = lead_with_clock(&logs, unconfirmed);
+    let log = partition.log().unwrap();
+    append_one_record(log);
+    log.set_committed(CommitLimit::UpTo(Offset(1)));
+    log.become_follower(LeaderEpoch(1));
+    assert_eq!(log.high_watermark(), Offset(1));
+    let data = protocol_codec::messages::fetch::PartitionData {
+        error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
+        log_start_offset: 10,
+        barnabas_confirmed_start: 0,
+        ..Default::default()
+    };
+    assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
+    assert_eq!(logs.truncations_below_high_watermark(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_that_an_in_sync_follower_lacks_do_not_count_against_retention_bytes() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    log.update_config(LogConfig { retention_bytes: 1, segment_bytes: 100, ..LogConfig::default() });
+    (0..2).for_each(|_| append_one_record(log));
+    for (committed, start) in [(1, 0), (2, 1)] {
+        log.set_committed(CommitLimit::UpTo(Offset(committed)));
+        log.delete_old_segments(0).unwrap();
+        assert_eq!(log.log_start_offset(), Offset(start), "high watermark {committed}");
+    }
+}

@@ -1,0 +1,79 @@
+//! Resets the log of a new leader that contradicts the bucket, which is authoritative below the committed end offset.
+//!
+//! Such a leader was elected uncleanly, or belongs to a restored cluster. It rejects all requests until its log starts
+//! at the committed end offset. The reset does not wait for the object store, so the producer state is lost.
+//! A leader that may only lack the markers of uploaded transactions keeps its log, and reads those from the bucket.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Wake;
+
+use controller::image::topics::PartitionRegistration;
+use protocol_codec::LeaderEpoch;
+use storage::log::leader_epoch_cache::EpochEntry;
+use storage::log::truncate::TruncateError;
+use storage::{Log, RemoteAgreement};
+
+use super::Partition;
+
+impl Partition {
+    /// Returns whether this leader rejects requests until [`Partition::reset_to_remote`] succeeds.
+    pub(crate) fn awaits_reset(&self) -> bool {
+        self.awaits_reset.load(Ordering::Acquire)
+    }
+
+    /// Resets the log if that is necessary, and starts leading. After a failure, [`Partition::awaits_reset`] stays
+    /// true. This must not run concurrently with [`Partition::update`].
+    pub(crate) fn reset_to_remote(self: &Arc<Self>, registration: &PartitionRegistration) {
+        let Some(log) = self.log.as_ref().filter(|log| log.failure().is_none()) else { return };
+        let (own, leader_epoch) = (Arc::clone(log), registration.leader_epoch);
+        let job = move || -> Result<(), TruncateError> {
+            let Some(remote) = own.remote() else { return Ok(()) };
+            if !needs_reset(own.check_remote(&remote)?) {
+                return own.release_uploaded_transactions(leader_epoch);
+            }
+            let (offset, end) = (remote.end_offset, own.log_end_offset().0);
+            // This entry makes a follower that has another epoch there truncate below the committed end offset.
+            let last =
+                remote.last_epoch.map(|epoch| EpochEntry { epoch, start_offset: offset - 1 });
+            own.reset(offset, last.as_slice(), None, leader_epoch)?;
+            tracing::info!(
+                partition = %own.topic_partition(), epoch = leader_epoch.0, end,
+                "Starting the leader's log at offset {offset}, where the records in tiered storage end"
+            );
+            Ok(())
+        };
+        match log.dir().io().run_unless_hung(job) {
+            None => {}
+            Some(Ok(())) => {
+                self.take_role(registration, false);
+                self.update_hwm_and_isr();
+                self.waiters.wake_all();
+            }
+            Some(Err(error)) => tracing::error!(
+                partition = %self.topic_partition,
+                "The partition is unavailable until its log is reset to the end of the remote log: {error}"
+            ),
+        }
+    }
+}
+
+/// A download of remote records wakes the fetches that wait for them.
+impl Wake for Partition {
+    fn wake(self: Arc<Self>) {
+        self.wake_waiters();
+    }
+}
+
+/// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded
+/// transactions, or cannot be checked now.
+pub(super) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
+    let Some(remote) = log.remote() else { return false };
+    log.is_blocked()
+        || log.check_remote(&remote).map_or(true, needs_reset)
+        || !log.check_uploaded_transactions(epoch)
+}
+
+fn needs_reset(agreement: RemoteAgreement) -> bool {
+    matches!(agreement, RemoteAgreement::Behind | RemoteAgreement::Diverged)
+}

@@ -1,0 +1,214 @@
+//! A delayed produce: an `acks=all` request that waits until all its records are committed.
+//!
+//! The log calls back once per batch, after the fsync or the replication. The last callback wakes the request.
+//!
+//! The request's `timeout_ms` limits only the wait for followers, as in Kafka, where it starts after the local write.
+//! It does not apply to the local disk: the records stay in the log, so a timeout would make the client duplicate them.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use broker_common::callback::always_called;
+use parking_lot::Mutex;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
+use storage::{Durable, Log, NotDurable, wake_or_defer};
+
+use crate::Partition;
+use crate::error_mapping::ToErrorCode;
+
+/// The batches of one request that are not committed yet.
+#[derive(Debug, Default)]
+pub struct DelayedProduce {
+    progress: Arc<Mutex<Progress>>,
+    replicated: Vec<ReplicatedBatch>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The number of unfinished batches for partitions without other replicas.
+    unreplicated_left: usize,
+    /// The number of unfinished batches for the other partitions.
+    replicated_left: usize,
+    /// The indexes of the replicated batches that have been committed or have failed.
+    replicated_finished: Vec<usize>,
+    failed: Vec<(usize, NotCommitted)>,
+    waker: Option<Waker>,
+}
+
+impl Progress {
+    fn left(&mut self, is_replicated: bool) -> &mut usize {
+        if is_replicated { &mut self.replicated_left } else { &mut self.unreplicated_left }
+    }
+}
+
+/// A batch that waits for followers.
+#[derive(Debug)]
+struct ReplicatedBatch {
+    number: usize,
+    partition: Arc<Partition>,
+    min_insync_replicas: i32,
+}
+
+/// The reason that an `acks=all` write failed. The batch is in the log nevertheless.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotCommitted {
+    #[error(transparent)]
+    NotDurable(#[from] NotDurable),
+    #[error("timed out waiting for the in-sync replicas")]
+    TimedOut,
+    /// Followers have left the ISR since the append.
+    #[error("the records were written to fewer in-sync replicas than required")]
+    TooFewInSync,
+    /// The callback was dropped by a panic, which is a bug.
+    #[error("it is unknown whether the records were committed")]
+    Unknown,
+}
+
+impl DelayedProduce {
+    /// Adds a wait for the records before `end` in `log`, appended in `leader_epoch`. `number` identifies the batch in
+    /// the result.
+    pub fn add(&mut self, log: &Arc<Log>, end: Offset, leader_epoch: LeaderEpoch, number: usize) {
+        log.when_committed(end, leader_epoch, Box::new(self.callback(number, false)));
+    }
+
+    /// Like [`DelayedProduce::add`], for a partition with other replicas.
+    pub fn add_replicated(
+        &mut self,
+        (partition, log): (&Arc<Partition>, &Arc<Log>),
+        end: Offset,
+        leader_epoch: LeaderEpoch,
+        number: usize,
+    ) {
+        let min_insync_replicas = log.config().min_insync_replicas;
+        self.replicated.push(ReplicatedBatch {
+            number,
+            partition: partition.clone(),
+            min_insync_replicas,
+        });
+        log.when_committed(end, leader_epoch, Box::new(self.callback(number, true)));
+    }
+
+    /// Counts a batch as unfinished, and returns the callback that records its result.
+    fn callback(
+        &self,
+        number: usize,
+        is_replicated: bool,
+    ) -> impl FnOnce(Result<Durable, NotDurable>) + Send + use<> {
+        *self.progress.lock().left(is_replicated) += 1;
+        let progress = self.progress.clone();
+        always_called(move |result: Option<Result<Durable, NotDurable>>| {
+            let mut progress = progress.lock();
+            match result {
+                Some(Ok(_durable)) => {}
+                Some(Err(error)) => progress.failed.push((number, error.into())),
+                None => progress.failed.push((number, NotCommitted::Unknown)),
+            }
+            if is_replicated {
+                progress.replicated_finished.push(number);
+            }
+            *progress.left(is_replicated) -= 1;
+            if *progress.left(is_replicated) == 0
+                && let Some(waker) = progress.waker.take()
+            {
+                drop(progress);
+                wake_or_defer(waker);
+            }
+        })
+    }
+
+    /// Waits until every batch is committed or has failed, for followers at most `timeout`. Returns the index and error
+    /// of each failed batch.
+    pub async fn wait(self, timeout: Duration) -> Vec<(usize, NotCommitted)> {
+        if !self.replicated.is_empty() {
+            let _timed_out = tokio::time::timeout(timeout, self.all_finished(true)).await;
+            self.check_replicated();
+        }
+        self.all_finished(false).await;
+        std::mem::take(&mut self.progress.lock().failed)
+    }
+
+    /// Waits until all replicated batches, or all unreplicated ones, are committed or have failed.
+    fn all_finished(&self, is_replicated: bool) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            let mut progress = self.progress.lock();
+            if *progress.left(is_replicated) == 0 {
+                return Poll::Ready(());
+            }
+            if !progress.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+                progress.waker = Some(cx.waker().clone());
+            }
+            Poll::Pending
+        })
+    }
+
+    /// Fails the replicated batches that are unfinished, or whose ISR has become too small.
+    fn check_replicated(&self) {
+        let progress = &mut *self.progress.lock();
+        for ReplicatedBatch { number, partition, min_insync_replicas } in &self.replicated {
+            if progress.failed.iter().any(|(failed, _)| failed == number) {
+                continue;
+            }
+            if !partition.has_enough_in_sync(*min_insync_replicas) {
+                progress.failed.push((*number, NotCommitted::TooFewInSync));
+            } else if progress.replicated_left > 0 && !progress.replicated_finished.contains(number)
+            {
+                progress.failed.push((*number, NotCommitted::TimedOut));
+            }
+        }
+    }
+}
+
+impl ToErrorCode for NotCommitted {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            NotCommitted::NotDurable(error) => error.error_code(),
+            NotCommitted::TimedOut => ErrorCode::RequestTimedOut,
+            NotCommitted::TooFewInSync => ErrorCode::NotEnoughReplicasAfterAppend,
+            NotCommitted::Unknown => ErrorCode::KafkaStorageError,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Wake};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct WakeCounter(AtomicUsize);
+
+    impl Wake for WakeCounter {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn only_the_last_batch_wakes_the_request() {
+        let (wait, counter) = (DelayedProduce::default(), Arc::new(WakeCounter::default()));
+        let callbacks = [0, 1, 2].map(|number| wait.callback(number, false));
+        let (waker, mut waiting) = (Waker::from(counter.clone()), pin!(wait.wait(Duration::ZERO)));
+        let mut cx = Context::from_waker(&waker);
+        for callback in callbacks {
+            assert!(waiting.as_mut().poll(&mut cx).is_pending());
+            assert_eq!(counter.0.load(Ordering::Relaxed), 0);
+            callback(Err(NotDurable::NotLeader));
+        }
+        assert_eq!(counter.0.load(Ordering::Relaxed), 1);
+        assert!(waiting.as_mut().poll(&mut cx).is_ready());
+    }
+
+    #[tokio::test]
+    async fn dropped_callback_fails_the_batch() {
+        let wait = DelayedProduce::default();
+        drop(wait.callback(3, false));
+        wait.callback(4, false)(Err(NotDurable::NotLeader));
+        let expected = [(3, NotCommitted::Unknown), (4, NotDurable::NotLeader.into())];
+        assert_eq!(wait.wait(Duration::ZERO).await, expected);
+    }
+}

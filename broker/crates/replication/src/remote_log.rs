@@ -1,0 +1,38 @@
+//! The interface through which a follower starts its log after the records in remote storage (KIP-1023).
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol_codec::{LeaderEpoch, Uuid};
+use storage::Log;
+
+/// Storage outside the brokers that holds the older records of partitions. A `key` is a topic ID and a partition index.
+pub trait RemoteLog: Debug + Send + Sync {
+    /// Returns whether an out-of-sync follower should skip the remote records although its leader may still have them.
+    fn should_skip(&self, key: (Uuid, i32), log: &Log) -> bool;
+
+    /// Returns an optional bootstrap, which does nothing until [`Bootstrap::advance`] is called.
+    fn bootstrap(self: Arc<Self>, key: (Uuid, i32)) -> Box<dyn Bootstrap>;
+}
+
+/// Resets the log of one follower to the end of the remote log. Dropping it cancels its download.
+pub trait Bootstrap: Debug + Send + Sync {
+    /// Records that the leader no longer has the follower's next records, so the follower cannot fetch in the meantime.
+    fn require(&mut self);
+
+    /// Starts or checks the download, and resets `log` once it is complete. Only the reset blocks. `log` must be a
+    /// follower in `leader_epoch` with no fetch in flight.
+    fn advance(&mut self, log: &Arc<Log>, leader_epoch: LeaderEpoch) -> BootstrapStep;
+}
+
+/// The fetcher's next action for a partition with a bootstrap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BootstrapStep {
+    /// Drop the bootstrap, and fetch from the log end offset, which may have changed.
+    Done,
+    /// Keep the bootstrap, and fetch from the leader in the meantime.
+    Fetch,
+    /// Do not fetch the partition for this long.
+    Wait(Duration),
+}

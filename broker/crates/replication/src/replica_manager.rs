@@ -1,0 +1,593 @@
+//! All replicas of this broker.
+//!
+//! The replica map follows the metadata. The publisher passes every delta to [`ReplicaManager::apply`] before it
+//! completes the command that caused it, so a topic is usable as soon as its creation is acknowledged. Readers take a
+//! lock-free snapshot.
+
+mod moved;
+mod remote;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, Guard};
+use broker_metrics::TopicCounters;
+use controller::command::ReplicaDirectory;
+use controller::image::topics::{
+    LEADER_RECOVERING, LOST_DIRECTORY, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
+};
+use controller::{MetadataDelta, MetadataImage};
+use imbl::HashMap;
+use parking_lot::Mutex;
+use protocol_codec::Uuid;
+use storage::{
+    CreateLogError, Log, LogConfig, LogManager, Placement, RemoteRange, TopicPartition, catch_panic,
+};
+use tokio::sync::Notify;
+
+use crate::changes::ImageTransition;
+use crate::controlled_shutdown::LeadershipTransfer;
+use crate::directory_assignments::DirectoryAssignments;
+use crate::fetcher::ReplicaFetchers;
+use crate::isr_changes::IsrChangeQueue;
+use crate::isr_checks::IsrChecks;
+use crate::leader::IsrChanged;
+use crate::log_reports::LogReporter;
+use crate::partition::{IsrCounters, Partition, ReplicaContext};
+use crate::purgatory::Purgatory;
+use crate::throttle::Throttles;
+
+/// The time within which all brokers learn of a metadata change.
+const PROPAGATION_MS: i64 = 2_000;
+
+/// The maximum wait of follower fetches during that time.
+const PROPAGATION_FETCH_WAIT: Duration = Duration::from_millis(20);
+
+/// Returns the log config of a topic.
+pub type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
+
+/// The replicas of one broker.
+pub struct ReplicaManager {
+    shared: Arc<ReplicaContext>,
+    logs: Arc<LogManager>,
+    /// Whether a log directory was missing or new at startup.
+    may_miss_logs: bool,
+    assignments: DirectoryAssignments,
+    log_reporter: LogReporter,
+    topics: ArcSwap<LocalTopics>,
+    /// Incremented when a local partition is created or deleted, or gets a new log.
+    generation: AtomicU64,
+    fetchers: ReplicaFetchers,
+    throttles: Throttles,
+    /// Delayed follower fetches. They complete early when there may be new partitions to fetch.
+    followers: Purgatory,
+    /// The monotonic time of the last partition change.
+    changed_ms: AtomicI64,
+    leadership_transfer: LeadershipTransfer,
+    pending_resets: Mutex<remote::PendingResets>,
+}
+
+/// A snapshot of all topics with local replicas.
+#[derive(Clone, Debug, Default)]
+pub struct LocalTopics {
+    by_name: HashMap<Arc<str>, Arc<TopicReplicas>>,
+    by_id: HashMap<Uuid, Arc<TopicReplicas>>,
+}
+
+/// The local replicas of one topic, by partition index.
+#[derive(Clone, Debug)]
+pub struct TopicReplicas {
+    pub name: Arc<str>,
+    pub id: Uuid,
+    /// The topic's counters, which are dropped with it.
+    pub counters: Arc<TopicCounters>,
+    partitions: Vec<Option<Arc<Partition>>>,
+}
+
+/// The information needed to open the log of a replica.
+#[derive(Clone, Copy, Debug)]
+struct PlacementContext {
+    /// Whether the partition existed before this startup.
+    is_startup: bool,
+    /// The placement to use if the metadata assigns no directory.
+    unassigned: Placement,
+    /// The directory that the previous image assigned to the replica.
+    previous: Option<Uuid>,
+    remote: Option<RemoteRange>,
+}
+
+/// Partitions whose log directory is unavailable, by directory id.
+type MissingDirectories = BTreeMap<Uuid, Vec<TopicPartition>>;
+
+/// The effects of a metadata delta on the local partitions.
+#[derive(Debug, Default)]
+struct LocalChanges {
+    missing: MissingDirectories,
+    updated: Vec<Arc<Partition>>,
+    isr: Vec<(Arc<Partition>, IsrChanged)>,
+    /// Partitions whose local replica was reassigned to other brokers.
+    removed: Vec<Arc<Partition>>,
+}
+
+/// The result of looking up a local partition.
+#[derive(Debug)]
+pub enum HostedPartition<'a> {
+    Local(&'a Arc<Partition>),
+    /// The topic exists, but this partition has no local replica or does not exist.
+    NotLocal,
+    UnknownTopic,
+}
+
+impl LocalTopics {
+    /// Looks up a topic by name.
+    pub fn by_name(&self, name: &str) -> Option<&Arc<TopicReplicas>> {
+        self.by_name.get(name)
+    }
+
+    /// Looks up a topic by id.
+    pub fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicReplicas>> {
+        self.by_id.get(id)
+    }
+
+    /// Looks up a partition by topic name.
+    pub fn partition(&self, topic: &str, partition: i32) -> HostedPartition<'_> {
+        match self.by_name(topic) {
+            None => HostedPartition::UnknownTopic,
+            Some(topic) => {
+                topic.partition(partition).map_or(HostedPartition::NotLocal, HostedPartition::Local)
+            }
+        }
+    }
+
+    /// Returns whether a partition's local replica is in an offline or missing log directory.
+    pub fn is_offline(&self, topic: &Uuid, partition: i32) -> bool {
+        let found = self.by_id(topic).and_then(|topic| topic.partition(partition));
+        found.is_some_and(|partition| partition.is_offline())
+    }
+
+    /// Returns all topics, in no particular order.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicReplicas>> {
+        self.by_name.values()
+    }
+
+    /// Returns all partitions, in no particular order.
+    pub fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.by_name.values().flat_map(|topic| topic.partitions.iter().flatten())
+    }
+
+    fn insert(&mut self, topic: TopicReplicas) {
+        let topic = Arc::new(topic);
+        self.by_name.insert(topic.name.clone(), topic.clone());
+        self.by_id.insert(topic.id, topic);
+    }
+
+    fn remove(&mut self, id: &Uuid) -> Option<Arc<TopicReplicas>> {
+        let topic = self.by_id.remove(id)?;
+        // A topic created again under the same name has another id and stays.
+        if self.by_name.get(&topic.name).is_some_and(|named| named.id == *id) {
+            self.by_name.remove(&topic.name);
+        }
+        Some(topic)
+    }
+}
+
+impl TopicReplicas {
+    fn new(name: Arc<str>, id: Uuid) -> Self {
+        Self { name, id, counters: Arc::default(), partitions: Vec::new() }
+    }
+
+    /// Returns the local replica of a partition, if there is one.
+    pub fn partition(&self, partition: i32) -> Option<&Arc<Partition>> {
+        self.partitions.get(usize::try_from(partition).ok()?)?.as_ref()
+    }
+
+    /// Removes a partition that no longer has a local replica, and completes its delayed requests.
+    fn remove_replica(
+        &mut self,
+        index: usize,
+        now: &PartitionRegistration,
+    ) -> Option<Arc<Partition>> {
+        let partition = self.partitions.get_mut(index)?.take()?;
+        let _isr_change = partition.update(now);
+        partition.wake_waiters();
+        Some(partition)
+    }
+}
+
+impl ReplicaManager {
+    /// Creates an empty manager. `may_miss_logs` means that an existing partition without a log may have been in a
+    /// directory that is now missing.
+    pub fn new(shared: ReplicaContext, logs: Arc<LogManager>, may_miss_logs: bool) -> Self {
+        Self {
+            shared: Arc::new(shared),
+            logs,
+            may_miss_logs,
+            assignments: DirectoryAssignments::default(),
+            log_reporter: LogReporter::default(),
+            topics: ArcSwap::default(),
+            generation: AtomicU64::new(0),
+            fetchers: ReplicaFetchers::default(),
+            throttles: Throttles::default(),
+            followers: Purgatory::default(),
+            changed_ms: AtomicI64::new(i64::MIN / 2),
+            leadership_transfer: LeadershipTransfer::default(),
+            pending_resets: Mutex::default(),
+        }
+    }
+
+    /// Returns the log manager.
+    pub fn logs(&self) -> &Arc<LogManager> {
+        &self.logs
+    }
+
+    /// Returns the queue of directory assignments for the controller.
+    pub fn assignments(&self) -> &DirectoryAssignments {
+        &self.assignments
+    }
+
+    /// Returns the reporter of leaderless partitions.
+    pub fn log_reporter(&self) -> &LogReporter {
+        &self.log_reporter
+    }
+
+    /// Returns the queue of ISR proposals for the controller.
+    pub fn isr_changes(&self) -> &IsrChangeQueue {
+        &self.shared.isr_changes
+    }
+
+    /// Returns the state of the leadership transfer at shutdown.
+    pub fn leadership_transfer(&self) -> &LeadershipTransfer {
+        &self.leadership_transfer
+    }
+
+    /// Returns the ISR change counters.
+    pub fn isr_counters(&self) -> &IsrCounters {
+        &self.shared.isr_counters
+    }
+
+    /// Returns the replica fetchers.
+    pub fn fetchers(&self) -> &ReplicaFetchers {
+        &self.fetchers
+    }
+
+    /// Returns the leader and follower replication quotas.
+    pub fn throttles(&self) -> &Throttles {
+        &self.throttles
+    }
+
+    /// Applies `num.replica.fetchers`.
+    pub fn set_fetchers(&self, count: u64) {
+        self.fetchers.set_lanes(count);
+        self.topics().partitions().for_each(|partition| self.follow(partition));
+    }
+
+    /// Returns whether `partition` is still a current local replica.
+    pub fn contains(&self, partition: &Arc<Partition>) -> bool {
+        let topics = self.topics();
+        let topic = topics.by_id(&partition.topic_id());
+        let current = topic.and_then(|t| t.partition(partition.topic_partition().partition));
+        current.is_some_and(|current| Arc::ptr_eq(current, partition))
+    }
+
+    /// Registers a follower's fetch to be woken when partitions change, and returns how long it may wait. Shortly after
+    /// a change the wait is brief, so that a fetch that lacks a new partition does not delay its replication.
+    pub fn register_follower(&self, waiter: &Arc<Notify>, max_wait: Duration) -> Duration {
+        self.followers.register(waiter);
+        let since_ms = self.shared.clock.monotonic_ms() - self.changed_ms.load(Ordering::Acquire);
+        if since_ms < PROPAGATION_MS { max_wait.min(PROPAGATION_FETCH_WAIT) } else { max_wait }
+    }
+
+    /// Returns the periodic ISR checks of the partitions that this broker leads.
+    pub fn isr_checks(&self) -> &IsrChecks {
+        &self.shared.isr_checks
+    }
+
+    /// Returns a snapshot of all topics. Keep it for at most one request.
+    pub fn topics(&self) -> Guard<Arc<LocalTopics>> {
+        self.topics.load()
+    }
+
+    /// Returns a counter that changes whenever earlier partition lookups may be stale.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Returns a local partition by topic name.
+    pub fn partition(&self, topic: &str, partition: i32) -> Option<Arc<Partition>> {
+        match self.topics().partition(topic, partition) {
+            HostedPartition::Local(partition) => Some(partition.clone()),
+            HostedPartition::NotLocal | HostedPartition::UnknownTopic => None,
+        }
+    }
+
+    /// Updates the local replicas to match the image. Runs on the metadata publisher's thread.
+    pub fn apply(
+        &self,
+        delta: &MetadataDelta,
+        image: &MetadataImage,
+        log_config: &TopicLogConfig<'_>,
+        now_ms: i64,
+    ) {
+        // Only partitions that existed before this startup can have lost their logs.
+        let is_startup = delta.previous.last_applied.index == 0;
+        if is_startup {
+            catch_panic("deleting the logs of deleted topics", || {
+                self.delete_logs_of_deleted_topics(image, now_ms);
+            });
+        }
+        self.apply_pointers(delta, image);
+        if delta.topics_deleted.is_empty() && delta.partitions_changed.is_empty() {
+            return self.reset_leaders(&[], image);
+        }
+        let mut topics = LocalTopics::clone(&self.topics.load());
+        let mut deleted = Vec::new();
+        for id in delta.topics_deleted.keys() {
+            deleted.extend(topics.remove(id));
+        }
+        // Delete before creating, because a new topic may reuse a name.
+        for topic in &deleted {
+            let activity = format_args!("the deletion of {}", topic.name);
+            catch_panic(activity, || {
+                topic.partitions.iter().flatten().for_each(|replica| {
+                    self.delete_log(replica.topic_partition(), now_ms);
+                });
+            });
+        }
+        let unassigned = self.unassigned_placement(is_startup, image);
+        let mut changes = LocalChanges::default();
+        for (id, partitions) in &delta.partitions_changed {
+            let Some(topic) = image.topics.by_id(id) else { continue };
+            let mut replicas = topics.by_id(id).map_or_else(
+                || TopicReplicas::new(topic.name.clone(), *id),
+                |replicas| TopicReplicas::clone(replicas),
+            );
+            let config = Arc::new(log_config(image, &topic.name));
+            for partition_id in partitions {
+                let before =
+                    delta.previous.topics.by_id(id).and_then(|old| old.partition(*partition_id));
+                let previous = before.and_then(|old| old.directory(self.shared.node_id));
+                let remote = remote::remote_range(image, (*id, *partition_id));
+                let context = PlacementContext { is_startup, unassigned, previous, remote };
+                catch_panic(format_args!("updating replica {}-{partition_id}", topic.name), || {
+                    self.update(
+                        &mut replicas,
+                        topic,
+                        *partition_id,
+                        &config,
+                        context,
+                        &mut changes,
+                    );
+                });
+            }
+            topics.insert(replicas);
+        }
+        report_missing(&changes.missing);
+        self.topics.store(Arc::new(topics));
+        // This must follow the store above, because a fetcher drops partitions that it cannot find in the snapshot.
+        changes.updated.iter().for_each(|partition| self.follow(partition));
+        self.reset_leaders(&changes.updated, image);
+        self.log_reporter.note_changed(&changes.updated);
+        let images = ImageTransition { before: &delta.previous, now: image };
+        let unclean = images.log_changes(self.shared.node_id, &changes.updated, &changes.isr);
+        self.shared.isr_counters.unclean_elections.fetch_add(unclean, Ordering::Relaxed);
+        for partition in &changes.removed {
+            let activity = format_args!("removing replica {}", partition.topic_partition());
+            catch_panic(activity, || self.stop_replica(partition, now_ms));
+        }
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.changed_ms.store(self.shared.clock.monotonic_ms(), Ordering::Release);
+        self.followers.wake_all();
+        // Complete the delayed fetches of deleted partitions immediately.
+        for partition in deleted.iter().flat_map(|topic| topic.partitions.iter().flatten()) {
+            partition.wake_waiters();
+        }
+    }
+
+    /// Returns the state that all replicas share.
+    pub fn context(&self) -> &ReplicaContext {
+        &self.shared
+    }
+
+    /// Applies a new config to the logs of a topic.
+    pub fn update_config(&self, topic: &str, config: &LogConfig) {
+        let topics = self.topics();
+        let Some(topic) = topics.by_name(topic) else { return };
+        let config = Arc::new(config.clone());
+        for partition in topic.partitions.iter().flatten() {
+            partition.update_config(config.clone());
+        }
+    }
+
+    fn update(
+        &self,
+        replicas: &mut TopicReplicas,
+        topic: &TopicImage,
+        partition_id: i32,
+        config: &Arc<LogConfig>,
+        context: PlacementContext,
+        changes: &mut LocalChanges,
+    ) {
+        let (Some(registration), Ok(index)) =
+            (topic.partition(partition_id), usize::try_from(partition_id))
+        else {
+            return;
+        };
+        if !registration.has_replica(self.shared.node_id) {
+            changes.removed.extend(replicas.remove_replica(index, registration));
+            return;
+        }
+        if replicas.partitions.len() <= index {
+            replicas.partitions.resize(index + 1, None);
+        }
+        let Some(slot) = replicas.partitions.get_mut(index) else { return };
+        let assigned = registration.directory(self.shared.node_id).unwrap_or(UNASSIGNED_DIRECTORY);
+        let is_recreated = self.is_recreated(registration, assigned);
+        // Unclean recovery has elected this replica although its log directory is gone.
+        let restarts_empty = assigned == UNASSIGNED_DIRECTORY
+            && registration.leader == Some(self.shared.node_id)
+            && registration.leader_recovery_state == LEADER_RECOVERING;
+        let is_moved = self.is_moved_to_online_directory(context, assigned);
+        if let Some(partition) = slot
+            && (partition.log().is_some() || !(is_recreated || restarts_empty || is_moved))
+        {
+            self.assignments.correct(&self.logs, partition, assigned);
+            let isr_changed = partition.update(registration);
+            changes.isr.extend(isr_changed.map(|changed| (partition.clone(), changed)));
+            changes.updated.push(partition.clone());
+            return;
+        }
+        let topic_partition = TopicPartition::new(topic.name.clone(), partition_id);
+        let placement = if is_recreated {
+            Placement::Any
+        } else if assigned == UNASSIGNED_DIRECTORY {
+            context.unassigned
+        } else {
+            Placement::In(assigned)
+        };
+        let not_lost = if (context.is_startup || is_moved) && !is_recreated {
+            self.logs.check_not_lost(&topic_partition, placement)
+        } else {
+            Ok(())
+        };
+        let opened =
+            not_lost.and_then(|()| self.open_log(&topic_partition, topic.id, placement, config));
+        let found = match &opened {
+            Ok(_) => self.logs.directory_id(&topic_partition),
+            Err(CreateLogError::DirectoryOffline { directory_id, .. }) => {
+                changes.missing.entry(*directory_id).or_default().push(topic_partition.clone());
+                Some(*directory_id)
+            }
+            Err(error) => {
+                tracing::error!(partition = %topic_partition, %error, "Partition is offline");
+                None
+            }
+        };
+        self.logs.confirm_directory(&topic_partition, assigned);
+        if let Some(directory) = found.filter(|directory| *directory != assigned) {
+            self.assignments.push(ReplicaDirectory { topic_id: topic.id, partition_id, directory });
+        }
+        let partition = Partition::new(
+            topic_partition,
+            topic.id,
+            self.shared.clone(),
+            opened.ok().inspect(|log| log.set_remote(context.remote)),
+            registration,
+            replicas.counters.clone(),
+        );
+        changes.updated.push(partition.clone());
+        *slot = Some(partition);
+    }
+
+    /// Starts fetching the partition if another broker leads it.
+    fn follow(&self, partition: &Arc<Partition>) {
+        if let Some(leader) = partition.leadership().leader
+            && leader != self.shared.node_id
+            && partition.log().is_some()
+        {
+            self.fetchers.follow(leader, partition);
+        }
+    }
+
+    /// Removes a replica that was reassigned to other brokers.
+    fn stop_replica(&self, partition: &Arc<Partition>, now_ms: i64) {
+        // This makes its fetcher notice the removal.
+        self.follow(partition);
+        // Before this broker has registered, the metadata may be stale and the replica may have been reassigned back,
+        // so its log is kept.
+        if self.shared.epoch.get() >= 0 {
+            self.delete_log(partition.topic_partition(), now_ms);
+        }
+    }
+
+    /// Returns whether a replica whose directory no longer exists is recreated in another one. This is safe because
+    /// other replicas are in sync and this one is not. A replica in a failed directory stays offline, as in Kafka.
+    fn is_recreated(&self, registration: &PartitionRegistration, assigned: Uuid) -> bool {
+        !registration.isr.is_empty()
+            && !registration.isr.contains(&self.shared.node_id)
+            && self.logs.all_online()
+            && !self.logs.online_directory_ids().contains(&assigned)
+    }
+
+    /// Returns whether the metadata has just assigned a replica to another, online directory. A request of
+    /// the previous process can do that after this process has marked the replica offline.
+    fn is_moved_to_online_directory(&self, context: PlacementContext, assigned: Uuid) -> bool {
+        context.previous.is_some_and(|previous| previous != assigned)
+            && self.logs.online_directory_ids().contains(&assigned)
+    }
+
+    /// Returns the placement for a partition without an assigned directory. A new one can go anywhere. An existing one
+    /// without a log was either never written or in a missing directory, so it is not recreated while any directory is
+    /// missing.
+    fn unassigned_placement(&self, is_startup: bool, image: &MetadataImage) -> Placement {
+        let online = self.logs.online_directory_ids();
+        let any_missing = self.may_miss_logs
+            || image
+                .brokers
+                .get(self.shared.node_id)
+                .is_some_and(|before| before.log_dirs.iter().any(|dir| !online.contains(dir)));
+        if is_startup && any_missing { Placement::In(LOST_DIRECTORY) } else { Placement::Any }
+    }
+
+    fn open_log(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        placement: Placement,
+        config: &Arc<LogConfig>,
+    ) -> Result<Arc<Log>, CreateLogError> {
+        let create =
+            || self.logs.get_or_create_unless_hung(partition, topic_id, config.clone(), placement);
+        match create() {
+            Err(CreateLogError::InconsistentTopicId { found, .. }) => {
+                // The metadata records no deletion of the old topic, so its records are kept.
+                match self.logs.mark_stray(partition) {
+                    Ok(path) => tracing::warn!(
+                        %partition, %found, kept = ?path,
+                        "The folder belonged to an unknown topic of the same name and was set aside"
+                    ),
+                    Err(error) => {
+                        tracing::error!(%partition, %error, "Failed to set the folder aside")
+                    }
+                }
+                create()
+            }
+            other => other,
+        }
+    }
+
+    fn delete_log(&self, partition: &TopicPartition, now_ms: i64) {
+        self.logs.delete_unless_hung(partition, now_ms);
+    }
+}
+
+/// Logs one line per missing directory, regardless of the number of partitions in it.
+fn report_missing(missing: &MissingDirectories) {
+    for (directory, partitions) in missing {
+        let (count, first) = (partitions.len(), partitions.first());
+        let example = first.map(ToString::to_string).unwrap_or_default();
+        if *directory == LOST_DIRECTORY {
+            tracing::error!(
+                partitions = count,
+                example,
+                "Partitions without a log are offline: a log directory is missing or new, and \
+                 their records may be in the previous directory"
+            );
+        } else {
+            tracing::error!(
+                partitions = count, example, directory_id = %directory,
+                "Partitions are offline: their log directory is missing or has failed. Mount or repair it and restart \
+                 this broker. If a partition has no other replica, barnabas cluster elect --unclean restarts it empty"
+            );
+        }
+    }
+}
+
+impl std::fmt::Debug for ReplicaManager {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReplicaManager")
+            .field("node_id", &self.shared.node_id)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,89 @@
+//! Applies the manifest pointers of tiered partitions to the local logs, and resets the logs of new leaders.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::blocking;
+use controller::image::tier::PartitionId;
+use controller::image::topics::PartitionRegistration;
+use controller::{MetadataDelta, MetadataImage};
+use storage::{RemoteRange, catch_panic};
+
+use super::ReplicaManager;
+use crate::Partition;
+use crate::node::NodeContext;
+
+/// The interval between attempts to reset a log on a hung or full disk.
+const RESET_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The leaders that await a reset, with their current metadata.
+pub(super) type PendingResets = BTreeMap<PartitionId, (Arc<Partition>, Arc<PartitionRegistration>)>;
+
+/// Returns the range of a partition that is in the bucket, or `None` if it has never been tiered.
+pub(super) fn remote_range(image: &MetadataImage, id: PartitionId) -> Option<RemoteRange> {
+    image.tier.pointers.get(&id).map(|pointer| RemoteRange {
+        start_offset: pointer.start_offset,
+        end_offset: pointer.end_offset,
+        last_epoch: pointer.last_epoch,
+        min_local_offset: pointer.min_local_offset,
+        commit_epoch: pointer.manifest.map(|id| id.leader_epoch),
+    })
+}
+
+impl ReplicaManager {
+    /// Passes the changed pointers to the existing logs. Call it before any role changes.
+    pub(super) fn apply_pointers(&self, delta: &MetadataDelta, image: &MetadataImage) {
+        let topics = self.topics();
+        for id in &delta.pointers_changed {
+            let partition = topics.by_id(&id.0).and_then(|topic| topic.partition(id.1));
+            if let Some(partition) = partition
+                && let Some(log) = partition.log()
+            {
+                // Without the remote range, each replica starts at its own first local record.
+                partition.allow_takeover();
+                let start = log.log_start_offset();
+                let activity = format_args!("applying the pointer of {}", log.topic_partition());
+                catch_panic(activity, || log.set_remote(remote_range(image, *id)));
+                if log.log_start_offset() != start {
+                    partition.schedule_start_check();
+                }
+            }
+        }
+    }
+
+    /// Resets the logs of the leaders that await a reset, including those among the `changed` partitions.
+    pub(super) fn reset_leaders(&self, changed: &[Arc<Partition>], image: &MetadataImage) {
+        let mut pending = self.pending_resets.lock();
+        for partition in changed.iter().filter(|partition| partition.awaits_reset()) {
+            let id = (partition.topic_id(), partition.topic_partition().partition);
+            let registration = image.topics.by_id(&id.0).and_then(|topic| topic.partition(id.1));
+            pending.extend(registration.map(|found| (id, (partition.clone(), found.clone()))));
+        }
+        // Earlier metadata may name this broker as the leader that its previous process was. If a power failure has
+        // shortened the log, the broker is about to become a follower, and a reset would lose its producer state.
+        let own = image.brokers.get(self.shared.node_id);
+        let is_registered = own.is_some_and(|own| own.epoch == self.shared.epoch.get());
+        pending.retain(|_, (partition, registration)| {
+            let is_pending = || partition.awaits_reset() && self.contains(partition);
+            if is_registered && is_pending() {
+                let activity = format_args!("resetting the log of {}", partition.topic_partition());
+                catch_panic(activity, || partition.reset_to_remote(registration));
+            }
+            is_pending()
+        });
+    }
+
+    /// Retries the resets that a hung or full disk has prevented, until the process ends.
+    pub async fn retry_resets(&self, node: &NodeContext) {
+        loop {
+            tokio::time::sleep(RESET_RETRY_INTERVAL).await;
+            if self.pending_resets.try_lock().is_some_and(|pending| !pending.is_empty()) {
+                blocking::allow(|| {
+                    let _roles = node.connectivity.lock_roles();
+                    self.reset_leaders(&[], &node.image());
+                });
+            }
+        }
+    }
+}
