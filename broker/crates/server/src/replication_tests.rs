@@ -1,5 +1,7 @@
 //! The tests of replication that need a running node. In most of them, the test acts as the follower of a real leader.
 
+mod leader_tasks;
+
 use std::pin::pin;
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};

@@ -1,0 +1,11 @@
+//! The extension points through which a feature plugs into a node.
+//!
+//! A feature implements [`Component`] to take part in startup, metadata updates, metrics and shutdown. If it works on the
+//! partitions that the broker leads, it implements [`LeaderTask`], and [`LeaderTasks`] is its component.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+mod component;
+mod leader_tasks;
+
+pub use component::{Component, Components};
+pub use leader_tasks::{LeaderTask, LeaderTasks};
