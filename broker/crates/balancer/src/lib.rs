@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod call;
+mod component;
 mod machine;
 mod metrics;
 mod planner;
@@ -19,6 +20,4 @@ mod tests;
 mod usage;
 
 pub use self::call::{CallError, forward};
-pub use self::metrics::BalancerMetrics;
-pub use self::reporter::report_usage;
-pub use self::runner::start;
+pub use self::component::BalancerComponent;

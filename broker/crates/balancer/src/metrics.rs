@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use broker_client::admin::balancer::{AlertCode, MoveReason, Status};
 use broker_common::prometheus::exposition::Exposition;
-use broker_metrics::Gauges;
 use parking_lot::Mutex;
 
 const REASONS: [(MoveReason, &str); 6] = [
@@ -18,11 +17,11 @@ const REASONS: [(MoveReason, &str); 6] = [
 
 /// The latest status of the balancer, and its completed moves by reason.
 #[derive(Debug, Default)]
-pub struct BalancerMetrics(pub(crate) Mutex<Option<(Status, BTreeMap<MoveReason, u64>)>>);
+pub(crate) struct BalancerMetrics(pub(crate) Mutex<Option<(Status, BTreeMap<MoveReason, u64>)>>);
 
-impl Gauges for BalancerMetrics {
+impl BalancerMetrics {
     /// Writes the metrics, unless this node is not the active controller.
-    fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         let Some((status, completed)) = &*self.0.lock() else { return };
         for (state, count) in
             [("running", status.running), ("queued", status.queued), ("blocked", status.blocked)]

@@ -12,7 +12,11 @@ use crate::call::{self, Call};
 use crate::usage::{DirUsage, Space, UsageReport};
 
 /// Reports the usage of a registered broker until its controller stops. The task sleeps between requests.
-pub async fn report_usage(controller: ControllerHandle, logs: Arc<LogManager>, epoch: BrokerEpoch) {
+pub(crate) async fn report_usage(
+    controller: ControllerHandle,
+    logs: Arc<LogManager>,
+    epoch: BrokerEpoch,
+) {
     let mut requests = controller.balancer().watch_usage_request();
     loop {
         let request = *requests.borrow_and_update();

@@ -35,7 +35,7 @@ const STEP_BACKOFF_FACTOR: u32 = 9;
 const INLINE_PARTITIONS_MAX: usize = 200;
 
 /// Starts the balancer of a controller node, and returns its metrics. Must be called within the Tokio runtime.
-pub fn start(
+pub(crate) fn start(
     controller: ControllerHandle,
     config: Arc<LiveConfig>,
     clock: Clock,

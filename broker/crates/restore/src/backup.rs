@@ -52,7 +52,7 @@ struct Snapshot {
 }
 
 /// Starts the task that uploads backups at each `barnabas.tier.backup.interval.ms`.
-pub fn start_backups(tier: &Arc<Tier>, groups: Coordinators, peers: Peers) {
+pub(crate) fn start_backups(tier: &Arc<Tier>, groups: Coordinators, peers: Peers) {
     tier.supervise("backup", move |tier| run(tier, groups.clone(), peers.clone()));
 }
 

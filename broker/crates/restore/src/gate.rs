@@ -57,7 +57,7 @@ impl RestoreGate {
 
     /// Starts looking for a backup, unless the cluster has claimed a bucket. A new cluster waits for the first attempt,
     /// so that its first clients are not rejected.
-    pub async fn start(self: &Arc<Self>) {
+    pub(crate) async fn start(self: &Arc<Self>) {
         let ((attempted, first_attempt), gate) = (oneshot::channel::<()>(), self.clone());
         self.tier.spawn(async move {
             let (mut attempted, mut failures) = (Some(attempted), 0_u32);

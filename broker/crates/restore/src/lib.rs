@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `component.rs` | starts the tasks |
 //! | `backup.rs` | the task that uploads backups |
 //! | `format.rs` | the format of a backup; `broker_tier::backup` defines the keys |
 //! | `restore.rs` | the steps of a restore |
@@ -17,6 +18,7 @@
 
 mod access;
 mod backup;
+mod component;
 mod error;
 mod format;
 mod gate;
@@ -30,12 +32,11 @@ mod shares;
 mod source;
 mod transactions;
 
-pub use self::backup::relay::{Peers, store_backup};
-pub use self::backup::start_backups;
+pub use self::backup::relay::store_backup;
+pub use self::component::Backups;
 pub use self::error::RestoreError;
 pub use self::gate::{RestoreGate, RestorePending, waits_for_restore};
 pub use self::node::Node;
 pub use self::offsets::commit_offsets;
 pub use self::restore::restore;
-pub use self::schedule_backup::start_schedule_backups;
-pub use self::schedules::{is_schedule_restored, restore_schedule};
+pub use self::schedules::{is_schedule_restored, restore_schedules};

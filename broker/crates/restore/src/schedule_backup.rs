@@ -35,7 +35,7 @@ struct LogCopy {
 
 /// Starts the task that backs up schedule partitions at each `barnabas.tier.backup.interval.ms`. It is a separate task, so
 /// that a large partition does not delay the other backups.
-pub fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>) {
+pub(crate) fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>) {
     tier.supervise("schedule backup", move |tier| run(tier, scheduler.clone()));
 }
 

@@ -3,12 +3,13 @@
 //! The leader of each partition replays its backup, so that leader epochs keep two attempts from interleaving. It delivers
 //! nothing until the restore has ended, and the restore waits for all leaders.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_bucket::Bucket;
 use broker_client::admin::json_api::{decode_response, encode_request};
 use broker_client::admin::tier::{RestoreReport, TierRequest};
-use broker_schedule::{Host, Replay, SchedulePartition, Scheduler};
+use broker_schedule::{BeforeDelivery, Host, Replay, SchedulePartition, Scheduler};
 use broker_tier::backup::schedule::ScheduleKey;
 use broker_tier::{PartitionKey, Tier};
 use bytes::Bytes;
@@ -31,9 +32,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Bounds the memory of the replays on this broker.
 static REPLAYS: Semaphore = Semaphore::const_new(CONCURRENT_PARTITIONS_MAX);
 
+/// Returns the step that restores a schedule partition, and holds back its delivery while a restore is in progress.
+pub fn restore_schedules(tier: Arc<Tier>) -> BeforeDelivery {
+    Box::new(move |leader, partition| {
+        let tier = tier.clone();
+        Box::pin(async move {
+            restore_schedule(&tier, &leader, &partition, leader.key(), leader.epoch()).await;
+        })
+    })
+}
+
 /// Returns once no restore is in progress. Until then, it restores a partition that this broker leads in `epoch`, and
 /// retries after every error.
-pub async fn restore_schedule(
+async fn restore_schedule(
     tier: &Tier,
     host: &impl Host,
     partition: &SchedulePartition,

@@ -10,6 +10,8 @@
 //! | `reader.rs` | reading the schedule log |
 //! | `scheduler.rs` | the limits and the status of all partitions of a broker |
 //! | `delivery.rs` | the task of one partition |
+//! | `leader.rs` | starting that task on the leader, and its access to the broker |
+//! | `metrics.rs` | the metrics |
 //! | `backup.rs` | copying the log for a backup, and replaying the copy |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
@@ -18,7 +20,8 @@ mod check;
 mod delivery;
 mod error;
 mod index;
-pub mod metrics;
+mod leader;
+mod metrics;
 mod reader;
 mod scheduler;
 mod target;
@@ -27,5 +30,6 @@ pub use backup::{BackupCursor, Replay};
 pub use check::{InvalidRecord, check_batch};
 pub use delivery::{Host, deliver};
 pub use error::DeliveryError;
+pub use leader::{BeforeDelivery, DelayedDelivery, Leader, ProducerIds};
 pub use scheduler::{PendingRecord, SchedulePartition, Scheduler, Status};
 pub use target::Target;

@@ -18,7 +18,7 @@ const BOUNDS: [(&str, u64); 9] = [
 ];
 
 /// Writes all metrics of delayed delivery. `now_ms` is in milliseconds since the Unix epoch.
-pub fn collect(scheduler: &Scheduler, now_ms: i64, out: &mut Exposition) {
+pub(crate) fn collect(scheduler: &Scheduler, now_ms: i64, out: &mut Exposition) {
     let partitions = scheduler.partitions();
     if partitions.is_empty() {
         return;

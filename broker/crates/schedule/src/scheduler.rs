@@ -3,19 +3,16 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use broker_common::blocking;
 use broker_common::prometheus::histogram::Histogram;
 use broker_config::LiveConfig;
-use controller::image::configs::ConfigResource;
-use controller::state::schedule::DELIVER_TO;
-use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage::{Log, ScheduleConfig, TopicPartition};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::error::DeliveryError;
@@ -43,8 +40,6 @@ pub struct Scheduler {
     /// The time at which the rate limit allows the next batch.
     next_batch: Mutex<Instant>,
     lateness: Histogram,
-    leaders_changed: Notify,
-    is_stopped: AtomicBool,
 }
 
 /// A schedule partition that this broker leads, in one leader epoch.
@@ -104,36 +99,7 @@ impl Scheduler {
             readers: Mutex::default(),
             next_batch: Mutex::new(Instant::now()),
             lateness: Histogram::default(),
-            leaders_changed: Notify::new(),
-            is_stopped: AtomicBool::new(false),
         }
-    }
-
-    /// Wakes [`Scheduler::leaders_changed`] if `delta` may concern a schedule partition. Call it after the replicas have
-    /// applied `delta`.
-    pub fn on_metadata_update(&self, delta: &MetadataDelta, image: &MetadataImage) {
-        let is_schedule = |image: &MetadataImage, id| {
-            let topic =
-                image.topics.by_id(id).map(|topic| ConfigResource::topic(topic.name.clone()));
-            topic.is_some_and(|topic| image.configs.value(&topic, DELIVER_TO).is_some())
-        };
-        if delta.partitions_changed.keys().any(|id| is_schedule(image, id))
-            || delta.topics_deleted.keys().any(|id| is_schedule(&delta.previous, id))
-        {
-            self.leaders_changed.notify_one();
-        }
-    }
-
-    /// Waits until the schedule partitions that this broker leads may have changed. Returns `false` after [`Scheduler::stop`].
-    pub async fn leaders_changed(&self) -> bool {
-        self.leaders_changed.notified().await;
-        !self.is_stopped.load(Ordering::Relaxed)
-    }
-
-    /// Ends all deliveries, for a shutdown.
-    pub fn stop(&self) {
-        self.is_stopped.store(true, Ordering::Relaxed);
-        self.leaders_changed.notify_one();
     }
 
     /// Registers a partition that this broker has begun to lead, and replaces its earlier registration. Returns `None`

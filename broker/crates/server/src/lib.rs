@@ -25,6 +25,5 @@ pub mod readiness;
 mod replication_tests;
 mod response;
 pub mod run;
-mod schedule;
 mod share;
 mod transaction;

@@ -10,6 +10,7 @@
 
 mod address_conflicts;
 mod clock_monitor;
+mod components;
 mod dev;
 mod disk_monitor;
 mod gauges;

@@ -15,7 +15,7 @@ mod error;
 mod gc;
 mod leadership;
 mod manifests;
-pub mod metrics;
+mod metrics;
 pub mod owner;
 mod quota;
 pub mod read;
@@ -32,9 +32,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker_bucket::Bucket;
+use broker_common::prometheus::exposition::Exposition;
 use broker_common::simulation::Random;
+use broker_component::Component;
 use broker_config::{BrokerConfig, LiveConfig, TierConfig};
-use controller::{ControllerHandle, MetadataImage};
+use controller::{BoxFuture, ControllerHandle, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset, Uuid};
 use storage::LogManager;
@@ -216,6 +218,20 @@ impl Tier {
         end_offset: Offset,
     ) -> Result<Arc<Manifest>, TierError> {
         self.manifests.get(key, id, end_offset).await
+    }
+}
+
+impl Component for Tier {
+    fn on_start(self: Arc<Self>) -> BoxFuture<()> {
+        Box::pin(async move { self.start() })
+    }
+
+    fn collect(&self, out: &mut Exposition) {
+        metrics::collect(self, out);
+    }
+
+    fn on_stop(&self) {
+        self.stop();
     }
 }
 

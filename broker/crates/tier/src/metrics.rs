@@ -16,7 +16,7 @@ struct TopicGauges {
 }
 
 /// Writes all metrics of tiered storage. As in Kafka, a series without the label `topic` is the total of the broker.
-pub fn collect(tier: &Tier, out: &mut Exposition) {
+pub(crate) fn collect(tier: &Tier, out: &mut Exposition) {
     let (status, image, reads) = (tier.status(), tier.image(), tier.reader().stats());
     let mut topics: BTreeMap<&str, TopicGauges> = BTreeMap::new();
     for partition in &status.partitions {

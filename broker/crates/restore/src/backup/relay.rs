@@ -21,7 +21,7 @@ use crate::error::RestoreError;
 const PEERS_MAX: usize = 2;
 
 /// Returns a connection to another broker. Its requests can wait for the store, so no other task may share it.
-pub type Peers = Arc<dyn Fn(BrokerId) -> Option<Client> + Send + Sync>;
+pub(crate) type Peers = Arc<dyn Fn(BrokerId) -> Option<Client> + Send + Sync>;
 
 /// Returns whether other brokers have uploaded all `snapshots`.
 pub(super) async fn send_all(

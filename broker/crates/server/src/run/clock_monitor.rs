@@ -19,9 +19,9 @@ use broker_common::task::spawn;
 use broker_config::BrokerConfig;
 use broker_replication::node::NodeContext;
 use protocol_codec::ApiKey;
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::DropGuard;
 
 const FILE: &str = "barnabas-clock";
 const FILE_HEADER: &str = "barnabas-clock 1\n";
@@ -57,19 +57,18 @@ pub(super) fn open(config: &BrokerConfig) -> Clock {
     Clock::checked(Trust { is_enabled: config.clock_confirm_ms > 0, trusted, ..Trust::default() })
 }
 
-/// Starts the monitor. The returned channel closes once [`Clock::estimate_ms`] has been checked, or cannot be.
-pub(super) fn start(node: &Arc<NodeContext>) -> oneshot::Receiver<()> {
-    let (starting, checked) = oneshot::channel();
+/// Starts the monitor, which signals [`NodeContext::clock_checked`].
+pub(super) fn start(node: &Arc<NodeContext>) {
+    let starting = node.clock_checked.clone().drop_guard();
     // `open` has already reported an unreadable file.
     let waiting = load(&path(&node.config())).ok().and_then(|(_, waiting)| waiting);
     spawn(run(node.clone(), Confirmation::resume(waiting, boot_ms()), Some(starting)));
-    checked
 }
 
 async fn run(
     node: Arc<NodeContext>,
     mut confirmation: Confirmation,
-    mut starting: Option<oneshot::Sender<()>>,
+    mut starting: Option<DropGuard>,
 ) {
     let (clock, started) = (node.clock, Instant::now());
     let mut saver = Saver::default();

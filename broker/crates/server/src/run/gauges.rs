@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use broker_common::prometheus::exposition::Exposition;
+use broker_component::Components;
 use broker_coordinator::transaction::view::StateCounts;
 use broker_metrics::controller::{ControllerGauges, local_state};
 use broker_metrics::kafka::{self, ListenerGauges, PartitionGauges, ReplicaManagerGauges};
@@ -29,17 +30,23 @@ use crate::broker::Broker;
 #[derive(Debug)]
 pub(super) struct BrokerGauges {
     broker: Weak<Broker>,
+    components: Weak<Components>,
     quorum: QuorumGauges,
     workers: WorkerIdleness,
 }
 
 impl BrokerGauges {
     /// `peers` is `None` on a standalone node.
-    pub(super) fn new(broker: &Arc<Broker>, peers: Option<&QuorumPeers>) -> Self {
+    pub(super) fn new(
+        broker: &Arc<Broker>,
+        components: &Arc<Components>,
+        peers: Option<&QuorumPeers>,
+    ) -> Self {
         let now = Instant::now();
         let traffic = peers.and_then(QuorumPeers::traffic).unwrap_or_default();
         Self {
             broker: Arc::downgrade(broker),
+            components: Arc::downgrade(components),
             quorum: QuorumGauges::new(now, traffic),
             workers: WorkerIdleness::new(now),
         }
@@ -99,11 +106,11 @@ impl Gauges for BrokerGauges {
         }
         metrics::collect(broker.quotas(), out);
         broker.authorizer().collect(Instant::now(), out);
-        groups::collect(&broker, out);
+        if let Some(components) = self.components.upgrade() {
+            components.collect(out);
+        }
         broker.fetch_sessions().collect(out);
-        broker.shares().collect(out);
         broker.net().processing.collect(out);
-        transactions(&broker, out);
         broker.telemetry().collect(broker.clock().monotonic_ms(), out);
         let now = u64::try_from(now_ms).unwrap_or(0);
         let now = UnixTime::since_unix_epoch(Duration::from_millis(now));
@@ -126,13 +133,9 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
     totals.corrupt_files = broker.log_manager().corrupt_files();
 }
 
-/// Writes the metrics of reassignments, tiered storage, delayed delivery, commits, directory moves and truncations.
+/// Writes the metrics of reassignments, commits, directory moves and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     broker.replicas().throttles().collect(&broker.config().replication, out);
-    if let Some(tier) = broker.tier() {
-        broker_tier::metrics::collect(tier, out);
-    }
-    broker_schedule::metrics::collect(broker.scheduler(), broker.clock().estimate_ms(), out);
     for (dir, totals) in broker.log_manager().commit_totals() {
         kafka::group_commits(out, dir.path(), totals);
     }
@@ -284,7 +287,7 @@ fn controller(image: &MetadataImage) -> ControllerGauges {
 }
 
 /// Writes the number of transactional ids per state, and the transactions that block consumers.
-fn transactions(broker: &Broker, out: &mut Exposition) {
+pub(super) fn transactions(broker: &Broker, out: &mut Exposition) {
     let mut by_state = StateCounts::default();
     broker.transactions().visit_machines(|machine| by_state.add(machine.state_counts()));
     for (state, count) in by_state.iter() {

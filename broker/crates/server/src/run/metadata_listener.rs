@@ -3,17 +3,15 @@
 //!
 //! A panic in one component does not keep the others from being updated.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use broker_common::clock::Clock;
+use broker_component::Components;
 use broker_config::LiveConfig;
-use broker_coordinator::group::GroupCoordinator;
-use broker_coordinator::transaction::TransactionCoordinator;
 use broker_quorum::QuorumIdentity;
 use broker_quota::Quotas;
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
-use broker_schedule::Scheduler;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::ConfigResourceType;
@@ -22,7 +20,6 @@ use protocol_codec::BrokerId;
 use storage::catch_panic;
 
 use super::address_conflicts;
-use crate::share::ShareManager;
 
 /// All components that react to metadata changes.
 #[derive(Debug)]
@@ -31,10 +28,7 @@ pub(super) struct BrokerMetadataListener {
     pub(super) config: Arc<LiveConfig>,
     pub(super) connectivity: Arc<Connectivity>,
     pub(super) replicas: Arc<ReplicaManager>,
-    pub(super) groups: GroupCoordinator,
-    pub(super) transactions: TransactionCoordinator,
-    pub(super) shares: Arc<ShareManager>,
-    pub(super) scheduler: Arc<Scheduler>,
+    pub(super) components: Weak<Components>,
     pub(super) identity: Arc<QuorumIdentity>,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) authenticator: Arc<Authenticator>,
@@ -89,16 +83,9 @@ impl BrokerMetadataListener {
         if !delta.brokers_changed.is_empty() && self.replicas.is_serving(image) {
             catch_panic("applying broker changes", || self.apply_broker_changes(delta, image));
         }
-        catch_panic("updating the group coordinator", || {
-            self.groups.apply(delta, image, self.node_id);
-        });
-        catch_panic("updating the transaction coordinator", || {
-            self.transactions.on_metadata_update(delta, image, self.node_id);
-        });
-        catch_panic("updating the share coordinator", || {
-            self.shares.follow(delta, image, self.node_id);
-        });
-        self.scheduler.on_metadata_update(delta, image);
+        if let Some(components) = self.components.upgrade() {
+            components.on_metadata_update(delta, image);
+        }
     }
 
     /// Handles changed broker registrations while this broker is serving.

@@ -160,17 +160,12 @@ pub(super) async fn stop(mut node: Node) {
     }
     let net = node.broker.net();
     net.start_draining();
-    node.broker.scheduler().stop();
-    node.broker.groups().stop();
-    node.broker.transactions().stop();
-    node.broker.shares().coordinator().stop();
+    node.components.drain();
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     while net.waiting.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
         tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
     }
-    if let Some(tier) = node.broker.tier() {
-        tier.stop();
-    }
+    node.components.stop();
     node.broker.controller().shutdown().await;
     drop(node.lifecycle);
     // A process that never registered has changed nothing, so it keeps the previous epoch.

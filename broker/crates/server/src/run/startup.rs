@@ -27,6 +27,7 @@ use broker_common::logging;
 use broker_common::logging::LogLevels;
 use broker_common::principal::Principal;
 use broker_common::task::spawn;
+use broker_component::Components;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_import::format::{FormatError, FormatOptions};
@@ -36,8 +37,6 @@ use broker_quorum::peers::QuorumPeers;
 use broker_quota::Quotas;
 use broker_replication::connectivity::Connectivity;
 use broker_replication::connectivity_monitor;
-use broker_replication::inter_broker::client_on;
-use broker_replication::node::Link;
 use broker_security::advice;
 use broker_security::authenticator::Authenticator;
 use broker_security::tls::{NodeTls, TlsError};
@@ -60,15 +59,13 @@ use super::HttpServer;
 use super::gauges::BrokerGauges;
 use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
-use super::{clock_monitor, disk_monitor, settings};
+use super::{clock_monitor, components, disk_monitor, settings};
 use crate::auto_topics::AutoTopicCreator;
 use crate::broker::{Broker, BrokerParts, RequestGuards};
 use crate::connection::acceptor::spawn_acceptors;
-use crate::group_tasks;
 use crate::isolation;
 use crate::net::listener::BindError;
 use crate::quorum_bootstrap::respond_during;
-use crate::share::{self, ShareManager};
 
 /// The reason that a node failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -169,6 +166,8 @@ impl StartError {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) broker: Arc<Broker>,
+    /// Components may hold the broker, so all other references to them are weak.
+    pub(super) components: Arc<Components>,
     pub(super) logs: Arc<LogManager>,
     pub(super) epoch: BrokerEpoch,
     /// `None` for a single node without a controller listener.
@@ -236,15 +235,13 @@ pub(super) async fn start(
     let quotas = Arc::new(Quotas::new(clock, &config.load()));
     let connectivity = Arc::new(Connectivity::new(&config.load()));
     let scheduler = Arc::new(broker_schedule::Scheduler::new(config.clone()));
+    let components = Arc::new(Components::default());
     let listener = BrokerMetadataListener {
         connectivity: connectivity.clone(),
         node_id,
         config: config.clone(),
         replicas: replicas.clone(),
-        groups: groups.clone(),
-        transactions: transactions.clone(),
-        shares: shares.clone(),
-        scheduler: scheduler.clone(),
+        components: Arc::downgrade(&components),
         identity: quorum.identity.clone(),
         authorizer: guards.authorizer.clone(),
         authenticator: authenticator.clone(),
@@ -279,13 +276,15 @@ pub(super) async fn start(
         guards,
     }));
     background::watch_certificates(&broker);
-    broker.metrics().register(Arc::new(BrokerGauges::new(&broker, quorum.peers().as_deref())));
-    background::start_balancer(&broker);
+    components.register(components::list(&broker));
+    let gauges = BrokerGauges::new(&broker, &components, quorum.peers().as_deref());
+    broker.metrics().register(Arc::new(gauges));
     let console_urls = http(broker.clone()).await?;
     quorum.watch(&broker);
     Ok(Node {
         accepting: sockets.serve_quorum(&broker),
         broker,
+        components,
         logs,
         epoch,
         peers: quorum.peers(),
@@ -357,7 +356,7 @@ impl Node {
     /// Registers the broker and starts accepting clients.
     async fn start_broker(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
         let (broker, logs) = (&self.broker, &self.logs);
-        let clock_checked = clock_monitor::start(broker.node());
+        clock_monitor::start(broker.node());
         logs::report_strays(logs, broker);
         // Compaction and retention need the topic configs, which are only available now.
         background::watch_dynamic_configs(broker, logs);
@@ -380,34 +379,7 @@ impl Node {
         let opened = self.sockets.open()?;
         self.lifecycle = Some(BrokerLifecycle::start(heartbeater).await?);
         // Start these only now, because earlier metadata may still show this broker's previous leaderships.
-        spawn(self.broker.groups().clone().run());
-        spawn(self.broker.transactions().clone().run());
-        spawn(crate::transaction::markers::run(self.broker.transaction_context().clone()));
-        let shares = self.broker.share_context();
-        spawn(group_tasks::run(shares.clone(), self.broker.authorizer().clone()));
-        spawn(self.broker.shares().coordinator().clone().run());
-        spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
-        spawn(share::compaction::enable(shares.clone()));
-        background::start_delayed_delivery(&self.broker, clock_checked);
-        background::report_directories(&self.broker, self.epoch.clone());
-        spawn(broker_balancer::report_usage(
-            self.broker.controller().clone(),
-            self.logs.clone(),
-            self.epoch.clone(),
-        ));
-        background::start_replication(&self.broker, &self.epoch);
-        if let Some(tier) = self.broker.tier() {
-            tier.start();
-            let node = self.broker.node().clone();
-            let peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
-            let coordinators =
-                (self.broker.groups().clone(), self.broker.shares().coordinator().clone());
-            broker_restore::start_backups(tier, coordinators, peers);
-            broker_restore::start_schedule_backups(tier, self.broker.scheduler().clone());
-        }
-        if let Some(gate) = self.broker.restore_gate() {
-            gate.start().await;
-        }
+        self.components.start().await;
         initial_topics::start(&self.broker).await?;
         self.broker.readiness().track(self.broker.node(), self.broker.replicas());
         spawn(connectivity_monitor::run(self.broker.node().clone()));

@@ -49,7 +49,7 @@ pub fn group_progress(broker: &Broker) -> Vec<TopicProgress> {
     progress
 }
 
-pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
+pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
     let mut totals = GroupGauges::default();
     broker.groups().visit(|group| {
         totals.add(group.protocol(), group.state(), group.offset_count());

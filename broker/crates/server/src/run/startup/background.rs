@@ -16,7 +16,6 @@ use broker_coordinator::runtime::{CoordinatorClock, Now};
 use broker_coordinator::share::coordinator::{ShareCoordinator, ShareCoordinatorConfig};
 use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
 use broker_replication::ReplicaManager;
-use broker_replication::inter_broker::LocalProducer;
 use broker_replication::isr_changes::IsrChangeQueue;
 use broker_replication::isr_checks::IsrChecks;
 use broker_replication::partition::{IsrCounters, ReplicaContext};
@@ -26,15 +25,12 @@ use controller::Command;
 use controller::command::ReplicaDirectory;
 use protocol_codec::Uuid;
 use storage::{CleanerClock, ClockReading, LogManager, RecoveryReport, TickReport, TopicPartition};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 
 use super::super::settings;
 use super::StartError;
 use crate::broker::Broker;
 use crate::coordinator_log::ReplicaLog;
-use crate::handlers::init_producer_id::next_producer_id;
-use crate::handlers::produce::handle_internal;
-use crate::schedule::{self, ScheduleContext};
 use crate::share::ShareManager;
 
 pub(in crate::run) fn replica_manager(
@@ -82,7 +78,8 @@ pub(super) fn coordinators(
 }
 
 /// Starts the task that reports the log directory of each replica to the controller.
-pub(super) fn report_directories(broker: &Arc<Broker>, epoch: BrokerEpoch) {
+pub(in crate::run) fn report_directories(broker: &Arc<Broker>) {
+    let epoch = broker.node().epoch.clone();
     let (broker, controller) = (broker.clone(), broker.controller().clone());
     spawn(async move {
         broker.replicas().assignments().run(controller, broker.node_id(), epoch).await;
@@ -98,14 +95,6 @@ pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     });
 }
 
-/// Starts the balancer, if this node can become the active controller.
-pub(super) fn start_balancer(broker: &Broker) {
-    if broker.config().roles.is_controller() {
-        let (controller, config) = (broker.controller().clone(), broker.live_config().clone());
-        broker.metrics().register(broker_balancer::start(controller, config, broker.clock()));
-    }
-}
-
 /// Starts the task that prefetches blocks of producer IDs.
 pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
     let broker = broker.clone();
@@ -113,9 +102,9 @@ pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
 }
 
 /// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
-pub(super) fn start_replication(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
+pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     let (isr_broker, controller, own) =
-        (broker.clone(), broker.controller().clone(), epoch.clone());
+        (broker.clone(), broker.controller().clone(), broker.node().epoch.clone());
     spawn(async move {
         isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
     });
@@ -287,33 +276,4 @@ pub(super) fn start_ticking(
         }
     };
     logs.start_ticking(move || clock.read(), on_report).map_err(StartError::Thread)
-}
-
-/// Returns a function that passes the broker's own Produce requests to its handler.
-pub(super) fn local_producer(broker: &Arc<Broker>) -> LocalProducer {
-    let broker = broker.clone();
-    Arc::new(move |version, request| {
-        let broker = broker.clone();
-        Box::pin(async move { handle_internal(&broker, version, request).await })
-    })
-}
-
-/// Starts the task that runs delayed delivery for the schedule partitions that this broker leads.
-pub(super) fn start_delayed_delivery(broker: &Arc<Broker>, clock_checked: oneshot::Receiver<()>) {
-    let own = broker.clone();
-    let context = Arc::new(ScheduleContext {
-        node: broker.node().clone(),
-        replicas: broker.replicas().clone(),
-        scheduler: broker.scheduler().clone(),
-        tier: broker.tier().cloned(),
-        local: local_producer(broker),
-        producer_ids: Arc::new(move || {
-            let broker = own.clone();
-            Box::pin(async move { next_producer_id(&broker).await })
-        }),
-    });
-    spawn(async move {
-        let _closed = clock_checked.await;
-        schedule::run(context).await;
-    });
 }

@@ -1,0 +1,74 @@
+//! The list of a node's components, where each feature is registered.
+
+mod coordinators;
+
+use std::sync::Arc;
+
+use broker_balancer::BalancerComponent;
+use broker_component::{Component, LeaderTasks};
+use broker_replication::inter_broker::LocalProducer;
+use broker_restore::{Backups, restore_schedules};
+use broker_schedule::DelayedDelivery;
+use controller::BoxFuture;
+
+use self::coordinators::Coordinators;
+use super::startup::background;
+use crate::broker::Broker;
+use crate::handlers::init_producer_id::next_producer_id;
+use crate::handlers::produce::handle_internal;
+
+/// Creates the components in the order of their startup.
+pub(super) fn list(broker: &Arc<Broker>) -> Vec<Arc<dyn Component>> {
+    let (node, replicas) = (broker.node(), broker.replicas());
+    let mut list: Vec<Arc<dyn Component>> = vec![
+        Arc::new(Coordinators(broker.clone())),
+        Arc::new(LeaderTasks::new(delayed_delivery(broker), replicas.clone())),
+        Arc::new(Tasks(broker.clone(), background::report_directories)),
+        Arc::new(BalancerComponent::new(node.clone(), replicas.logs().clone())),
+        Arc::new(Tasks(broker.clone(), background::start_replication)),
+    ];
+    if let Some((tier, gate)) = broker.tier().zip(broker.restore_gate()) {
+        list.push(tier.clone());
+        list.push(Arc::new(Backups {
+            node: node.clone(),
+            tier: tier.clone(),
+            groups: broker.groups().clone(),
+            shares: broker.shares().coordinator().clone(),
+            scheduler: broker.scheduler().clone(),
+            gate: gate.clone(),
+        }));
+    }
+    list
+}
+
+fn delayed_delivery(broker: &Arc<Broker>) -> Arc<DelayedDelivery> {
+    let own = broker.clone();
+    Arc::new(DelayedDelivery {
+        node: broker.node().clone(),
+        scheduler: broker.scheduler().clone(),
+        local: local_producer(broker),
+        producer_ids: Arc::new(move || {
+            let broker = own.clone();
+            Box::pin(async move { next_producer_id(&broker).await })
+        }),
+        restore: broker.tier().cloned().map(restore_schedules),
+    })
+}
+
+/// Returns a function that passes the broker's own Produce requests to its handler.
+fn local_producer(broker: &Arc<Broker>) -> LocalProducer {
+    let broker = broker.clone();
+    Arc::new(move |version, request| {
+        let broker = broker.clone();
+        Box::pin(async move { handle_internal(&broker, version, request).await })
+    })
+}
+
+/// A component that only spawns tasks, which end with the node.
+struct Tasks(Arc<Broker>, fn(&Arc<Broker>));
+
+impl Component for Tasks {
+    fn on_start(self: Arc<Self>) -> BoxFuture<()> {
+        Box::pin(async move { (self.1)(&self.0) })
+    }
+}
