@@ -33,7 +33,7 @@ use crate::broker::Broker;
 use crate::coordinator_log::ReplicaLog;
 use crate::share::ShareManager;
 
-pub(in crate::run) fn replica_manager(
+pub(super) fn replica_manager(
     config: &LiveConfig,
     epoch: &BrokerEpoch,
     clock: Clock,
