@@ -18,7 +18,7 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 26] = [
+const CRATES: [&str; 27] = [
     "protocol-codec",
     "storage/crates/fs",
     "storage",
@@ -36,6 +36,7 @@ const CRATES: [&str; 26] = [
     "broker/crates/quorum",
     "broker/crates/metrics",
     "broker/crates/replication",
+    "broker/crates/component",
     "broker/crates/balancer",
     "broker/crates/bucket",
     "broker/crates/tier",
