@@ -88,6 +88,7 @@ impl Connectivity {
     }
 
     /// Returns whether this broker has lost both the controller and other brokers; see `broker_server::isolation`.
+    #[inline]
     pub fn is_isolated(&self) -> bool {
         self.is_isolated.load(Ordering::Acquire)
     }

@@ -198,6 +198,7 @@ impl FetchSessionCache {
 }
 
 /// Returns the next session epoch, which wraps around to 1.
+#[inline]
 pub fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

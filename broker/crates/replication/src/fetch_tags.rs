@@ -39,6 +39,7 @@ impl FollowerTags {
         }
     }
 
+    #[inline]
     pub fn decode(partition: &FetchPartition) -> Self {
         Self {
             confirmed_start: Offset(partition.barnabas_confirmed_start),
@@ -48,6 +49,7 @@ impl FollowerTags {
     }
 
     /// Returns a request with only these fields.
+    #[inline]
     pub fn encode(self) -> FetchPartition {
         FetchPartition {
             barnabas_confirmed_start: self.confirmed_start.0,
@@ -59,6 +61,7 @@ impl FollowerTags {
 }
 
 impl LeaderTags {
+    #[inline]
     pub fn decode(data: &PartitionData) -> Self {
         Self {
             confirmed_start: Offset::from_wire(data.barnabas_confirmed_start),
@@ -68,6 +71,7 @@ impl LeaderTags {
         }
     }
 
+    #[inline]
     pub fn encode(self, data: &mut PartitionData) {
         data.barnabas_confirmed_start = Offset::to_wire(self.confirmed_start);
         data.barnabas_removal_offset = Offset::to_wire(self.removal_offset);

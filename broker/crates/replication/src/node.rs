@@ -45,11 +45,13 @@ impl NodeContext {
     }
 
     /// Returns the current configuration. Do not hold it across an await.
+    #[inline]
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.config.load()
     }
 
     /// Returns the current metadata image.
+    #[inline]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.controller.image()
     }

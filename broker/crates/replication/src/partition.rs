@@ -127,6 +127,7 @@ pub struct PartitionData {
 
 impl PartitionData {
     /// Returns the log's offsets without any records.
+    #[inline]
     pub fn without_records(log: &Log) -> Self {
         let high_watermark = log.high_watermark();
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
@@ -158,6 +159,7 @@ impl Leadership {
         (half(BrokerId::to_wire(self.leader)) << 32) | half(self.epoch.0)
     }
 
+    #[inline]
     fn unpack(packed: u64) -> Self {
         let half = |bits: u64| (bits as u32).cast_signed();
         Self { leader: BrokerId::from_wire(half(packed >> 32)), epoch: LeaderEpoch(half(packed)) }
@@ -216,26 +218,31 @@ impl Partition {
     }
 
     /// Returns the topic name and partition index.
+    #[inline]
     pub fn topic_partition(&self) -> &TopicPartition {
         &self.topic_partition
     }
 
     /// Returns the topic id.
+    #[inline]
     pub fn topic_id(&self) -> Uuid {
         self.topic_id
     }
 
     /// Returns the current leader and leader epoch.
+    #[inline]
     pub fn leadership(&self) -> Leadership {
         Leadership::unpack(self.leadership.load(Ordering::Acquire))
     }
 
     /// Returns the current replica and ISR counts.
+    #[inline]
     pub fn replication(&self) -> ReplicaSummary {
         ReplicaSummary::unpack(self.replication.load(Ordering::SeqCst))
     }
 
     /// Returns the log, regardless of the replica's role.
+    #[inline]
     pub fn log(&self) -> Option<&Arc<Log>> {
         self.log.as_ref()
     }
@@ -258,6 +265,7 @@ impl Partition {
     }
 
     /// Returns whether this broker is the leader.
+    #[inline]
     pub fn is_leader(&self) -> bool {
         self.leadership().leader == Some(self.shared.node_id)
     }
@@ -329,6 +337,7 @@ impl Partition {
     }
 
     /// Returns whether other brokers have or are adding replicas.
+    #[inline]
     pub fn has_followers(&self) -> bool {
         self.replication().has_others
     }
@@ -354,6 +363,7 @@ impl Partition {
     }
 
     /// Returns whether the ISR is large enough for `acks=all`. As in Kafka, the minimum is capped at the replica count.
+    #[inline]
     pub fn has_enough_in_sync(&self, min_insync_replicas: i32) -> bool {
         self.replication().is_enough(min_insync_replicas)
     }
@@ -422,6 +432,7 @@ impl Partition {
     }
 
     /// Returns the offset up to which consumers may read.
+    #[inline]
     pub fn high_watermark(log: &Log) -> Offset {
         log.high_watermark()
     }
@@ -430,6 +441,7 @@ impl Partition {
     ///
     /// # Errors
     /// The offset is out of range, or the read failed.
+    #[inline]
     pub fn read(
         log: &Log,
         offset: Offset,
@@ -453,6 +465,7 @@ impl Partition {
     ///
     /// # Errors
     /// The offset is out of range, or the read failed.
+    #[inline]
     pub fn read_as_follower(
         &self,
         log: &Log,
@@ -472,6 +485,7 @@ impl Partition {
     }
 
     /// Returns the topic's counters.
+    #[inline]
     pub fn counters(&self) -> &TopicCounters {
         &self.counters
     }

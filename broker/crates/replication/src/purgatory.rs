@@ -115,6 +115,7 @@ impl Purgatory {
     }
 
     /// Wakes all requests, and the sessions that wait for the `advanced` offsets. Call it after the change is visible.
+    #[inline]
     pub(crate) fn wake(&self, advanced: OffsetKind) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::Relaxed) > 0 {
@@ -150,6 +151,7 @@ impl Waiter {
     }
 
     /// Returns whether the waiter stays registered.
+    #[inline]
     fn wake(&self, advanced: OffsetKind) -> bool {
         match self {
             Self::Request(request) => {
@@ -224,6 +226,7 @@ mod tests {
     fn a_deferred_wakeup_neither_hides_its_change_nor_delays_other_threads() {
         struct WakeCounter(AtomicUsize);
         impl Wake for WakeCounter {
+            #[inline]
             fn wake(self: Arc<Self>) {
                 self.0.fetch_add(1, Ordering::Relaxed);
             }

@@ -152,6 +152,7 @@ impl ReplicaManager {
     }
 
     /// Returns the leader and follower replication quotas.
+    #[inline]
     pub fn throttles(&self) -> &Throttles {
         &self.throttles
     }
@@ -184,16 +185,19 @@ impl ReplicaManager {
     }
 
     /// Returns a snapshot of all topics. Keep it for at most one request.
+    #[inline]
     pub fn topics(&self) -> Guard<Arc<LocalTopics>> {
         self.topics.load()
     }
 
     /// Returns a counter that changes whenever earlier partition lookups may be stale.
+    #[inline]
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
     /// Returns a local partition by topic name.
+    #[inline]
     pub fn partition(&self, topic: &str, partition: i32) -> Option<Arc<Partition>> {
         match self.topics().partition(topic, partition) {
             HostedPartition::Local(partition) => Some(partition.clone()),
@@ -285,6 +289,7 @@ impl ReplicaManager {
     }
 
     /// Returns the state that all replicas share.
+    #[inline]
     pub fn context(&self) -> &ReplicaContext {
         &self.shared
     }

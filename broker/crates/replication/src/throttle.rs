@@ -91,6 +91,7 @@ impl Throttles {
 
 impl ReplicationQuota {
     /// Returns whether a limit can apply to any replica of the partition. This is cheap enough for every fetch.
+    #[inline]
     pub fn may_apply(&self, node: &NodeContext, partition: &Partition) -> bool {
         partition.replication().is_adding || (self.rate)(&node.config().replication).is_some()
     }

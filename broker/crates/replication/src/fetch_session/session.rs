@@ -155,11 +155,13 @@ impl FetchSession {
     }
 
     /// Returns whether the session has no partitions.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.slots.len() == self.free.len()
     }
 
     /// Returns the view of the last [`FetchSession::refresh`].
+    #[inline]
     pub fn view(&self) -> SessionView {
         self.view
     }
@@ -219,11 +221,13 @@ impl FetchSession {
     }
 
     /// Returns the time of the last request, which the idle partitions of a follower refer to.
+    #[inline]
     pub fn last_fetch(&mut self) -> LastFetch {
         self.last_fetch.get_or_insert_default().clone()
     }
 
     /// Returns the number of active partitions.
+    #[inline]
     pub fn active_count(&self) -> usize {
         self.active.len()
     }
@@ -252,6 +256,7 @@ impl FetchSession {
     }
 
     /// Makes the next fetch start after the partition in `slot`.
+    #[inline]
     pub fn start_after(&mut self, slot: u32) {
         self.start = slot + 1;
     }

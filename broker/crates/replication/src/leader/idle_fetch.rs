@@ -36,6 +36,7 @@ impl Default for LastFetch {
 
 impl LastFetch {
     /// Records a request. The [`IdleFetch`] of each changed partition must have been dropped before.
+    #[inline]
     pub fn set(&self, now_ms: i64) {
         self.0.store(now_ms, SeqCst);
     }

@@ -12,6 +12,7 @@ impl Partition {
     ///
     /// # Errors
     /// This broker is not the leader or is suspended, the epoch differs, or the log is offline.
+    #[inline]
     pub fn leader_log(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,

@@ -119,6 +119,7 @@ impl Partition {
     }
 
     /// Fails if a producer's records could be committed only with the reserved space of a full follower.
+    #[inline]
     pub(super) fn check_followers_have_space(&self) -> Result<(), AppendError> {
         let is_full = self.depends_on_full_disks.load(Ordering::Relaxed);
         if is_full { Err(AppendError::FollowerFull) } else { Ok(()) }
@@ -148,6 +149,7 @@ impl Partition {
     }
 
     /// Schedules a call of [`Partition::check_isr`], if this broker leads and there are followers.
+    #[inline]
     pub(super) fn schedule_isr_check(&self) {
         // With the fence in `check_isr`, either the check sees the caller's change or the flag is false here.
         fence(Ordering::SeqCst);

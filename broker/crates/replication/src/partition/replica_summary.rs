@@ -34,6 +34,7 @@ impl ReplicaSummary {
         }
     }
 
+    #[inline]
     pub(super) fn is_enough(self, min_insync_replicas: i32) -> bool {
         let required = usize::try_from(min_insync_replicas).unwrap_or(1).min(self.replicas);
         // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing.
@@ -51,6 +52,7 @@ impl ReplicaSummary {
         u64::from_be_bytes([r0, r1, i0, i1, others, elr, here, adding])
     }
 
+    #[inline]
     pub(super) fn unpack(packed: u64) -> Self {
         let [r0, r1, i0, i1, others, elr, here, adding] = packed.to_be_bytes();
         Self {

@@ -10,11 +10,13 @@ use super::{Partition, PartitionError};
 
 impl Partition {
     /// Returns whether this replica rejects clients because another broker may have become the leader.
+    #[inline]
     pub fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::Acquire)
     }
 
     /// Returns an error without a leader hint if this replica is suspended.
+    #[inline]
     pub(super) fn check_not_suspended(&self) -> Result<(), PartitionError> {
         if self.is_suspended() {
             return Err(PartitionError::NotLeader(None));

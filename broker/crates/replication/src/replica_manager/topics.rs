@@ -37,16 +37,19 @@ pub enum HostedPartition<'a> {
 
 impl LocalTopics {
     /// Looks up a topic by name.
+    #[inline]
     pub fn by_name(&self, name: &str) -> Option<&Arc<TopicReplicas>> {
         self.by_name.get(name)
     }
 
     /// Looks up a topic by id.
+    #[inline]
     pub fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicReplicas>> {
         self.by_id.get(id)
     }
 
     /// Looks up a partition by topic name.
+    #[inline]
     pub fn partition(&self, topic: &str, partition: i32) -> HostedPartition<'_> {
         match self.by_name(topic) {
             None => HostedPartition::UnknownTopic,
@@ -94,6 +97,7 @@ impl TopicReplicas {
     }
 
     /// Returns the local replica of a partition, if there is one.
+    #[inline]
     pub fn partition(&self, partition: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(usize::try_from(partition).ok()?)?.as_ref()
     }
