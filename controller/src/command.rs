@@ -44,10 +44,7 @@ pub use replication::{
     IsrChangeResult, LinkReport, LogEnd, LogReport, LogState, ReportLogs,
 };
 pub use restore::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
-pub use scram::{
-    AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
-    SCRAM_SHA_512, ScramDeletion, ScramUserResult,
-};
+pub use scram::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 pub use tier::{PointerCommit, StartAdvance, TierCommand};
 
 /// A metadata change requested by a client, a broker or the controller itself.

@@ -16,7 +16,6 @@ pub mod config_rules;
 pub mod delta;
 mod disk_health;
 pub mod error;
-pub mod fair_share;
 pub mod forward;
 pub mod handle;
 pub mod image;

@@ -29,7 +29,6 @@
 #![deny(clippy::todo, clippy::unimplemented)]
 
 mod cleaner;
-mod clock_reading;
 pub mod data_dirs;
 mod delay;
 pub mod files;
@@ -79,6 +78,6 @@ pub use log_manager::{
 };
 pub use segment::SegmentError;
 pub use segment::index::txn::AbortedTxn;
-use storage_fs::isolate;
+use storage_fs::{clock_reading, isolate};
 pub use storage_fs::{fs, platform};
 pub use topic_partition::TopicPartition;

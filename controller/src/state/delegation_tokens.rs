@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use broker_common::fair_share::FairShare;
 use protocol_codec::ErrorCode;
 
 use super::DecisionContext;
@@ -11,7 +12,6 @@ use crate::command::{
     ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
 };
 use crate::error::ApiError;
-use crate::fair_share::FairShare;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::security::{DelegationToken, JAAS_TOKEN_PREFIX};

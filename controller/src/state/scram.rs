@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use broker_common::scram::{
+    SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256, SCRAM_SHA_512,
+};
 use protocol_codec::ErrorCode;
 
 use super::{RECORDS_PER_USER_OP_MAX, delegation_tokens};
-use crate::command::{
-    AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
-    SCRAM_SHA_512, ScramDeletion, ScramUserResult,
-};
+use crate::command::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;

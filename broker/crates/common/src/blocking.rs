@@ -15,7 +15,7 @@ use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use storage::fs::watch::{BlockingHook, Latency, set_blocking_hook};
+use storage_fs::fs::watch::{BlockingHook, Latency, set_blocking_hook};
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::sync::{Semaphore, SemaphorePermit};
 

@@ -14,7 +14,7 @@ pub mod trust;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
-use storage::ClockReading;
+use storage_fs::clock_reading::ClockReading;
 
 use self::trust::{Bounds, SharedTrust, Trust};
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use controller::fair_share::{FairShare, ShareExceeded};
 use parking_lot::Mutex;
+
+use crate::fair_share::{FairShare, ShareExceeded};
 
 /// One limit that the owners `K` share fairly. The caller chooses the unit, which is usually bytes.
 #[derive(Clone, Debug)]

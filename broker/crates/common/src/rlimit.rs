@@ -21,7 +21,7 @@ const SEGMENT_FILES_MAX: u64 = 8192;
 /// unlimited. A failure is logged and leaves the limit unchanged.
 pub fn raise_open_files() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
-    let highest = storage::platform::open_files_max(limit.maximum);
+    let highest = storage_fs::platform::open_files_max(limit.maximum);
     if limit.current.is_some_and(|current| highest.is_none_or(|highest| current < highest)) {
         let before = limit.current;
         limit.current = highest;

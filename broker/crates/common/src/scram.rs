@@ -4,11 +4,19 @@ use std::fmt;
 use std::num::NonZeroU32;
 
 use aws_lc_rs::{digest, hmac, pbkdf2};
-use controller::command::{
-    SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256, SCRAM_SHA_512,
-};
 
 use crate::sasl_mechanism::SaslMechanism;
+
+/// The mechanism ID of SCRAM-SHA-256 in requests and records.
+pub const SCRAM_SHA_256: i8 = 1;
+
+/// The mechanism ID of SCRAM-SHA-512 in requests and records.
+pub const SCRAM_SHA_512: i8 = 2;
+
+/// Kafka's minimum iteration count. Fewer iterations make passwords too easy to guess.
+pub const SCRAM_ITERATIONS_MIN: i32 = 4096;
+/// Kafka's maximum iteration count. More iterations make authentication too expensive.
+pub const SCRAM_ITERATIONS_MAX: i32 = 16384;
 
 /// A SCRAM mechanism, identified by its hash function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -6,6 +6,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use broker_common::fair_share::FairShare;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
@@ -14,7 +15,6 @@ use broker_config::{BrokerConfig, LiveConfig};
 use controller::ControllerHandle;
 use controller::command::MutatingClient;
 use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
-use controller::fair_share::FairShare;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 

@@ -12,8 +12,8 @@ use std::ops::{Add, AddAssign};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use broker_common::fair_share::{FairShare, ShareExceeded};
 use broker_common::principal::Principal;
-use controller::fair_share::{FairShare, ShareExceeded};
 use parking_lot::Mutex;
 
 use super::producer_budget::ProducerBudget;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use broker_common::fair_share::{FairShare, ShareExceeded};
 use broker_common::principal::Principal;
-use controller::fair_share::{FairShare, ShareExceeded};
 use parking_lot::Mutex;
 use protocol_codec::{ProducerId, Uuid};
 use storage::ProducerBatch;

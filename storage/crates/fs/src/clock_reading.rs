@@ -16,7 +16,7 @@ pub struct ClockReading {
 
 impl ClockReading {
     /// Returns the time from `earliest_ms` to a deadline that is `delay_ms` after `latest_ms`.
-    pub(crate) fn extend(self, delay_ms: i64) -> i64 {
+    pub fn extend(self, delay_ms: i64) -> i64 {
         delay_ms.saturating_add(self.latest_ms.saturating_sub(self.earliest_ms))
     }
 }
