@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, Uuid};
-use storage::fs::watch::BlockDevice;
+use storage_fs::fs::watch::BlockDevice;
 
 use crate::image::controllers::ControllerEndpoint;
 use crate::image::security::ScramCredential;

@@ -12,6 +12,7 @@
 //! | [`data`] | structures inside byte fields and control records, generated from `schema/data/` |
 //! | [`json`] | JSON output for file dumps |
 //! | [`records`] | record batches |
+//! | [`topic_partition`] | the names of topics and partitions |
 //!
 //! Invariants: no input causes a panic, every length and count is checked against the remaining bytes before use, and
 //! no request allocates more than [`wire::allocation_limit`].
@@ -43,6 +44,7 @@ pub mod records;
 #[cfg(feature = "serde")]
 mod serde_impls;
 mod string;
+pub mod topic_partition;
 mod uuid;
 pub mod wire;
 
@@ -50,4 +52,5 @@ pub use api_key::ApiKey;
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 pub use string::StrBytes;
+pub use topic_partition::TopicPartition;
 pub use uuid::{ParseUuidError, Uuid};

@@ -46,56 +46,25 @@ pub(crate) mod stream;
 pub(crate) mod throttle;
 pub(crate) mod transactions;
 
+use storage_types::CleanerConfig;
+
 pub use status::CleanerStatus;
 
-/// The `log.cleaner.*` configs, with Kafka's defaults.
-#[derive(Clone, Debug, PartialEq)]
-pub struct CleanerConfig {
-    pub enable: bool,
-    pub threads: usize,
-    /// Total offset map memory of all threads, in bytes.
-    pub dedupe_buffer_size: u64,
-    /// The fraction of the offset map that may be filled.
-    pub io_buffer_load_factor: f64,
-    /// Total I/O buffer memory of all threads, in bytes.
-    pub io_buffer_size: usize,
-    pub io_max_bytes_per_second: f64,
-    /// How long a thread sleeps when there is no log to clean.
-    pub backoff_ms: u64,
+/// Returns the number of logs that are compacted concurrently. It is 0 if the cleaner is disabled, or if the offset map
+/// holds fewer than two keys.
+pub fn usable_cleaner_threads(config: &CleanerConfig) -> usize {
+    let limits = thread_limits(config);
+    let is_too_small = offset_map::OffsetMap::is_too_small(limits.map_bytes, limits.load_factor);
+    if config.enable && !is_too_small { config.threads } else { 0 }
 }
 
-impl Default for CleanerConfig {
-    fn default() -> Self {
-        Self {
-            enable: true,
-            threads: 1,
-            dedupe_buffer_size: 128 << 20,
-            io_buffer_load_factor: 0.9,
-            io_buffer_size: 512 << 10,
-            io_max_bytes_per_second: f64::MAX,
-            backoff_ms: 15_000,
-        }
-    }
-}
-
-impl CleanerConfig {
-    /// Returns the number of logs that are compacted concurrently. It is 0 if the cleaner is disabled, or if the offset
-    /// map holds fewer than two keys.
-    pub fn usable_threads(&self) -> usize {
-        let limits = self.limits();
-        let is_too_small =
-            offset_map::OffsetMap::is_too_small(limits.map_bytes, limits.load_factor);
-        if self.enable && !is_too_small { self.threads } else { 0 }
-    }
-
-    /// Returns one thread's share of the buffers.
-    pub(crate) fn limits(&self) -> clean::CleanerLimits {
-        let threads = self.threads.max(1);
-        clean::CleanerLimits {
-            // Kafka's buffer is a Java array, which limits its size.
-            map_bytes: (self.dedupe_buffer_size / threads as u64).min(i32::MAX as u64),
-            load_factor: self.io_buffer_load_factor,
-            buffer_bytes: self.io_buffer_size / threads / 2,
-        }
+/// Returns one thread's share of the buffers.
+pub(crate) fn thread_limits(config: &CleanerConfig) -> clean::CleanerLimits {
+    let threads = config.threads.max(1);
+    clean::CleanerLimits {
+        // Kafka's buffer is a Java array, which limits its size.
+        map_bytes: (config.dedupe_buffer_size / threads as u64).min(i32::MAX as u64),
+        load_factor: config.io_buffer_load_factor,
+        buffer_bytes: config.io_buffer_size / threads / 2,
     }
 }

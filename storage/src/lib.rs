@@ -43,22 +43,21 @@ pub mod random_id;
 pub mod remote;
 pub mod schedule;
 mod segment;
-pub mod topic_partition;
 
 pub use cleaner::key_hash::KeyHasher;
 pub use cleaner::stream::{
     DirtyRange, FilteredBatches, KeyMapper, StreamError, StreamFilter, group_remote_segments,
 };
-pub use cleaner::{CleanerConfig, CleanerStatus};
+pub use cleaner::{CleanerStatus, usable_cleaner_threads};
 pub use clock_reading::ClockReading;
 pub use data_dirs::log_dir::LogDir;
 pub use data_dirs::{DataDirs, DataDirsConfig, DataDirsError, LockedDirs, MetadataLocation};
+pub use fs::FileRegion;
 pub use inspect::scrub::{ScrubConfig, Scrubber};
 pub use isolate::catch_panic;
 pub use journal::JournalError;
 pub use log::Log;
 pub use log::append::{AppendError, AppendInfo, RequiredAcks};
-pub use log::config::{CleanupPolicy, CompressionType, LogConfig, ScheduleConfig, TimestampType};
 pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};
@@ -68,7 +67,7 @@ pub use log::producer_state::verification::{Verification, VerificationGuard, Ver
 pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
-pub use log::read::{FileRegion, LogSlices, ReadError};
+pub use log::read::{LogSlices, ReadError};
 pub use log::tiering::{RemoteAgreement, RemoteRange};
 pub use log::transactions::{CommittedRead, EndTransaction};
 pub use log_manager::cleaner_threads::CleanerClock;
@@ -76,8 +75,11 @@ pub use log_manager::{
     CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement, RecoveryReport,
     TickReport, Truncation,
 };
+pub use protocol_codec::TopicPartition;
 pub use segment::SegmentError;
-pub use segment::index::txn::AbortedTxn;
 use storage_fs::{clock_reading, isolate};
 pub use storage_fs::{fs, platform};
-pub use topic_partition::TopicPartition;
+pub use storage_types::{
+    AbortedTxn, CleanerConfig, CleanupPolicy, CompressionType, LogConfig, ScheduleConfig,
+    TimestampType,
+};

@@ -48,7 +48,6 @@
 //! | `writer.rs` | the state under the writer lock |
 //! | `producer_state.rs` | idempotent and transactional producer state |
 //! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
-//! | `config.rs` | the topic configs of a log |
 
 pub mod append;
 mod atomic_offset;
@@ -56,7 +55,6 @@ pub(crate) mod checkpoint;
 pub(crate) mod cleaning;
 pub(crate) mod close;
 mod commit;
-pub mod config;
 pub mod confirmed_start;
 pub(crate) mod copy;
 pub(crate) mod deferred_wakes;
@@ -107,7 +105,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use parking_lot::{Mutex, RwLock};
-use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
+use storage_types::LogConfig;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
@@ -116,11 +115,10 @@ use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
 use crate::segment::lazy_files::SegmentDir;
+pub use crate::segment::open_files::OpenFiles;
 use crate::segment::{Segment, SegmentError};
-use crate::topic_partition::TopicPartition;
 use atomic_offset::AtomicOffset;
 use checkpoint::CheckpointState;
-use config::LogConfig;
 use high_watermark::{CommitWaiters, OffsetListener};
 use leader_epoch_cache::{EpochEndOffset, EpochEntry};
 use location::{Location, Locations};
@@ -129,10 +127,8 @@ use producer_state::ProducerStateEntry;
 use retention::DeletedFiles;
 use sync_queue::{QueueState, SyncQueue};
 use tiering::RemoteRange;
-use writer::{CountedProducers, DirEntryState, Writer};
-
-pub use crate::segment::open_files::OpenFiles;
 pub use writer::Unwritable;
+use writer::{CountedProducers, DirEntryState, Writer};
 
 /// State shared by the logs of one log directory.
 #[derive(Debug, Clone)]

@@ -56,30 +56,29 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use protocol_codec::{Offset, Uuid};
+use storage_types::LogConfig;
 
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::dir_lock::DirLock;
 use crate::fs::{DiskSpace, Fs};
 use crate::journal::PartitionKey;
-use crate::log::config::LogConfig;
 use crate::log::flush_timer::{FlushTimer, FlushTimerThread};
 use crate::log::sync_queue::{CommitTotals, SyncThreads};
 use crate::log::{Log, LogContext};
 use crate::segment::open_files::OpenFiles;
 use cleaning::Cleaners;
-use delete::PendingRemoval;
-use lost::LostLog;
-use moves::{MoveTable, Mover};
-use tick::{TickSchedule, Ticker};
-
 pub use create::{CreateLogError, Placement};
+use delete::PendingRemoval;
 pub use delete::{DeleteLogError, StrayLog};
 pub use describe::{LogDescription, LogDirDescription};
+use lost::LostLog;
 pub use moves::{MoveListener, MoveLogError, MoveStatus};
+use moves::{MoveTable, Mover};
 pub use open::OpenError;
 pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
 pub use tick::TickReport;
+use tick::{TickSchedule, Ticker};
 pub use truncate::Truncation;
 
 /// Number of logs from which the whole file system is synced instead of each log. Every fsync flushes the disk cache,

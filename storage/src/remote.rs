@@ -11,7 +11,6 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `key.rs` | object IDs and keys |
 //! | `envelope.rs` | the header with the format version and the checksum |
 //! | `segment.rs` | the description of a remote segment, and the mapping of its bytes to parts |
 //! | `manifest.rs` | the segments and leader epochs of a partition |
@@ -21,7 +20,6 @@
 mod builder;
 mod envelope;
 mod footer;
-mod key;
 mod manifest;
 mod segment;
 #[cfg(test)]
@@ -30,6 +28,8 @@ mod tests;
 pub use builder::FooterBuilder;
 pub use envelope::FormatError;
 pub use footer::{Block, Footer, find_timestamp};
-pub use key::{ObjectId, ObjectKey, ObjectKind, TOPICS_PREFIX, partition_prefix, topic_prefix};
 pub use manifest::Manifest;
 pub use segment::{BLOCK_BYTES, PART_BYTES, PartRange, RemoteSegment, part_ranges};
+pub use storage_types::object_key::{
+    ObjectId, ObjectKey, ObjectKind, TOPICS_PREFIX, partition_prefix, topic_prefix,
+};

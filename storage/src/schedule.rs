@@ -9,9 +9,8 @@ use std::io::Write;
 
 use protocol_codec::Offset;
 use protocol_codec::records::RecordView;
+use storage_types::ScheduleConfig;
 use thiserror::Error;
-
-use crate::log::config::ScheduleConfig;
 
 pub use progress::{Finished, InFlight, Position, Progress, ProgressError};
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
-use storage::AbortedTxn;
-use storage::remote::ObjectId;
+use storage_types::AbortedTxn;
+use storage_types::object_key::ObjectId;
 
 pub use super::balancer::PartitionId;
 
@@ -256,7 +256,7 @@ pub fn is_true(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("true")
 }
 
-/// Serializes an object ID as a tuple, so that `storage` needs no serde.
+/// Serializes an object ID as a tuple, so that `storage-types` needs no serde.
 mod optional_object_id {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

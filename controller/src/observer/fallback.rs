@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol_codec::{BrokerId, ErrorCode};
-use storage::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
+use storage_fs::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
 use tokio::time::sleep;
 
 use super::{Observer, RETRY_BACKOFF, fetch_request};

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol_codec::{Offset, ProducerId};
+use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::choose::CleanableRange;
@@ -23,7 +24,6 @@ use crate::clock_reading::ClockReading;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
 use crate::log::cleaning::LastRecord;
-use crate::log::config::LogConfig;
 use crate::log::replace::ReplaceError;
 use crate::segment::index::IndexEntry;
 use crate::segment::index::offset::OffsetEntry;

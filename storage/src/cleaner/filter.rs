@@ -25,15 +25,14 @@ use protocol_codec::records::{
     PlainRecords, RecordView, TimestampType,
 };
 use protocol_codec::{Offset, ProducerId};
+use storage_types::{AbortedTxn, LogConfig};
 use thiserror::Error;
 
 use super::offset_map::OffsetMap;
 use super::schedule::ScheduleFilter;
 use super::transactions::CleanedTransactions;
 use crate::log::cleaning::LastRecord;
-use crate::log::config::LogConfig;
 use crate::schedule::{ProgressError, offset_key};
-use crate::segment::index::txn::AbortedTxn;
 
 /// Control records are tiny, and never compressed by Kafka.
 const CONTROL_BYTES_MAX: usize = 1 << 20;

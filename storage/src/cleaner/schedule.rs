@@ -11,9 +11,9 @@ use std::collections::HashMap;
 
 use protocol_codec::Offset;
 use protocol_codec::records::{BatchHeader, RecordView};
+use storage_types::ScheduleConfig;
 
 use super::offset_map::OffsetMap;
-use crate::log::config::ScheduleConfig;
 use crate::schedule::{
     Finished, PROGRESS_KEY, Position, Progress, ProgressError, due_ms, offset_key,
 };

@@ -12,9 +12,9 @@ use std::ops::Range;
 
 use protocol_codec::Offset;
 use protocol_codec::records::BatchView;
+use storage_types::{AbortedTxn, LogConfig};
 use thiserror::Error;
 
-use super::CleanerConfig;
 use super::choose::cleanable;
 use super::clean::DECOMPRESSED_BYTES_MAX;
 use super::filter::{BatchFilter, FilterError, FilterRules, Retained, control_kind};
@@ -22,11 +22,10 @@ use super::group::{GroupLimits, SegmentSizes, group};
 use super::mapping::map_records;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
+use super::{CleanerConfig, thread_limits};
 use crate::clock_reading::ClockReading;
 use crate::log::cleaning::{LogSummary, SegmentSummary};
-use crate::log::config::LogConfig;
 use crate::remote::RemoteSegment;
-use crate::segment::index::txn::AbortedTxn;
 
 /// A batch that the cleaner cannot read or rewrite.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -118,7 +117,7 @@ pub struct KeyMapper {
 impl KeyMapper {
     /// Creates a mapper with one thread's share of `log.cleaner.dedupe.buffer.size`.
     pub fn new(config: &CleanerConfig, dirty: Range<Offset>) -> Self {
-        let limits = config.limits();
+        let limits = thread_limits(config);
         let map = OffsetMap::for_range(limits.map_bytes, limits.load_factor, &dirty);
         Self { dirty, map, transactions: CleanedTransactions::default() }
     }

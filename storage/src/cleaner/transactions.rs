@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use protocol_codec::records::BatchHeader;
 use protocol_codec::records::control::ControlRecordType;
 use protocol_codec::{Offset, ProducerId};
-
-use crate::segment::index::txn::AbortedTxn;
+use storage_types::AbortedTxn;
 
 #[derive(Debug)]
 struct OngoingAbortedTxn {

@@ -16,6 +16,7 @@ use std::thread;
 
 use parking_lot::Mutex;
 use protocol_codec::Offset;
+use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
 
 use super::JournalError;
 use super::dirty_table::{DurableEndNote, PartitionKey};
@@ -27,7 +28,6 @@ use super::ring::FrameLocation;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, write_all_at};
-use crate::topic_partition::{TopicPartition, is_legal_topic_name};
 
 /// From this many segments on, one `syncfs` replaces the individual fsyncs.
 const SYNC_ALL_SEGMENTS_MIN: usize = 32;

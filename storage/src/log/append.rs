@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
+use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::high_watermark::NotDurable;
@@ -18,7 +19,6 @@ use super::{Log, Unwritable, Writer};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, AppendPriority};
 use crate::files::partition_metadata;
-use crate::log::config::LogConfig;
 use crate::log::producer_state::admission::{Admission, AdmissionError, admit};
 use crate::log::producer_state::verification::{Verification, VerificationGuard};
 use crate::log::producer_state::{AppendDecision, ProducerStateError};

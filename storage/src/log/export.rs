@@ -8,13 +8,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};
+use storage_types::AbortedTxn;
 
 use super::leader_epoch_cache::EpochEntry;
 use super::producer_state::snapshot;
-use super::read::{FileRegion, ReadError, with_next_base};
+use super::read::{ReadError, with_next_base};
 use super::{Log, producers};
+use crate::fs::FileRegion;
 use crate::fs::read_exact_at;
-use crate::segment::index::txn::AbortedTxn;
 use crate::segment::{Segment, SegmentError};
 
 /// The maximum number of segments in one export. Each holds a file descriptor.

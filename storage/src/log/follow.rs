@@ -14,12 +14,12 @@ use bytes::Bytes;
 use protocol_codec::records::control::{ControlError, EndTransactionMarker};
 use protocol_codec::records::{BatchError, BatchHeader, SplitError, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
+use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::append::AppendError;
 use super::truncate::TruncateError;
 use super::{Log, Unwritable, Writer};
-use crate::log::config::LogConfig;
 use crate::log::producer_state::ProducerBatch;
 use crate::segment::{BatchInfo, relative};
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
+use storage_types::AbortedTxn;
 
 use super::transactions::producer_marker;
 use super::{Log, Writer};
@@ -18,7 +19,6 @@ use crate::fs::{Fs, OpenMode, read_file, write_whole};
 use crate::log::producer_state::{
     CompletedTxn, ProducerBatch, ProducerStateEntry, ProducerStateManager, snapshot,
 };
-use crate::segment::index::txn::AbortedTxn;
 use crate::segment::scan::BatchAt;
 use crate::segment::{Segment, SegmentError};
 

@@ -28,7 +28,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, TopicPartition};
+use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::uploaded_transactions::{
@@ -38,11 +39,9 @@ use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
-use crate::log::config::LogConfig;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
-use crate::topic_partition::TopicPartition;
 
 /// Larger than any real leader epoch checkpoint.
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Offset;
+use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::read::with_next_base;
@@ -27,7 +28,6 @@ use crate::delay::Delay;
 use crate::files::names::SEGMENT_SUFFIXES;
 use crate::fs::{remove_if_exists, replace_file};
 use crate::lazy_box::shared_default;
-use crate::log::config::LogConfig;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
 

@@ -4,9 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use protocol_codec::Offset;
+use storage_types::LogConfig;
 
 use super::{Log, Unwritable, Writer};
-use crate::log::config::LogConfig;
 use crate::segment::{BatchInfo, Segment, relative};
 
 impl Log {

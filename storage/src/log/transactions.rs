@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
+use storage_types::AbortedTxn;
 
 use super::append::{AppendError, AppendInfo, RequiredAcks};
 use super::read::{LogSlices, ReadEnd, ReadError};
@@ -23,7 +24,6 @@ use crate::log::producer_state::{
     AppendOrigin, EndTxnMarker, MarkerFence, ProducerBatch, ProducerStateError,
     ProducerStateManager, TransactionVersion,
 };
-use crate::segment::index::txn::AbortedTxn;
 use crate::segment::{Segment, SegmentError};
 
 /// A coordinator's request to write a transaction marker.

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use thiserror::Error;
 
 use self::committed::CommittedLoss;
@@ -26,7 +26,6 @@ use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::producer_state::snapshot::SnapshotError;
 use crate::segment::{Segment, SegmentError};
-use crate::topic_partition::TopicPartition;
 
 /// An error truncating a log.
 #[derive(Debug, Error)]

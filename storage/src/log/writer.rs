@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 
 use super::Log;
 use super::high_watermark::CommitLimit;
@@ -17,8 +17,6 @@ use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::producer_state::verification::Verifications;
 use crate::segment::Segment;
-use crate::topic_partition::TopicPartition;
-
 pub(super) use unsynced::{
     DirEntriesToSync, DirEntryState, RolledSegments, Unflushed, UnsyncedCommits,
 };

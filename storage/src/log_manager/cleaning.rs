@@ -11,6 +11,7 @@ use std::{io, mem};
 
 use parking_lot::Mutex;
 use protocol_codec::Offset;
+use storage_types::CleanerConfig;
 
 use super::LogManager;
 use crate::TopicPartition;
@@ -18,7 +19,7 @@ use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirti
 use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
 use crate::cleaner::throttle::Throttle;
-use crate::cleaner::{CleanerConfig, CleanerStatus};
+use crate::cleaner::{CleanerStatus, thread_limits, usable_cleaner_threads};
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::isolate::{Panic, isolated};
@@ -99,7 +100,7 @@ impl LogManager {
             return Ok(());
         }
         let config = config();
-        let count = config.usable_threads();
+        let count = usable_cleaner_threads(&config);
         if config.enable && count < config.threads {
             tracing::error!(
                 "Compaction is disabled because the offset map holds fewer than two keys. Raise \
@@ -263,7 +264,7 @@ impl LogManager {
         let cleaning = CompactionRun {
             log: &selected.log,
             range: selected.range,
-            limits: &self.cleaner_config().limits(),
+            limits: &thread_limits(&self.cleaner_config()),
             now,
             throttle: &throttle,
             before_replacing: &before_replacing,

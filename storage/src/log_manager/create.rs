@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Uuid;
+use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::{FailedLog, LogEntry, LogManager, LogTable, ManagedDir};
@@ -12,7 +13,6 @@ use crate::TopicPartition;
 use crate::files::partition_metadata;
 use crate::journal::{CommitError, PartitionKey};
 use crate::log::Log;
-use crate::log::config::LogConfig;
 
 /// Free space is compared in this many steps, so that nearly equal disks count as equal.
 const SPACE_STEPS: u128 = 16;

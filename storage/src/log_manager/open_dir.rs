@@ -9,6 +9,7 @@ use std::thread;
 
 use parking_lot::Mutex;
 use protocol_codec::{Offset, Uuid};
+use storage_types::LogConfig;
 
 use super::delete::PendingRemoval;
 use super::dir_names::{SubdirKind, classify};
@@ -27,7 +28,6 @@ use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::isolate::isolated;
 use crate::journal::PartitionKey;
 use crate::log::Log;
-use crate::log::config::LogConfig;
 use crate::log::recover::{OpenLogError, OpenLogParams};
 use crate::segment::SegmentError;
 

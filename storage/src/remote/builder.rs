@@ -8,13 +8,13 @@ use std::mem;
 use bytes::Bytes;
 use protocol_codec::Offset;
 use protocol_codec::records::{BatchError, BatchView};
+use storage_types::AbortedTxn;
 
+use super::ObjectId;
 use super::envelope::{self, FormatError};
 use super::footer::{Block, Footer};
-use super::key::ObjectId;
 use super::segment::{BLOCK_BYTES, RemoteSegment};
 use crate::segment::NO_TIMESTAMP;
-use crate::segment::index::txn::AbortedTxn;
 
 /// Computes a footer from the record batches of a segment. It keeps at most two batches in memory.
 #[derive(Debug)]

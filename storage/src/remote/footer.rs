@@ -6,12 +6,12 @@ use std::ops::Range;
 use bytes::{Buf, BufMut};
 use protocol_codec::records::BatchView;
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
+use storage_types::AbortedTxn;
 
+use super::ObjectId;
 use super::envelope::{self, FormatError, decode_list, ensure};
-use super::key::ObjectId;
 use super::segment::RemoteSegment;
 use crate::log::timestamps::TimestampLookup;
-use crate::segment::index::txn::AbortedTxn;
 
 /// Consecutive whole batches with one checksum: the unit of indexing, verification and caching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::ops::Range;
 use bytes::{Buf, BufMut};
 use protocol_codec::Offset;
 
+use super::ObjectId;
 use super::envelope::{self, FormatError, ensure};
-use super::key::ObjectId;
 
 /// The size of each part of a remote segment, except for the last.
 pub const PART_BYTES: u64 = 32 << 20;

@@ -9,13 +9,13 @@ use std::io;
 use std::sync::Arc;
 
 use protocol_codec::Offset;
+use storage_types::AbortedTxn;
 
 use super::{Segment, SegmentError};
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::watch::{Latency, lock_shared, run_blocking};
 use crate::fs::{File, Fs};
 use crate::segment::index::Index;
-use crate::segment::index::txn::AbortedTxn;
 
 /// The state of a segment's transaction index.
 #[derive(Debug)]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
+use storage_types::AbortedTxn;
 
 use super::{BatchInfo, Indexes, Segment, relative};
 use crate::files::names::{
@@ -18,7 +19,6 @@ use crate::files::names::{
 use crate::files::names::{TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::{File, Fs, OpenMode, write_all_at};
 use crate::segment::index::IndexEntry;
-use crate::segment::index::txn::AbortedTxn;
 
 /// A compacted segment that is not yet part of the log. [`CleanedSegment::write`] writes `pending` once it is large.
 #[derive(Debug)]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use protocol_codec::Offset;
+use storage_types::AbortedTxn;
 
 use super::index::offset::OffsetEntry;
 use super::index::time::TimeEntry;
-use super::index::txn::AbortedTxn;
 use super::index::{Index, IndexEntry};
 use super::lazy_files::LazyFile;
 use super::{BatchInfo, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, relative};

@@ -18,9 +18,10 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 27] = [
+const CRATES: [&str; 28] = [
     "protocol-codec",
     "storage/crates/fs",
+    "storage/crates/types",
     "storage",
     "controller/crates/protobuf-build",
     "broker/crates/common",

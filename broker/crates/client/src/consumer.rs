@@ -20,8 +20,7 @@ use broker_common::backoff::Backoff;
 use broker_common::pattern::Pattern;
 use broker_common::sort::CollectBTree as _;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
-use protocol_codec::{ApiKey, ErrorCode};
-use storage::TopicPartition;
+use protocol_codec::{ApiKey, ErrorCode, TopicPartition};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

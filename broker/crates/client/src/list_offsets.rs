@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use protocol_codec::TopicPartition;
 use protocol_codec::codes::replica::CONSUMER;
 use protocol_codec::messages::list_offsets::{self, ListOffsetsPartition, ListOffsetsTopic};
-use storage::TopicPartition;
 
 use super::cluster::{Cluster, ClusterError, check};
 

@@ -49,9 +49,18 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use broker_common::logging::LogFormat;
+use protocol_codec::BrokerId;
+use storage_types::CleanerConfig;
+
+use self::bootstrap_users::BootstrapUser;
+use self::quorum::{ConfiguredController, QuorumKind};
+use self::quota::Windows;
 pub use authorizer::{AuthorizerConfig, listed_principals};
 pub use balancer::BalancerConfig;
 pub use bucket::BucketConfig;
+use controller::command::NewTopic;
+use controller::config_rules::{LeaderBalance, MetadataLimits};
 pub use coordinators::{AddPartitionsRetry, CoordinatorLogConfig, CoordinatorsConfig};
 pub use error::ConfigError;
 pub use group_protocols::GroupProtocols;
@@ -62,21 +71,12 @@ pub use load::Sources;
 pub use log_config::is_dropped_topic_key;
 pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig, truststore};
 pub use peers::{ConnectTimeout, PeerConfig};
+use reader::Reader;
 pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
 pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS};
-pub use tier::TierConfig;
-
-use self::bootstrap_users::BootstrapUser;
-use self::quorum::{ConfiguredController, QuorumKind};
-use self::quota::Windows;
-use broker_common::logging::LogFormat;
-use controller::command::NewTopic;
-use controller::config_rules::{LeaderBalance, MetadataLimits};
-use protocol_codec::BrokerId;
-use reader::Reader;
 use settings::Layers;
-use storage::CleanerConfig;
+pub use tier::TierConfig;
 
 /// The complete typed configuration of a node. Fields keep Kafka's names. Times are in milliseconds and sizes in bytes,
 /// unless the name has another unit.
@@ -103,7 +103,7 @@ pub struct BrokerConfig {
     pub initial_topics: Vec<NewTopic>,
     pub metadata_limits: MetadataLimits,
     /// The log config of a topic without overrides. See [`BrokerConfig::log_config`].
-    pub log: storage::LogConfig,
+    pub log: storage_types::LogConfig,
     pub groups: GroupConfig,
     pub group_protocols: GroupProtocols,
     pub offsets: OffsetsConfig,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use storage::catch_panic;
+use storage_fs::isolate::catch_panic;
 
 use super::error::ConfigError;
 use super::settings::{Layers, Origin, Setting, Settings, broker_key};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use storage::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+use storage_types::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
 use super::BrokerConfig;
 use super::reader::in_ms;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use broker_common::logging::LogFormat;
 use controller::config_rules::{LeaderBalance, MetadataLimits};
-use storage::CleanerConfig;
+use storage_types::CleanerConfig;
 
 use super::error::ConfigError;
 use super::secret::Secret;

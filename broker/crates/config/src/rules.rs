@@ -10,7 +10,7 @@ use controller::config_rules::{
 use controller::error::ApiError;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use protocol_codec::error_code::ErrorCode;
-use storage::LogConfig;
+use storage_types::LogConfig;
 
 use super::alter::{self, AlterConfigError, Configs};
 use super::describe::Overrides;

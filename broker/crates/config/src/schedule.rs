@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use controller::state::schedule::{DELIVER_DELAY_MS, DELIVER_TO, REQUIRED_CONFIGS};
-use storage::{CleanupPolicy, LogConfig, ScheduleConfig, TimestampType};
+use storage_types::{CleanupPolicy, LogConfig, ScheduleConfig, TimestampType};
 
 use crate::reader::Reader;
 use crate::table::{self, Scope};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use controller::state::TIERING_DISABLED;
-use storage::LogConfig;
+use storage_types::LogConfig;
 
 use crate::bucket::BucketConfig;
 use crate::error::ConfigError;

@@ -65,7 +65,7 @@ pub(crate) async fn run(tier: Arc<Tier>) {
     let mut scheduler = Scheduler { tier, retries: BTreeMap::new() };
     loop {
         sleep(scheduler.interval()).await;
-        let threads = scheduler.tier.config().storage.cleaner.usable_threads();
+        let threads = storage::usable_cleaner_threads(&scheduler.tier.config().storage.cleaner);
         if threads > 0 && scheduler.tier.check_owner().is_ok() {
             let due = scheduler.due_partitions().await;
             scheduler.compact_all(due, threads).await;

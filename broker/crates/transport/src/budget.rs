@@ -216,7 +216,7 @@ pub(super) fn units(bytes: usize) -> u32 {
 
 /// Returns the smaller of the machine's memory and the cgroup limit, in bytes.
 pub fn memory_limit() -> u64 {
-    let machine = storage::platform::machine_memory().unwrap_or_else(|| {
+    let machine = storage_fs::platform::machine_memory().unwrap_or_else(|| {
         tracing::warn!("Failed to read the size of the memory; the default limits assume 1 GiB");
         1 << 30
     });

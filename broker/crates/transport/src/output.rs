@@ -3,7 +3,7 @@
 //! Data in memory is sent with one vectored write, and a large file region with `sendfile`. Consecutive small regions
 //! and their headers are gathered in a buffer of the thread and sent together. With TLS, everything is copied into full
 //! TLS records instead. [`Output::try_write`] selects the method. In each case, data that is not in the page cache is
-//! read in a long call (see [`storage::fs::watch`]), which does not block the worker's other tasks.
+//! read in a long call (see [`storage_fs::fs::watch`]), which does not block the worker's other tasks.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -11,9 +11,8 @@ use std::io::{self, IoSlice};
 use std::os::fd::AsFd as _;
 
 use bytes::{Bytes, BytesMut};
-use storage::FileRegion;
-use storage::fs;
-use storage::platform;
+use storage_fs::fs::{self, FileRegion};
+use storage_fs::platform;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -421,7 +420,7 @@ mod tests {
     use super::*;
     use std::path::Path;
     use std::sync::Arc;
-    use storage::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs};
+    use storage_fs::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs};
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpSocket};
 

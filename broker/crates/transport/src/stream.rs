@@ -44,7 +44,7 @@ impl Transport {
     /// The socket fails.
     pub async fn closed(&self) -> io::Result<()> {
         #[cfg(target_os = "linux")]
-        if !storage::platform::is_portable() {
+        if !storage_fs::platform::is_portable() {
             // This interest also matches TCP urgent data, which Kafka clients never send.
             return self.socket().ready(Interest::PRIORITY).await.map(drop);
         }

@@ -217,7 +217,7 @@ fn tier_kinds() -> Vec<MetadataRecord> {
     let (id, leader_epoch) = (Uuid::from_bytes([0xAB; 16]), LeaderEpoch(2));
     let pointer = ManifestPointer {
         version: 1,
-        manifest: Some(storage::remote::ObjectId { version: 1, leader_epoch, random: 3 }),
+        manifest: Some(storage_types::object_key::ObjectId { version: 1, leader_epoch, random: 3 }),
         start_offset: Offset(4),
         end_offset: Offset(9),
         last_epoch: Some(leader_epoch),

@@ -2,7 +2,7 @@
 //! so older releases reject them.
 
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
-use storage::remote::ObjectId;
+use storage_types::object_key::ObjectId;
 
 use super::super::wire::{FieldReader, FieldWriter, WireError};
 use super::{

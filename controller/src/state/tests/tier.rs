@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
-use storage::remote::ObjectId;
+use storage_types::object_key::ObjectId;
 
 use super::*;
 use crate::command::{PointerCommit, StartAdvance, TierCommand};

@@ -5,11 +5,11 @@ use std::io;
 use std::path::Path;
 
 use protocol_codec::Offset;
+use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
 use thiserror::Error;
 
 use super::{CheckpointError, CheckpointReader, CheckpointWriter};
 use crate::fs::{Fs, read_file, replace_file};
-use crate::topic_partition::{TopicPartition, is_legal_topic_name};
 
 /// The recovery points: the offset up to which each log has been flushed.
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";

@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use protocol_codec::records::control::EndTransactionMarker;
+use storage_types::AbortedTxn;
 
 use super::*;
 use crate::files::names::{self, OFFSET_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
@@ -9,7 +10,6 @@ use crate::fs::read_file;
 use crate::log::producer_state::ProducerStateError;
 use crate::log::producer_state::verification::Verification;
 use crate::log::transactions::EndTransaction;
-use crate::segment::index::txn::AbortedTxn;
 use crate::{MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion};
 
 fn data(producer_id: i64, sequence: i32, records: usize) -> ValidatedBatch {

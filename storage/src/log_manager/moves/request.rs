@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use protocol_codec::Uuid;
+use protocol_codec::topic_partition::is_legal_topic_name;
 use thiserror::Error;
 
 use super::{LogMove, MoveQueue, MoveTable};
@@ -14,7 +15,6 @@ use crate::log_manager::describe::low_space_bytes;
 use crate::log_manager::dir_names::{future_name, is_movable};
 use crate::log_manager::{LogEntry, LogManager, ManagedDir};
 use crate::random_id::random_uuid;
-use crate::topic_partition::is_legal_topic_name;
 
 /// Maximum number of requested directories for replicas that this node does not host.
 const PREFERRED_DIRS_MAX: usize = 100_000;

@@ -15,34 +15,11 @@
 //! such file.
 
 use protocol_codec::{Offset, ProducerId};
+use storage_types::AbortedTxn;
 
 use super::IndexEntry;
 
 const VERSION: i16 = 0;
-
-/// An aborted transaction of one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AbortedTxn {
-    pub producer_id: ProducerId,
-    /// Offset of the first record.
-    pub first_offset: Offset,
-    /// Offset of the abort marker.
-    pub last_offset: Offset,
-    /// The last stable offset right after the marker was written.
-    pub last_stable_offset: Offset,
-}
-
-impl AbortedTxn {
-    /// Returns whether this entry is valid in a segment with `base_offset`, following an entry whose marker is at
-    /// `before`.
-    pub(crate) fn is_plausible(&self, base_offset: Offset, before: Option<Offset>) -> bool {
-        self.producer_id.0 >= 0
-            && (Offset::ZERO..self.last_offset).contains(&self.first_offset)
-            && (0..=self.last_offset.0.saturating_add(1)).contains(&self.last_stable_offset.0)
-            && self.last_offset >= base_offset
-            && before.is_none_or(|before| before < self.last_offset)
-    }
-}
 
 impl IndexEntry for AbortedTxn {
     const BYTES: usize = 34;

@@ -6,9 +6,9 @@
 mod types;
 
 use bytes::Bytes;
+use protocol_codec::TopicPartition;
 use protocol_codec::messages::balancer;
 use serde::de::DeserializeOwned;
-use storage::TopicPartition;
 
 pub use self::types::{
     Alert, AlertCode, Assignment, BalancerRequest, Blocked, BlockedPartition, BrokerEffect,

@@ -12,18 +12,16 @@ use std::sync::Arc;
 
 use broker_common::task::TaskSet;
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
-use storage::TopicPartition;
+use protocol_codec::{ErrorCode, TopicPartition};
 use tokio::sync::Semaphore;
 
+pub use self::partition::read_record;
 use self::partition::{OffsetRange, ScanLimits, scan_backward, scan_forward};
 use super::filter::RecordFilter;
 use super::grouping::by_leader;
 use super::offsets::{self, OffsetSpec, no_leader_error};
 use super::topics;
 use crate::cluster::{Cluster, ClusterError};
-
-pub use self::partition::read_record;
 
 /// The maximum number of partitions per page.
 const PARTITIONS_MAX: usize = 100;

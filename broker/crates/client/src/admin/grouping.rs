@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_common::sort::CollectBTree as _;
-use storage::TopicPartition;
+use protocol_codec::TopicPartition;
 
 use crate::cluster::{Cluster, ClusterFuture};
 

@@ -11,15 +11,13 @@ use std::collections::BTreeMap;
 use broker_common::sort::CollectBTree as _;
 use protocol_codec::data::{ConsumerProtocolAssignment, decode_with_version};
 use protocol_codec::messages::{consumer_group_describe, describe_groups, list_groups};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 use serde::Serialize;
-use storage::TopicPartition;
-
-use crate::cluster::{Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check};
 
 pub use self::available::{lag_available, list_available};
 pub use self::changes::{commit, delete};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
+use crate::cluster::{Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check};
 
 /// A ListGroups entry. Brokers before Kafka 3.8 do not report the type, and those before 2.6 do not report the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

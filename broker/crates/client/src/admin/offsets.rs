@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use broker_common::sort::CollectBTree as _;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::delete_records;
-use protocol_codec::{ErrorCode, StrBytes};
-use storage::TopicPartition;
+use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 
 use super::grouping::{by_leader, by_topic};
 use crate::cluster::{Cluster, ClusterError, ClusterFuture, check};

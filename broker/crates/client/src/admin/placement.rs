@@ -5,10 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_common::sort::CollectBTree as _;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::{elect_leaders, list_partition_reassignments};
+use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
-use storage::TopicPartition;
 
 use super::TIMEOUT_MS;
 use super::balancer::{DrainStatus, PartitionName};

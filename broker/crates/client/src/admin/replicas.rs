@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_common::sort::OrderBy as _;
+use protocol_codec::TopicPartition;
 use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata;
 use serde::Serialize;
-use storage::TopicPartition;
 
 use super::grouping::by_topic;
 use crate::cluster::Cluster;

@@ -8,9 +8,8 @@ mod types;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol_codec::{ErrorCode, Offset};
+use protocol_codec::{ErrorCode, Offset, TopicPartition};
 use serde::de::DeserializeOwned;
-use storage::TopicPartition;
 use storage::schedule::offset_key;
 
 pub use self::types::{

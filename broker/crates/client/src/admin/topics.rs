@@ -7,22 +7,20 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_config::hint::nearest;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_log_dirs;
 use protocol_codec::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
+use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
-use storage::TopicPartition;
-
-use super::configs::{self, ConfigTarget};
-use super::grouping::{by_leader, by_topic};
-use super::offsets::{self, OffsetSpec};
-use super::tier::{REMOTE_STORAGE_ENABLE, is_true, status};
-use crate::cluster::{Cluster, ClusterError, check};
 
 pub use self::changes::{CreatedTopic, NewTopic, add_partitions, create, delete, set_partitions};
 pub use self::summary::{
     TopicHealth, TopicSummary, TopicUsage, partition_states, summaries, summaries_without, usage,
 };
+use super::configs::{self, ConfigTarget};
+use super::grouping::{by_leader, by_topic};
+use super::offsets::{self, OffsetSpec};
+use super::tier::{REMOTE_STORAGE_ENABLE, is_true, status};
+use crate::cluster::{Cluster, ClusterError, check};
 
 /// A topic in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -6,15 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol_codec::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol_codec::messages::{
     describe_producers, describe_transactions, init_producer_id, list_transactions,
     write_txn_markers,
 };
+use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
-use storage::TopicPartition;
 
 use super::grouping::{by_leader, by_topic};
 use crate::cluster::{

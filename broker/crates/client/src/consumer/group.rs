@@ -25,8 +25,7 @@ use protocol_codec::messages::offset_commit::{
 use protocol_codec::messages::offset_fetch::{self, OffsetFetchRequestTopic};
 use protocol_codec::messages::sync_group::{self, SyncGroupRequestAssignment};
 use protocol_codec::messages::{heartbeat, leave_group};
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
-use storage::TopicPartition;
+use protocol_codec::{ErrorCode, StrBytes, TopicPartition, Uuid};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use broker_common::sort::CollectBTree as _;
+use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
-use storage::TopicPartition;
 
 use crate::cluster::{Cluster, ClusterError};
 use crate::list_offsets::{self, Isolation, OffsetQueries, Position};

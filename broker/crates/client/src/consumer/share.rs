@@ -14,8 +14,7 @@ use protocol_codec::messages::share_acknowledge::{
     self, AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic, ForgottenTopic};
-use protocol_codec::{ApiKey, StrBytes, Uuid};
-use storage::TopicPartition;
+use protocol_codec::{ApiKey, StrBytes, TopicPartition, Uuid};
 use tokio::time::sleep;
 
 use self::membership::{Membership, Partitions};

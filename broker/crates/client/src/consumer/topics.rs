@@ -7,8 +7,7 @@ use std::time::Duration;
 use broker_common::pattern::Pattern;
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
-use protocol_codec::{ErrorCode, Uuid};
-use storage::TopicPartition;
+use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, ClusterError};

@@ -18,8 +18,8 @@ use broker_common::sort::CollectBTree as _;
 use broker_config::table::Scope;
 use broker_security::{Operation, ResourceType};
 use broker_server::broker::Broker;
+use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
-use storage::TopicPartition;
 
 use super::configs::DocumentedConfig;
 use super::coordinators::{self, RESPONSE_TIMEOUT};

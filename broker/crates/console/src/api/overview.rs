@@ -11,9 +11,9 @@ use broker_client::admin::{quorum, replicas};
 use broker_client::cluster::Cluster;
 use broker_common::sort::OrderBy as _;
 use broker_server::broker::Broker;
+use protocol_codec::TopicPartition;
 use protocol_codec::messages::metadata;
 use serde::Serialize;
-use storage::TopicPartition;
 
 use super::ApiError;
 use super::deadline::within;

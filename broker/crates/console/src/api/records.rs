@@ -20,8 +20,8 @@ use broker_client::admin::topics;
 use broker_client::cluster::Cluster;
 use broker_common::sort::CollectBTree as _;
 use bytes::Bytes;
+use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
-use storage::TopicPartition;
 
 use super::{ApiError, number};
 use crate::record_memory::RecordMemory;

@@ -2,7 +2,7 @@
 
 use broker_client::admin::topics;
 use broker_client::cluster::Cluster;
-use storage::TopicPartition;
+use protocol_codec::TopicPartition;
 
 use super::ApiError;
 

@@ -11,8 +11,8 @@ use broker_client::cluster::Cluster;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_security::{Operation, ResourceType};
 use broker_server::broker::Broker;
+use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
-use storage::TopicPartition;
 
 use super::coordinators::{self, RESPONSE_TIMEOUT};
 use super::permissions::{on_cluster, on_resource};

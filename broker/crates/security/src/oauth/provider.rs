@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use broker_config::tls::StoreConfig;
 use broker_config::{JwksRefresh, KeySource};
 use parking_lot::{Condvar, Mutex};
-use storage::catch_panic;
+use storage_fs::isolate::catch_panic;
 
 use super::jwks::{Jwks, JwksError};
 use crate::http_client::{HttpClient, HttpError};

@@ -13,8 +13,8 @@ use protocol_codec::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
     Request, Response,
 };
+use protocol_codec::topic_partition::is_legal_topic_name;
 use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
-use storage::topic_partition::is_legal_topic_name;
 use tokio::task::yield_now;
 
 use super::authorized_operations;

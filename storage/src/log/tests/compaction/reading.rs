@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use super::*;
 use crate::CleanerConfig;
+use crate::cleaner::thread_limits;
 
 /// Two threads share the buffer, and each uses half of its share for reading.
 #[test]
@@ -18,7 +19,8 @@ fn read_size_follows_io_buffer_size() {
     log.roll().unwrap();
     log.flush().unwrap();
     for io_buffer_size in [64 << 10, 256 << 10] {
-        let limits = CleanerConfig { threads: 2, io_buffer_size, ..Default::default() }.limits();
+        let limits =
+            thread_limits(&CleanerConfig { threads: 2, io_buffer_size, ..Default::default() });
         let range = cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000);
         let first_read = Cell::new(0);
         let pace = |bytes| {

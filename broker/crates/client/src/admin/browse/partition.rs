@@ -4,12 +4,11 @@ use std::io;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
 use protocol_codec::records::BatchHeader;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::wire::Records;
-use storage::TopicPartition;
+use protocol_codec::{ErrorCode, TopicPartition};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 

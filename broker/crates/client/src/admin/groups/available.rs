@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use broker_common::sort::CollectBTree as _;
 use broker_common::task::TaskSet;
-use protocol_codec::ErrorCode;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::messages::list_groups;
-use storage::TopicPartition;
+use protocol_codec::{ErrorCode, TopicPartition};
 
 use super::lag::{CONCURRENT_GROUPS, EndOffsets, describe_with_offsets, group_lag, joined};
 use super::share::GroupOffsets;

@@ -32,7 +32,7 @@ pub async fn commit(
         name: name.into(),
         partitions: (partitions.into_iter())
             .filter_map(|partition_index| {
-                let partition = storage::TopicPartition::new(name, partition_index);
+                let partition = protocol_codec::TopicPartition::new(name, partition_index);
                 Some(OffsetCommitRequestPartition {
                     partition_index,
                     committed_offset: *offsets.get(&partition)?,

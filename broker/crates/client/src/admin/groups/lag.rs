@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_common::sort::CollectBTree as _;
 use broker_common::task::TaskSet;
+use protocol_codec::TopicPartition;
 use protocol_codec::messages::offset_fetch;
 use serde::Serialize;
-use storage::TopicPartition;
 
 use super::share::{self, GroupOffsets};
 use super::{DEAD, GroupDescription, GroupKind, MemberDescription, describe, with_group_context};

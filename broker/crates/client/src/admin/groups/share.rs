@@ -1,6 +1,7 @@
 //! Describes share groups (KIP-932), and reads and alters their start offsets.
 
 use broker_common::sort::CollectBTree as _;
+use protocol_codec::TopicPartition;
 use protocol_codec::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -8,7 +9,6 @@ use protocol_codec::messages::describe_share_group_offsets::DescribeShareGroupOf
 use protocol_codec::messages::{
     alter_share_group_offsets, describe_share_group_offsets, share_group_describe,
 };
-use storage::TopicPartition;
 
 use super::{GroupDescription, GroupKind, MemberDescription, host, with_group_context};
 use crate::admin::grouping::by_topic;

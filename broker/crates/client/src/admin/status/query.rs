@@ -9,10 +9,10 @@ use std::time::Duration;
 use broker_common::address::Address;
 use broker_common::clock::Clock;
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::{describe_cluster, list_offsets};
-use storage::TopicPartition;
 
 use super::{BrokerView, ClusterView, PartitionView};
 use crate::admin::{brokers, configs, placement, quorum};

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_common::task::TaskSet;
+use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata::{self, MetadataResponsePartition, MetadataResponseTopic};
 use serde::Serialize;
-use storage::TopicPartition;
 use tokio::time::timeout;
 
 use super::{PartitionDescription, TopicListing, existing, listing};

@@ -12,9 +12,8 @@ use broker_client::cluster::ClusterError;
 use broker_client::list_offsets::Position;
 use broker_common::clock::Clock;
 use broker_common::sort::CollectBTree as _;
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
-use storage::TopicPartition;
 
 use crate::api::number;
 use crate::error::ApiError;

@@ -1,12 +1,9 @@
 //! Object IDs and keys: `topics/<topic id>/<partition>/<version>-<leader epoch>-<random>.{N,manifest}`.
 
 use std::fmt;
-use std::str::FromStr;
 
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, TryGetError};
 use protocol_codec::{LeaderEpoch, Uuid};
-
-use super::envelope::FormatError;
 
 /// The common prefix of all remote segments and manifests.
 pub const TOPICS_PREFIX: &str = "topics/";
@@ -60,13 +57,28 @@ impl ObjectId {
         ObjectKey { topic_id, partition, id: self, kind: ObjectKind::Part(part) }.to_string()
     }
 
-    pub(super) fn encode(self, out: &mut Vec<u8>) {
+    /// Appends the 20 bytes that represent this ID in manifests and footers.
+    pub fn encode(self, out: &mut Vec<u8>) {
         out.put_u64(self.version);
         out.put_i32(self.leader_epoch.0);
         out.put_u64(self.random);
     }
 
-    pub(super) fn decode(input: &mut &[u8]) -> Result<Self, FormatError> {
+    fn parse(text: &str) -> Option<Self> {
+        let (version, rest) = text.split_once('-')?;
+        let (epoch, random) = rest.rsplit_once('-')?;
+        Some(Self {
+            version: version.parse().ok()?,
+            leader_epoch: LeaderEpoch(epoch.parse().ok()?),
+            random: u64::from_str_radix(random, 16).ok()?,
+        })
+    }
+
+    /// Reads the output of [`Self::encode`].
+    ///
+    /// # Errors
+    /// The input is too short.
+    pub fn decode(input: &mut &[u8]) -> Result<Self, TryGetError> {
         Ok(Self {
             version: input.try_get_u64()?,
             leader_epoch: LeaderEpoch(input.try_get_i32()?),
@@ -82,23 +94,6 @@ impl fmt::Display for ObjectId {
     }
 }
 
-impl FromStr for ObjectId {
-    type Err = FormatError;
-
-    fn from_str(text: &str) -> Result<Self, FormatError> {
-        let parse = || {
-            let (version, rest) = text.split_once('-')?;
-            let (epoch, random) = rest.rsplit_once('-')?;
-            Some(Self {
-                version: version.parse().ok()?,
-                leader_epoch: LeaderEpoch(epoch.parse().ok()?),
-                random: u64::from_str_radix(random, 16).ok()?,
-            })
-        };
-        parse().ok_or(FormatError::Invalid("an object ID must be <version>-<epoch>-<random>"))
-    }
-}
-
 impl ObjectKey {
     /// Parses a key. Returns `None` unless it is exactly a key that Barnabas writes, so that garbage collection
     /// ignores all other objects.
@@ -109,7 +104,7 @@ impl ObjectKey {
         let parsed = Self {
             topic_id: topic_id.parse().ok()?,
             partition: partition.parse().ok()?,
-            id: id.parse().ok()?,
+            id: ObjectId::parse(id)?,
             kind: match suffix {
                 "manifest" => ObjectKind::Manifest,
                 part => ObjectKind::Part(part.parse().ok()?),

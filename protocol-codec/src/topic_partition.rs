@@ -12,7 +12,9 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// One partition of one topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {
+    /// The name of the topic.
     pub topic: Arc<str>,
+    /// The index of the partition, starting at 0.
     pub partition: i32,
 }
 
