@@ -115,7 +115,6 @@ use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
 use crate::segment::lazy_files::SegmentDir;
-pub use crate::segment::open_files::OpenFiles;
 use crate::segment::{Segment, SegmentError};
 use atomic_offset::AtomicOffset;
 use checkpoint::CheckpointState;
@@ -127,8 +126,10 @@ use producer_state::ProducerStateEntry;
 use retention::DeletedFiles;
 use sync_queue::{QueueState, SyncQueue};
 use tiering::RemoteRange;
-pub use writer::Unwritable;
 use writer::{CountedProducers, DirEntryState, Writer};
+
+pub use crate::segment::open_files::OpenFiles;
+pub use writer::Unwritable;
 
 /// State shared by the logs of one log directory.
 #[derive(Debug, Clone)]

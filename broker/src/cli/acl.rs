@@ -14,7 +14,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use broker_client::admin::acls::{AccessCheck, explain, operation_name};
+use broker_admin::acls::{AccessCheck, explain, operation_name};
 use broker_common::principal::Principal;
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use clap::{Args, Subcommand};

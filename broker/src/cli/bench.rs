@@ -12,8 +12,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker_client::admin::topics;
-use broker_client::admin::topics::NewTopic;
+use broker_admin::topics;
+use broker_admin::topics::NewTopic;
 use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand};
 use tokio::time::interval;

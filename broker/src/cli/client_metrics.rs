@@ -1,9 +1,7 @@
 //! `barnabas client-metrics`: manages the subscriptions that make clients push their metrics to the brokers (KIP-714).
 
-use broker_client::admin::client_metrics::{
-    self, INTERVAL_MS, MATCH, METRICS, MetricsSubscription,
-};
-use broker_client::admin::configs::{self, AlterConfigOp, ConfigTarget};
+use broker_admin::client_metrics::{self, INTERVAL_MS, MATCH, METRICS, MetricsSubscription};
+use broker_admin::configs::{self, AlterConfigOp, ConfigTarget};
 use clap::{Args, Subcommand};
 
 use super::confirm::ConfirmArgs;

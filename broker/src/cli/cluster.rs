@@ -25,7 +25,7 @@ use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
-use broker_client::admin::status::ClusterView;
+use broker_admin::status::ClusterView;
 use clap::{Args, Subcommand};
 
 use self::balance::BalanceArgs;

@@ -6,7 +6,7 @@ mod explain;
 mod get;
 mod set;
 
-use broker_client::admin::configs::ConfigTarget;
+use broker_admin::configs::ConfigTarget;
 use clap::{Args, Subcommand};
 
 use self::check::CheckArgs;

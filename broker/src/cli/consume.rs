@@ -16,12 +16,13 @@ pub(super) mod stop;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use broker_client::admin::topics;
+use broker_admin::consumer::offsets::find;
+use broker_admin::consumer::share::Acknowledgement;
+use broker_admin::consumer::{Consumer, FetchRange, Subscription};
+use broker_admin::offsets::Position;
+use broker_admin::topics;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_client::consumer::offsets::find;
-use broker_client::consumer::share::Acknowledgement;
-use broker_client::consumer::{Consumer, FetchRange, Subscription};
-use broker_client::list_offsets::{Isolation, Position};
+use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use broker_common::pattern::Pattern;
 use clap::{Args, ValueEnum};

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker_admin::doctor::{self, Check, Finding, Level, NotChecked, Report};
+use broker_admin::status::ClusterView;
 use broker_client::Security;
-use broker_client::admin::doctor::{self, Check, Finding, Level, NotChecked, Report};
-use broker_client::admin::status::ClusterView;
 use broker_common::sort::CollectBTree as _;
 use clap::Args;
 

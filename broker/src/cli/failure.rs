@@ -4,9 +4,9 @@ use std::fmt;
 use std::io;
 use std::process::ExitCode;
 
+use broker_admin::consumer::ConsumeError;
+use broker_admin::producer::ProduceError;
 use broker_client::cluster::ClusterError;
-use broker_client::consumer::ConsumeError;
-use broker_client::producer::ProduceError;
 
 use super::advice;
 use super::output::print_stderr;

@@ -1,6 +1,6 @@
 //! `barnabas feature`: shows and changes the feature levels of a cluster.
 
-use broker_client::admin::features::{self, Feature, FeatureChange};
+use broker_admin::features::{self, Feature, FeatureChange};
 use broker_config::hint::nearest;
 use clap::{Args, Subcommand};
 

@@ -6,8 +6,8 @@ mod lag;
 mod list;
 mod seek;
 
-use broker_client::admin::groups;
-use broker_client::admin::groups::GroupDescription;
+use broker_admin::groups;
+use broker_admin::groups::GroupDescription;
 use broker_client::cluster::Cluster;
 use clap::Subcommand;
 

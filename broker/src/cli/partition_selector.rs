@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use broker_client::admin::topics;
+use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use storage::TopicPartition;
 

@@ -10,9 +10,9 @@ mod target;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
-use broker_client::admin::schedule;
+use broker_admin::producer::{Acks, ProducerConfig, ProducerRecord};
+use broker_admin::schedule;
 use broker_client::cluster::Cluster;
-use broker_client::producer::{Acks, ProducerConfig, ProducerRecord};
 use clap::Args;
 use protocol_codec::records::Header;
 use storage::schedule::{DELAY_MS, DELIVER_AT};

@@ -1,8 +1,8 @@
 //! `barnabas quota`: lists, sets and removes client quotas.
 
-use broker_client::admin::configs::units;
-use broker_client::admin::quotas;
-use broker_client::admin::quotas::{Entity, EntityFilter, Quota};
+use broker_admin::configs::units;
+use broker_admin::quotas;
+use broker_admin::quotas::{Entity, EntityFilter, Quota};
 use clap::{Args, Subcommand};
 
 use super::confirm::ConfirmArgs;

@@ -1,7 +1,7 @@
 //! Confirms a config change that disables tiered storage, because it deletes the topic's remote records (KIP-950).
 
-use broker_client::admin::configs::{self, AlterConfigOp, ConfigTarget};
-use broker_client::admin::tier::{REMOTE_STORAGE_ENABLE, is_true};
+use broker_admin::configs::{self, AlterConfigOp, ConfigTarget};
+use broker_admin::tier::{REMOTE_STORAGE_ENABLE, is_true};
 use broker_client::cluster::Cluster;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use broker_client::admin::tier::{self, RestoreMode, RestoreReport, TopicReport};
+use broker_admin::tier::{self, RestoreMode, RestoreReport, TopicReport};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use protocol_codec::ErrorCode;

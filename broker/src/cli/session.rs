@@ -229,7 +229,7 @@ impl OutputArgs {
 pub(super) fn parse_config(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => {
-            Ok((key.to_owned(), broker_client::admin::configs::units::to_plain(key, value)))
+            Ok((key.to_owned(), broker_admin::configs::units::to_plain(key, value)))
         }
         _ => Err(format!("invalid config {text}; expected KEY=VALUE")),
     }

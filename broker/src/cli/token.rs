@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use broker_client::admin::tokens::{self, Token};
+use broker_admin::tokens::{self, Token};
 use broker_client::cluster::Cluster;
 use broker_common::principal::Principal;
 use clap::{Args, Subcommand};

@@ -9,7 +9,7 @@ mod list;
 mod offsets;
 mod trim;
 
-use broker_client::admin::topics::TopicDescription;
+use broker_admin::topics::TopicDescription;
 use clap::Subcommand;
 
 use self::alter::AlterArgs;

@@ -1,8 +1,8 @@
 //! `barnabas txn`: inspects transactions and aborts stuck ones.
 
-use broker_client::admin::topics;
-use broker_client::admin::transactions;
-use broker_client::admin::transactions::{OpenTransaction, Transaction, TransactionListing};
+use broker_admin::topics;
+use broker_admin::transactions;
+use broker_admin::transactions::{OpenTransaction, Transaction, TransactionListing};
 use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand};
 use storage::TopicPartition;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use broker_admin::brokers;
 use broker_client::ClientError;
-use broker_client::admin::brokers;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::address::Address;
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};

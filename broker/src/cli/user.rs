@@ -4,8 +4,8 @@ mod password;
 
 use std::num::NonZeroU32;
 
-use broker_client::admin::users;
-use broker_client::admin::users::User;
+use broker_admin::users;
+use broker_admin::users::User;
 use broker_client::cluster::Cluster;
 use broker_common::scram::ScramMechanism;
 use clap::{Args, Subcommand, ValueEnum};

@@ -44,6 +44,8 @@ const CRATES: [&str; 28] = [
     "broker/crates/schedule",
     "broker/crates/restore",
     "broker/crates/server",
+    "broker/crates/schema",
+    "broker/crates/admin",
     "broker/crates/console",
     "broker",
     "tests",

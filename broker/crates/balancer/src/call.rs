@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use broker_client::admin::balancer::BalancerRequest;
+use broker_client::json_api::balancer::BalancerRequest;
 use controller::{ApiError, Command, CommandOutcome, ControllerError, ControllerHandle};
 use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};

@@ -16,7 +16,7 @@ mod status;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use broker_client::admin::balancer::Status;
+use broker_client::json_api::balancer::Status;
 use broker_config::BalancerConfig;
 use controller::MetadataImage;
 use controller::balancer_link::UsageRequest;

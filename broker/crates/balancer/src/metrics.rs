@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::admin::balancer::{AlertCode, MoveReason, Status};
+use broker_client::json_api::balancer::{AlertCode, MoveReason, Status};
 use broker_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 

@@ -12,7 +12,7 @@ pub(crate) mod model;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-use broker_client::admin::balancer::Blocked;
+use broker_client::json_api::balancer::Blocked;
 use controller::image::balancer::{DrainOptions, MoveReason};
 
 pub(crate) use self::disks::Disks;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::admin::balancer::Alert;
+use broker_client::json_api::balancer::Alert;
 use broker_common::blocking;
 use broker_common::clock::Clock;
 use broker_common::task::spawn;

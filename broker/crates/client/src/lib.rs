@@ -1,4 +1,4 @@
-//! A Kafka protocol client, used between the nodes of a cluster and by the admin commands ([`cluster`]).
+//! A Kafka protocol client, used between the nodes of a cluster and by the admin client ([`cluster`]).
 //!
 //! A [`Client`] keeps one connection to one address. Requests are pipelined, and responses arrive in order. It
 //! reconnects indefinitely. Each attempt resolves the host name again, because the address may have changed, and a
@@ -6,14 +6,12 @@
 //! counts as lost: calls fail immediately, and watchers of [`Client::link`] are notified.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
-pub mod admin;
+pub mod clock;
 pub mod cluster;
 mod connection;
-pub mod consumer;
+pub mod json_api;
 mod link;
 pub mod list_offsets;
-pub mod producer;
-pub mod registry;
 #[cfg(test)]
 mod tests;
 pub mod topic;

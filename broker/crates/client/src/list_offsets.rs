@@ -51,21 +51,6 @@ pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offs
     }
 }
 
-/// A position in a partition, as given by the user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Position {
-    /// The log start offset.
-    Start,
-    /// The offset after the last readable record.
-    End,
-    /// The first record at or after this time (milliseconds since the Unix epoch), or the end if there is none.
-    Time(i64),
-    Offset(i64),
-    /// A number of offsets relative to the current offset, or to the end for a new consumer. Negative values move
-    /// backward. Compaction and transaction markers can make the number of records smaller.
-    Shift(i64),
-}
-
 /// The consumer's `isolation.level`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
@@ -76,7 +61,8 @@ pub enum Isolation {
 }
 
 impl Isolation {
-    pub(super) fn level(self) -> i8 {
+    /// Returns the value of `isolation_level` in requests.
+    pub fn level(self) -> i8 {
         match self {
             Self::ReadUncommitted => 0,
             Self::ReadCommitted => 1,

@@ -63,10 +63,11 @@ impl Topic {
         }
     }
 
-    pub(crate) fn read(
-        name: &str,
-        entry: Option<&MetadataResponseTopic>,
-    ) -> Result<Self, ClusterError> {
+    /// Converts the entry for the topic `name` in a Metadata response.
+    ///
+    /// # Errors
+    /// The entry is missing or has an error code.
+    pub fn read(name: &str, entry: Option<&MetadataResponseTopic>) -> Result<Self, ClusterError> {
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         let code = entry.map_or(unknown, |topic| topic.error_code);
         let message = match ErrorCode::from_code(code) {

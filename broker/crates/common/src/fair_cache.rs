@@ -13,10 +13,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::Hash;
 
+use crate::fair_share::FairShare;
 use crate::principal::Principal;
 use crate::prometheus::exposition::Exposition;
-
-use crate::fair_share::FairShare;
 
 /// The resolution of the LRU order. An entry in constant use is reordered only this often, which keeps lookups cheap.
 const LRU_RESOLUTION_MS: i64 = 1_000;

@@ -1,4 +1,4 @@
-//! The JSON API of the web console. It exposes [`broker_client::admin`] with the permissions of the console user.
+//! The JSON API of the web console. It exposes [`broker_admin`] with the permissions of the console user.
 //!
 //! The JSON format is a stable interface: fields may be added, but not renamed or removed.
 //! A request body must reject unknown fields, because a misspelt one could widen a change or skip a dry run.

@@ -11,7 +11,7 @@
 //! | `record_memory.rs` | the memory limits for requests that read records |
 //! | `sampler.rs` | the samples of this broker's load, for the charts |
 //! | `error.rs` | error responses |
-//! | `api.rs` and below | the JSON API, built on [`broker_client::admin`] |
+//! | `api.rs` and below | the JSON API, built on [`broker_admin`] |
 //! | `assets.rs` and `assets/` | the static files of the web console, which uses only the JSON API |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_client::admin::browse::{FieldDecoder, RecordField};
-use broker_client::registry::{Decoded, MAGIC, Registry};
+use broker_admin::browse::{FieldDecoder, RecordField};
 use broker_config::secret::Secret;
+use broker_schema::{Decoded, MAGIC, Registry};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::timeout;

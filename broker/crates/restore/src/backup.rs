@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
-use broker_client::admin::tier::{GroupOffsets, TopicOffsets};
+use broker_client::json_api::tier::{GroupOffsets, TopicOffsets};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::view::GroupView;
 use broker_coordinator::share::coordinator::ShareCoordinator;

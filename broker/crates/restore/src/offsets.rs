@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use broker_client::admin::json_api::{decode_response, encode_request};
-use broker_client::admin::tier::{GroupOffsets, TierRequest, TopicOffsets};
+use broker_client::json_api::tier::{GroupOffsets, TierRequest, TopicOffsets};
+use broker_client::json_api::{decode_response, encode_request};
 use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use broker_coordinator::runtime::partition_for;
 use broker_tier::Tier;

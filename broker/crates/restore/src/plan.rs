@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::admin::tier::{
+use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
 };
 use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use broker_client::admin::tier::{RestoreMode, RestoreReport};
+use broker_client::json_api::tier::{RestoreMode, RestoreReport};
 use broker_security::standard::Requester;
 use broker_tier::Tier;
 use broker_tier::owner::{is_owner_running, read_markers, take_over};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_bucket::Bucket;
-use broker_client::admin::json_api::{decode_response, encode_request};
-use broker_client::admin::tier::{RestoreReport, TierRequest};
+use broker_client::json_api::tier::{RestoreReport, TierRequest};
+use broker_client::json_api::{decode_response, encode_request};
 use broker_schedule::{BeforeDelivery, Host, Replay, SchedulePartition, Scheduler};
 use broker_tier::backup::schedule::ScheduleKey;
 use broker_tier::{PartitionKey, Tier};

@@ -5,7 +5,7 @@ mod complete;
 use std::collections::BTreeMap;
 
 use broker_bucket::Bucket;
-use broker_client::admin::tier::GroupOffsets;
+use broker_client::json_api::tier::GroupOffsets;
 use broker_tier::backup::{MetadataKey, Series, list_metadata, list_offsets};
 use controller::MetadataImage;
 use controller::image::tier::{ManifestPointer, PartitionId};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use broker_client::admin::acls;
-use broker_client::admin::acls::Acl;
+use broker_admin::acls;
+use broker_admin::acls::Acl;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::principal::Principal;
 use broker_common::sort::CollectBTree as _;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_client::admin::acls::{self, code_of};
+use broker_admin::acls::{self, code_of};
 use broker_common::java_text;
 use broker_security::{CLUSTER_NAME, ResourceType};
 use clap::{Args, ValueEnum};

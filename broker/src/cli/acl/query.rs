@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_client::admin::acls::{self, AuthorizerState};
+use broker_admin::acls::{self, AuthorizerState};
 use protocol_codec::ErrorCode;
 
 use crate::cli::failure::Failure;

@@ -1,6 +1,6 @@
 //! Tests the explanations for common ACL mistakes, and that the commands in them parse.
 
-use broker_client::admin::acls::AuthorizerState;
+use broker_admin::acls::AuthorizerState;
 use clap::Parser as _;
 use controller::acl::{
     ALLOW, AclBinding, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD,

@@ -1,9 +1,10 @@
 //! `barnabas bench consume`: measures consume throughput.
 
+use broker_admin::consumer::offsets::find;
+use broker_admin::consumer::{Consumer, FetchRange};
+use broker_admin::offsets::Position;
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::find;
-use broker_client::consumer::{Consumer, FetchRange};
-use broker_client::list_offsets::{Isolation, Position};
+use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use clap::Args;
 use tokio::time::Instant;

@@ -1,10 +1,11 @@
 //! `barnabas bench latency`: measures end-to-end latency from producer to consumer.
 
+use broker_admin::consumer::offsets::find;
+use broker_admin::consumer::{Consumer, FetchRange};
+use broker_admin::offsets::Position;
+use broker_admin::producer::{Latencies, Producer, ProducerRecord};
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::find;
-use broker_client::consumer::{Consumer, FetchRange};
-use broker_client::list_offsets::{Isolation, Position};
-use broker_client::producer::{Latencies, Producer, ProducerRecord};
+use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use clap::Args;
 use parking_lot::Mutex;

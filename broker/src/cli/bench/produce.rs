@@ -1,7 +1,7 @@
 //! `barnabas bench produce`: measures produce throughput and latency.
 
+use broker_admin::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use broker_client::cluster::Cluster;
-use broker_client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Args;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! `barnabas cluster balance`: shows the reassignments and their reasons, and pauses or resumes the balancer.
 
-use broker_client::admin::balancer::{self, DrainStatus, Status};
+use broker_admin::balancer::{self, DrainStatus, Status};
 use broker_common::units::size;
 use clap::{Args, ValueEnum};
 use tokio::time::sleep;

@@ -2,7 +2,7 @@
 //!
 //! The drain is recorded in the metadata and executed by the balancer, so it continues if the command ends.
 
-use broker_client::admin::balancer::{
+use broker_admin::balancer::{
     self, DrainOptions, DrainStatus, MoveReason, MoveStatus, PlanGoal, PlanRequest, Status,
 };
 use broker_client::cluster::Cluster;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use broker_client::admin::placement;
-use broker_client::admin::placement::{ElectionType, Placement};
+use broker_admin::placement;
+use broker_admin::placement::{ElectionType, Placement};
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;

@@ -1,8 +1,8 @@
 //! Formats the cluster status as one JSON object, including every offline or under-replicated partition, worst first.
 
-use broker_client::admin::quorum::QuorumMember;
-use broker_client::admin::status::{BrokerView, ClusterView, PartitionView};
-use broker_client::admin::tier::status::TierStatus;
+use broker_admin::quorum::QuorumMember;
+use broker_admin::status::{BrokerView, ClusterView, PartitionView};
+use broker_admin::tier::status::TierStatus;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -8,8 +8,8 @@ mod text;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use broker_client::admin::configs::{self, AlterConfigOp, ConfigTarget};
-use broker_client::admin::log_dirs::{self, DirectoryMove, LogDirectory};
+use broker_admin::configs::{self, AlterConfigOp, ConfigTarget};
+use broker_admin::log_dirs::{self, DirectoryMove, LogDirectory};
 use broker_client::cluster::Cluster;
 use broker_common::units::size;
 use clap::{Args, Subcommand};

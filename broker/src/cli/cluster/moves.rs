@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use broker_client::admin::balancer::{self, Blocked, MoveStatus, Status};
+use broker_admin::balancer::{self, Blocked, MoveStatus, Status};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::units::size;
 use tokio::time::{Instant, sleep};

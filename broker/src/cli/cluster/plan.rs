@@ -1,6 +1,6 @@
 //! Requests a plan from the balancer, checks it and prints it.
 
-use broker_client::admin::balancer::{self, Blocked, BrokerEffect, Plan, PlanRequest};
+use broker_admin::balancer::{self, Blocked, BrokerEffect, Plan, PlanRequest};
 use broker_client::cluster::Cluster;
 use broker_common::units::size;
 use clap::Args;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use broker_client::admin::json_api;
-use broker_client::admin::status::{ClusterView, describe};
-use broker_client::admin::tier::status::{BrokerStatus, TierStatus};
-use broker_client::admin::tier::{self, TierRequest};
+use broker_admin::status::{ClusterView, describe};
+use broker_admin::tier;
+use broker_admin::tier::status::{BrokerStatus, TierStatus};
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::json_api;
+use broker_client::json_api::tier::TierRequest;
 
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;

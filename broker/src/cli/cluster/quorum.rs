@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use broker_client::admin::quorum;
-use broker_client::admin::quorum::Quorum;
+use broker_admin::quorum;
+use broker_admin::quorum::Quorum;
 use clap::Args;
 
 use super::text::voter_state;

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use broker_client::admin::balancer::{
+use broker_admin::balancer::{
     self, Assignment, DrainOptions, MoveReason, MoveStatus, PartitionName, PlanGoal, PlanRequest,
 };
-use broker_client::admin::placement;
+use broker_admin::placement;
 use broker_client::cluster::Cluster;
 use clap::{ArgGroup, Args};
 use serde::Deserialize;

@@ -3,7 +3,7 @@
 //! Only problems that waiting can fix block the stop. Others, such as a topic with a single replica, are just reported,
 //! because the node could otherwise never be restarted.
 
-use broker_client::admin::status::{ClusterView, PartitionView};
+use broker_admin::status::{ClusterView, PartitionView};
 use serde_json::json;
 
 use super::text::{ids, listed};

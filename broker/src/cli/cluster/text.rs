@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use broker_client::admin::quorum::QuorumMember;
-use broker_client::admin::status::{ClusterView, PartitionView};
+use broker_admin::quorum::QuorumMember;
+use broker_admin::status::{ClusterView, PartitionView};
 use broker_common::sort::CollectBTree as _;
 
 use crate::cli::style::Style;

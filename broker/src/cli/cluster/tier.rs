@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use broker_client::admin::tier::status::{BrokerStatus, TierStatus};
+use broker_admin::tier::status::{BrokerStatus, TierStatus};
 
 use crate::cli::output::size;
 use crate::cli::style::{Style, counted};

@@ -1,6 +1,6 @@
 //! `barnabas cluster unregister`: removes a decommissioned broker or controller from the cluster metadata.
 
-use broker_client::admin::{placement, quorum};
+use broker_admin::{placement, quorum};
 use broker_client::cluster::{Cluster, SendTo, check};
 use clap::Args;
 use protocol_codec::messages::unregister_broker::Request;

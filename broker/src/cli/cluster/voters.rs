@@ -1,6 +1,6 @@
 //! `barnabas cluster add-controller` and `remove-controller`: change the voters of the metadata quorum (KIP-853).
 
-use broker_client::admin::quorum::{self, Quorum, QuorumMember};
+use broker_admin::quorum::{self, Quorum, QuorumMember};
 use broker_client::cluster::ClusterError;
 use clap::Args;
 use protocol_codec::ErrorCode;

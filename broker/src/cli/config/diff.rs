@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use broker_client::admin::configs::ConfigTarget;
-use broker_client::admin::{brokers, configs};
+use broker_admin::configs::ConfigTarget;
+use broker_admin::{brokers, configs};
 use broker_common::sort::CollectBTree as _;
 use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;

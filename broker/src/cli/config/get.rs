@@ -1,8 +1,8 @@
 //! `barnabas config get`: shows the configs of a resource.
 
-use broker_client::admin::configs;
-use broker_client::admin::configs::{Config, ConfigValueSource};
-use broker_client::admin::groups;
+use broker_admin::configs;
+use broker_admin::configs::{Config, ConfigValueSource};
+use broker_admin::groups;
 use broker_client::cluster::Cluster;
 use clap::Args;
 

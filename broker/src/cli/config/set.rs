@@ -1,8 +1,8 @@
 //! `barnabas config set`: changes the dynamic configs of a resource.
 
-use broker_client::admin::configs;
-use broker_client::admin::configs::{AlterConfigOp, ConfigTarget};
-use broker_client::admin::dead_letters;
+use broker_admin::configs;
+use broker_admin::configs::{AlterConfigOp, ConfigTarget};
+use broker_admin::dead_letters;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_config::table;
 use broker_config::table::Scope;

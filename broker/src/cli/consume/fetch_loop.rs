@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use broker_admin::consumer::Consumer;
+use broker_admin::offsets::Position;
 use broker_client::cluster::ClusterError;
-use broker_client::consumer::Consumer;
-use broker_client::list_offsets::Position;
 
 use super::delivery::StdoutWriter;
 use super::printer::Printer;

@@ -1,6 +1,6 @@
 //! The options of `barnabas consume` that select records like the search and filters of the web console.
 
-use broker_client::admin::filter::{FieldCondition, HeaderCondition, RecordFilter, TextSearch};
+use broker_admin::filter::{FieldCondition, HeaderCondition, RecordFilter, TextSearch};
 use clap::Args;
 
 #[derive(Debug, Args)]

@@ -2,9 +2,9 @@
 
 use std::io::{self, Write as _};
 
-use broker_client::admin::records;
-use broker_client::admin::records::FieldView;
-use broker_client::consumer::ConsumerRecord;
+use broker_admin::consumer::ConsumerRecord;
+use broker_admin::records;
+use broker_admin::records::FieldView;
 
 use super::kafka_format::KafkaFormat;
 use crate::cli::zone::ZoneArgs;

@@ -8,10 +8,10 @@ use std::io::{self, IsTerminal as _};
 use std::pin::pin;
 use std::time::Duration;
 
+use broker_admin::consumer::group::Member;
+use broker_admin::consumer::{Consumer, Subscription};
+use broker_admin::offsets::Position;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_client::consumer::group::Member;
-use broker_client::consumer::{Consumer, Subscription};
-use broker_client::list_offsets::Position;
 use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 use storage::TopicPartition;

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use broker_client::consumer::ConsumerRecord;
+use broker_admin::consumer::ConsumerRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct KafkaFormat {

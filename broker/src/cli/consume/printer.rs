@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
 
-use broker_client::admin::filter::RecordFilter;
-use broker_client::admin::records;
-use broker_client::admin::records::FieldView;
-use broker_client::consumer::{ConsumerRecord, Fetched};
-use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
+use broker_admin::consumer::{ConsumerRecord, Fetched};
+use broker_admin::filter::RecordFilter;
+use broker_admin::records;
+use broker_admin::records::FieldView;
+use broker_schema::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 use regex::bytes::Regex;
 use storage::TopicPartition;
 use storage::schedule::{PROGRESS_KEY, Progress};

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
+use broker_admin::consumer::Subscription;
+use broker_admin::consumer::share::{Acknowledgement, Acquired, ShareConsumer};
 use broker_client::cluster::Cluster;
-use broker_client::consumer::Subscription;
-use broker_client::consumer::share::{Acknowledgement, Acquired, ShareConsumer};
 use tokio::time::timeout;
 
 use super::delivery::{DRAIN_TIMEOUT, StdoutWriter};

@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use broker_client::admin::doctor::{Check, Finding};
-use broker_client::admin::status::ClusterView;
+use broker_admin::doctor::{Check, Finding};
+use broker_admin::status::ClusterView;
 use broker_client::{Client, ClientConfig, ClientError, Security};
 use broker_common::address::Address;
 use broker_common::sort::OrderBy as _;

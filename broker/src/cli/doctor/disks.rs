@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use broker_client::admin::doctor::{Check, Finding};
+use broker_admin::doctor::{Check, Finding};
 use broker_common::sort::OrderBy as _;
 
 /// Even a hard disk is faster than this.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use broker_client::admin::doctor::{Check, Finding};
+use broker_admin::doctor::{Check, Finding};
 
 /// Below 75 %, where a node starts rejecting connections to keep descriptors for files.
 const DESCRIPTORS_PERCENT_MAX: u64 = 60;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_client::admin::doctor::{Check, Finding};
+use broker_admin::doctor::{Check, Finding};
 use broker_config::{BrokerConfig, Sources, validate_sources};
 use broker_security::advice::hostname_mismatches;
 use broker_security::tls::NodeTls;

@@ -1,7 +1,7 @@
 //! `barnabas group delete`: deletes inactive groups.
 
-use broker_client::admin::groups;
-use broker_client::admin::groups::GroupLag;
+use broker_admin::groups;
+use broker_admin::groups::GroupLag;
 use clap::Args;
 
 use super::require_inactive;

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use broker_client::admin::configs;
-use broker_client::admin::configs::ConfigTarget;
-use broker_client::admin::groups;
-use broker_client::admin::groups::{GroupDescription, GroupKind, GroupLag, MemberDescription};
+use broker_admin::configs;
+use broker_admin::configs::ConfigTarget;
+use broker_admin::groups;
+use broker_admin::groups::{GroupDescription, GroupKind, GroupLag, MemberDescription};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;

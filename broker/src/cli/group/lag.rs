@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use broker_client::admin::groups;
-use broker_client::admin::groups::{GroupLag, GroupListing};
+use broker_admin::groups;
+use broker_admin::groups::{GroupLag, GroupListing};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::sort::OrderBy as _;
 use clap::Args;

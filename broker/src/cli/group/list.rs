@@ -1,7 +1,7 @@
 //! `barnabas group list`: lists all groups.
 
-use broker_client::admin::groups;
-use broker_client::admin::groups::GroupListing;
+use broker_admin::groups;
+use broker_admin::groups::GroupListing;
 use clap::Args;
 
 use crate::cli::failure::Failure;

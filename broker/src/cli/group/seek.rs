@@ -1,8 +1,8 @@
 //! `barnabas group seek`: resets the offsets of an inactive group.
 
-use broker_client::admin::groups;
-use broker_client::admin::offsets;
-use broker_client::admin::offsets::{OffsetSpec, Offsets};
+use broker_admin::groups;
+use broker_admin::offsets;
+use broker_admin::offsets::{OffsetSpec, Offsets};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io;
 
-use broker_client::admin::acls;
+use broker_admin::acls;
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::{ArgGroup, Parser};
 use controller::acl::AclBinding;

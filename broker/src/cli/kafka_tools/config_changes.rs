@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use broker_client::admin::configs::AlterConfigOp;
+use broker_admin::configs::AlterConfigOp;
 use broker_common::java_text;
 
 use super::configs::EntityType;

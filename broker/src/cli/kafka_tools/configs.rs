@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
-use broker_client::admin::configs::ConfigTarget;
-use broker_client::admin::{configs, groups, topics};
+use broker_admin::configs::ConfigTarget;
+use broker_admin::{configs, groups, topics};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_common::sort::OrderBy as _;
 use clap::{ArgGroup, Parser};

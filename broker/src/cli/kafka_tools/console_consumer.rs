@@ -4,11 +4,12 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker_client::admin::configs;
-use broker_client::admin::configs::ConfigTarget;
+use broker_admin::configs;
+use broker_admin::configs::ConfigTarget;
+use broker_admin::consumer::Subscription;
+use broker_admin::offsets::Position;
 use broker_client::cluster::Cluster;
-use broker_client::consumer::Subscription;
-use broker_client::list_offsets::{Isolation, Position};
+use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use clap::{Parser, ValueEnum};
 

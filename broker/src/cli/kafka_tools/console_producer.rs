@@ -4,8 +4,8 @@
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
+use broker_admin::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use broker_client::cluster::Cluster;
-use broker_client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Parser;
 use protocol_codec::records::Compression;
 

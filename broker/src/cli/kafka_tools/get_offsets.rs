@@ -1,7 +1,7 @@
 //! Emulates `kafka-get-offsets`.
 
-use broker_client::admin::offsets::{OffsetSpec, find};
-use broker_client::admin::topics;
+use broker_admin::offsets::{OffsetSpec, find};
+use broker_admin::topics;
 use broker_common::pattern::Pattern;
 use clap::Parser;
 use storage::TopicPartition;

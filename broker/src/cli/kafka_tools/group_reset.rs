@@ -1,7 +1,7 @@
 //! Emulates `kafka-consumer-groups --reset-offsets`.
 
-use broker_client::admin::offsets::{OffsetSpec, Offsets, find};
-use broker_client::admin::{groups, topics};
+use broker_admin::offsets::{OffsetSpec, Offsets, find};
+use broker_admin::{groups, topics};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use jiff::civil::DateTime;

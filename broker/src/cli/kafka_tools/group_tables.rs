@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing, MemberDescription};
+use broker_admin::groups::{GroupDescription, GroupLag, GroupListing, MemberDescription};
 use broker_common::sort::CollectBTree as _;
 
 use crate::cli::output::print_stderr;

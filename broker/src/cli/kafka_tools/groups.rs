@@ -1,6 +1,6 @@
 //! Emulates `kafka-consumer-groups`. Like Kafka's tool, it prints failures to stdout and still exits with 0.
 
-use broker_client::admin::groups;
+use broker_admin::groups;
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use clap::{ArgGroup, Parser};
 use protocol_codec::ErrorCode;

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
 
-use broker_client::admin::quotas;
-use broker_client::admin::quotas::{EntityFilter, Quota};
-use broker_client::admin::users;
+use broker_admin::quotas;
+use broker_admin::quotas::{EntityFilter, Quota};
+use broker_admin::users;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::scram::ScramMechanism;
 

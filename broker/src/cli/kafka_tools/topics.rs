@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::admin::topics;
-use broker_client::admin::topics::NewTopic;
+use broker_admin::topics;
+use broker_admin::topics::NewTopic;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::pattern::Pattern;
 use clap::{ArgGroup, Parser};

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use broker_client::admin::json_api;
-use broker_client::admin::tier::{TierRequest, VerifiedSegment};
 use broker_client::cluster::{Cluster, SendTo};
+use broker_client::json_api;
+use broker_client::json_api::tier::{TierRequest, VerifiedSegment};
 use protocol_codec::ErrorCode;
 use serde::Serialize;
 

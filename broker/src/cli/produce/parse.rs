@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use broker_client::admin::records::{JsonBytes, JsonHeader, JsonRecord};
-use broker_client::registry::SchemaRef;
+use broker_admin::records::{JsonBytes, JsonHeader, JsonRecord};
+use broker_schema::SchemaRef;
 use protocol_codec::records::Header;
 use serde::{Deserialize, Deserializer};
 use serde_json::error::Category;

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
+use broker_schema::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
 
 use super::parse::{Field, plain};
 

@@ -3,9 +3,9 @@
 
 use std::future::pending;
 
-use broker_client::admin::topics;
+use broker_admin::producer::{ProduceError, Producer, ProducerConfig};
+use broker_admin::topics;
 use broker_client::cluster::Cluster;
-use broker_client::producer::{ProduceError, Producer, ProducerConfig};
 use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 

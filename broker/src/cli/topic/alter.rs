@@ -1,8 +1,8 @@
 //! `barnabas topic alter`: adds partitions and changes configs.
 
-use broker_client::admin::configs;
-use broker_client::admin::configs::{AlterConfigOp, ConfigTarget};
-use broker_client::admin::{schedule, topics};
+use broker_admin::configs;
+use broker_admin::configs::{AlterConfigOp, ConfigTarget};
+use broker_admin::{schedule, topics};
 use broker_client::cluster::Cluster;
 use clap::Args;
 

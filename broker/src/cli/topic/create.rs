@@ -1,7 +1,7 @@
 //! `barnabas topic create`: creates topics.
 
-use broker_client::admin::topics;
-use broker_client::admin::topics::{CreatedTopic, NewTopic};
+use broker_admin::topics;
+use broker_admin::topics::{CreatedTopic, NewTopic};
 use broker_client::cluster::ClusterError;
 use clap::Args;
 use protocol_codec::ErrorCode;

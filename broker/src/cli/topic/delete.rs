@@ -1,8 +1,8 @@
 //! `barnabas topic delete`: deletes topics.
 
-use broker_client::admin::schedule::{self, BrokerTopic};
-use broker_client::admin::topics;
-use broker_client::admin::topics::TopicDescription;
+use broker_admin::schedule::{self, BrokerTopic};
+use broker_admin::topics;
+use broker_admin::topics::TopicDescription;
 use broker_client::cluster::Cluster;
 use clap::Args;
 use protocol_codec::ErrorCode;

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use broker_client::admin::topics;
-use broker_client::admin::topics::{PartitionDescription, TopicDescription};
+use broker_admin::topics;
+use broker_admin::topics::{PartitionDescription, TopicDescription};
 use clap::Args;
 
 use super::{counted, format_sizes, sum_of_sizes};

@@ -1,6 +1,6 @@
 //! `barnabas topic list`: lists topics with their size and health.
 
-use broker_client::admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
+use broker_admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
 use clap::Args;
 use serde::Serialize;
 

@@ -1,10 +1,9 @@
 //! `barnabas topic trim`: deletes records from the start of partitions (DeleteRecords).
 
-use broker_client::admin::offsets;
-use broker_client::admin::offsets::{OffsetSpec, Offsets};
-use broker_client::admin::topics;
+use broker_admin::offsets::{self, Position};
+use broker_admin::offsets::{OffsetSpec, Offsets};
+use broker_admin::topics;
 use broker_client::cluster::ClusterError;
-use broker_client::list_offsets::Position;
 use clap::Args;
 use protocol_codec::ErrorCode;
 use serde::Serialize;

@@ -193,7 +193,9 @@ fn sources_have_no_camel_case_json_names() {
         }
     }
     let mut offenders = Vec::new();
-    for directory in ["broker/src/cli", "broker/crates/client/src/admin"] {
+    for directory in
+        ["broker/src/cli", "broker/crates/admin/src", "broker/crates/client/src/json_api"]
+    {
         check(&workspace().join(directory), &mut offenders);
     }
     assert!(offenders.is_empty(), "JSON fields must be snake_case: {offenders:#?}");

@@ -1,6 +1,6 @@
 //! Computes the plan for an operator's goal, and its effect on each broker.
 
-use broker_client::admin::balancer::{
+use broker_client::json_api::balancer::{
     BlockedPartition, BrokerEffect, Plan, PlanGoal, PlanRequest, PlannedMove,
 };
 use controller::ApiError;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use broker_client::admin::balancer::{Blocked, MoveStatus, Status};
+use broker_client::json_api::balancer::{Blocked, MoveStatus, Status};
 use controller::image::balancer::{MoveReason, PartitionId};
 use protocol_codec::BrokerId;
 

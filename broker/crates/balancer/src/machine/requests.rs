@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker_client::admin::balancer::{Assignment, BalancerRequest, PartitionName};
+use broker_client::json_api::balancer::{Assignment, BalancerRequest, PartitionName};
 use controller::ApiError;
 use controller::command::{BalancerChange, MoveChange};
 use controller::image::balancer::{BrokerMark, DrainOptions, MoveReason, PartitionId, QueuedMove};

@@ -3,7 +3,7 @@
 //! A move reaches its target in steps. Each step is an ordinary reassignment that adds at most one replica. A blocked
 //! move keeps its place in the queue but occupies no capacity, so it does not delay other moves.
 
-use broker_client::admin::balancer::Blocked;
+use broker_client::json_api::balancer::Blocked;
 use controller::command::MoveChange;
 use controller::image::balancer::MoveReason;
 

@@ -1,6 +1,6 @@
 //! Builds the status: the moves of the last round, with the drains, alerts and upcoming actions as of now.
 
-use broker_client::admin::balancer::{Alert, AlertCode, DrainStatus, Status};
+use broker_client::json_api::balancer::{Alert, AlertCode, DrainStatus, Status};
 use controller::image::balancer::MoveReason;
 use protocol_codec::BrokerId;
 

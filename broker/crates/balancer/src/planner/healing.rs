@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use broker_client::admin::balancer::Blocked;
+use broker_client::json_api::balancer::Blocked;
 use controller::image::balancer::{DrainOptions, MoveReason};
 
 use super::Planner;

@@ -3,7 +3,7 @@
 //! Every step goes from the fullest broker that has a suitable partition to the emptiest, so no broker both gives and
 //! receives without need. It takes the smallest suitable partition, which copies the fewest bytes.
 
-use broker_client::admin::balancer::Blocked;
+use broker_client::json_api::balancer::Blocked;
 use controller::image::balancer::MoveReason;
 
 use super::Planner;

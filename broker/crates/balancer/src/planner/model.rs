@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use broker_client::admin::balancer::Blocked;
+use broker_client::json_api::balancer::Blocked;
 use broker_config::BalancerConfig;
 use controller::MetadataImage;
 use controller::image::balancer::{DrainOptions, PartitionId, QueuedMove};

@@ -1,6 +1,6 @@
 //! Healing acts on new brokers, lost brokers and full disks, and on nothing else.
 
-use broker_client::admin::balancer::{AlertCode, BalancerRequest, Blocked, DrainOptions};
+use broker_client::json_api::balancer::{AlertCode, BalancerRequest, Blocked, DrainOptions};
 
 use super::world::{GIB, World};
 use crate::usage::Space;

@@ -1,6 +1,8 @@
 //! Moves run a few at a time, state why they are blocked, and react to failures and to other tools.
 
-use broker_client::admin::balancer::{Assignment, BalancerRequest, Blocked, MoveReason, PlanGoal};
+use broker_client::json_api::balancer::{
+    Assignment, BalancerRequest, Blocked, MoveReason, PlanGoal,
+};
 use protocol_codec::BrokerId;
 
 use super::world::{GIB, World};

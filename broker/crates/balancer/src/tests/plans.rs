@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use broker_client::admin::balancer::{
+use broker_client::json_api::balancer::{
     BalancerRequest, Blocked, BrokerEffect, DrainOptions, PlanGoal, PlanRequest, PlannedMove,
 };
 use proptest::collection::vec;

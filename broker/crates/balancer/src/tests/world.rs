@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use broker_client::admin::balancer::{
+use broker_client::json_api::balancer::{
     Assignment, BalancerRequest, Blocked, DrainOptions, Plan, PlanGoal, PlanRequest, Status,
 };
 use broker_config::BalancerConfig;

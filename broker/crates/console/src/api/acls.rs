@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use axum::Json;
 use axum::extract::Query;
-use broker_client::admin::acls::{self, AccessCheck, Acl, AuthorizerState, code_of};
+use broker_admin::acls::{self, AccessCheck, Acl, AuthorizerState, code_of};
 use broker_common::principal::Principal;
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};

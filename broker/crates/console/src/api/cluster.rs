@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use broker_client::admin::placement::{self, Reassignment};
-use broker_client::admin::quorum::{self, Quorum};
-use broker_client::admin::replicas::{self, LaggingReplica};
+use broker_admin::placement::{self, Reassignment};
+use broker_admin::quorum::{self, Quorum};
+use broker_admin::replicas::{self, LaggingReplica};
 use broker_security::Operation;
 use broker_server::broker::Broker;
 use protocol_codec::BrokerId;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Path;
-use broker_client::admin::configs;
-use broker_client::admin::configs::{AlterConfigOp, Config, ConfigTarget, units};
+use broker_admin::configs;
+use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, units};
 use broker_client::cluster::Cluster;
 use broker_config::table;
 use broker_config::table::Scope;

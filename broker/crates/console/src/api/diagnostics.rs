@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use axum::Json;
-use broker_client::admin::doctor::{self, Report};
-use broker_client::admin::load::{self, ClusterLoad};
+use broker_admin::doctor::{self, Report};
+use broker_admin::load::{self, ClusterLoad};
 
 use super::ApiError;
 use crate::user::ConsoleUser;

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::Query;
-use broker_client::admin::{groups, topics};
+use broker_admin::{groups, topics};
 use broker_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 

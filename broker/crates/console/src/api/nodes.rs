@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::admin::disks::{self, Disk};
+use broker_admin::disks::{self, Disk};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_common::sort::CollectBTree as _;
 use broker_common::task::TaskSet;

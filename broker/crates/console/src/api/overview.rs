@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use broker_client::admin::placement;
-use broker_client::admin::placement::Reassignment;
-use broker_client::admin::{quorum, replicas};
+use broker_admin::placement;
+use broker_admin::placement::Reassignment;
+use broker_admin::{quorum, replicas};
 use broker_client::cluster::Cluster;
 use broker_common::sort::OrderBy as _;
 use broker_server::broker::Broker;

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use axum::http::StatusCode;
-use broker_client::admin::acls::{AccessCheck, operation_name};
+use broker_admin::acls::{AccessCheck, operation_name};
 use broker_client::cluster::ClusterError;
 use broker_common::principal::Principal;
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};

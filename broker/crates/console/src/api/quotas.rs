@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Query;
-use broker_client::admin::quotas::{self, Entity, Quota};
+use broker_admin::quotas::{self, Entity, Quota};
 use broker_common::sort::OrderBy as _;
 use broker_security::Operation;
 use serde::{Deserialize, Serialize};

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::http::StatusCode;
-use broker_client::admin::balancer::{
+use broker_admin::balancer::{
     self, Alert, Assignment, Blocked, BlockedPartition, BrokerEffect, DrainOptions, DrainStatus,
     MoveStatus, PartitionName, Plan, PlanGoal, PlanRequest, PlannedMove,
 };
-use broker_client::admin::placement;
+use broker_admin::placement;
 use broker_common::sort::CollectBTree as _;
 use broker_security::Operation;
 use serde::{Deserialize, Serialize};

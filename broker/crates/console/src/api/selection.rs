@@ -1,6 +1,6 @@
 //! Resolves the topic and partition numbers of a request, like the CLI's `TOPIC[:N,N]` arguments.
 
-use broker_client::admin::topics;
+use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use protocol_codec::TopicPartition;
 

@@ -1,7 +1,7 @@
 //! `GET /api/tiered-storage`: the data in the bucket, the upload lag and the last errors.
 
 use axum::Json;
-use broker_client::admin::tier::status::{self, TierStatus};
+use broker_admin::tier::status::{self, TierStatus};
 use broker_security::Operation;
 use serde::Serialize;
 

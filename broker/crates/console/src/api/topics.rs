@@ -9,11 +9,9 @@ use std::collections::BTreeMap;
 
 use axum::extract::Path;
 use axum::{Json, Router};
-use broker_client::admin::configs::units;
-use broker_client::admin::topics;
-use broker_client::admin::topics::{
-    CreatedTopic, NewTopic, PartitionDescription, TopicDescription,
-};
+use broker_admin::configs::units;
+use broker_admin::topics;
+use broker_admin::topics::{CreatedTopic, NewTopic, PartitionDescription, TopicDescription};
 use serde::Deserialize;
 
 use super::ApiError;

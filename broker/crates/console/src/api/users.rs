@@ -5,7 +5,7 @@
 use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
-use broker_client::admin::users::{self, DEFAULT_ITERATIONS, User};
+use broker_admin::users::{self, DEFAULT_ITERATIONS, User};
 use broker_common::scram::ScramMechanism;
 use broker_security::Operation;
 use serde::{Deserialize, Serialize};

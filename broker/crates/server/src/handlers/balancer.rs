@@ -1,8 +1,8 @@
 //! Balancer: passes an operator's request to the balancer on the active controller. Kafka has no such API.
 
 use broker_balancer::CallError;
-use broker_client::admin::balancer::BalancerRequest;
-use broker_client::admin::json_api::{JsonResponse as _, parse_request};
+use broker_client::json_api::balancer::BalancerRequest;
+use broker_client::json_api::{JsonResponse as _, parse_request};
 use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use broker_client::admin::json_api::{JsonResponse as _, encode_body, parse_request};
-use broker_client::admin::schedule::{
+use broker_client::json_api::schedule::{
     Backlog, BrokerPending, BrokerTopic, KEY_BYTES_MAX, Key, PENDING_RECORDS_MAX, PartitionStatus,
     PendingRecord, ScheduleRequest,
 };
+use broker_client::json_api::{JsonResponse as _, encode_body, parse_request};
 use broker_schedule::{SchedulePartition, Scheduler};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};

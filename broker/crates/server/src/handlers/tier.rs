@@ -2,8 +2,8 @@
 
 mod status;
 
-use broker_client::admin::json_api::{JsonResponse as _, encode_body, parse_request};
-use broker_client::admin::tier::{RestoreMode, TierRequest};
+use broker_client::json_api::tier::{RestoreMode, TierRequest};
+use broker_client::json_api::{JsonResponse as _, encode_body, parse_request};
 use broker_restore::{Node, RestoreError};
 use broker_security::context::RequestContext;
 use broker_security::standard::Requester;

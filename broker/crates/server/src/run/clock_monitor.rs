@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use broker_client::admin::doctor::clock_request;
+use broker_client::clock::clock_request;
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting, agree};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::path::Path;
 
-use broker_client::admin::log_dirs::{self, DirectoryMove, DirectoryReplica, LogDirectory};
+use broker_admin::log_dirs::{self, DirectoryMove, DirectoryReplica, LogDirectory};
 use broker_common::sort::OrderBy as _;
 use broker_common::units::size;
 use serde::Serialize;
@@ -216,7 +216,7 @@ pub(super) fn progress(
 
 #[cfg(test)]
 mod tests {
-    use broker_client::admin::disks::Disk;
+    use broker_admin::disks::Disk;
 
     use super::*;
 

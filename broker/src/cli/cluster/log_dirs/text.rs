@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use broker_client::admin::disks::Disk;
-use broker_client::admin::log_dirs::{DirectoryMove, LogDirectory};
+use broker_admin::disks::Disk;
+use broker_admin::log_dirs::{DirectoryMove, LogDirectory};
 use broker_common::units::size;
 use serde::Serialize;
 

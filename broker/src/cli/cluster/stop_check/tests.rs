@@ -1,7 +1,7 @@
 //! Tests `--can-stop` against various cluster states.
 
-use broker_client::admin::quorum::{Quorum, QuorumMember};
-use broker_client::admin::status::BrokerView;
+use broker_admin::quorum::{Quorum, QuorumMember};
+use broker_admin::status::BrokerView;
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::Path;
-use broker_client::admin::groups::{self, GroupLag, GroupListing};
+use broker_admin::groups::{self, GroupLag, GroupListing};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 

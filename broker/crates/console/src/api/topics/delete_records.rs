@@ -6,10 +6,9 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::{Path, Query};
-use broker_client::admin::offsets::{self, OffsetSpec, Offsets};
-use broker_client::admin::topics;
+use broker_admin::offsets::{self, OffsetSpec, Offsets, Position};
+use broker_admin::topics;
 use broker_client::cluster::ClusterError;
-use broker_client::list_offsets::Position;
 use broker_common::clock::Clock;
 use broker_common::sort::CollectBTree as _;
 use protocol_codec::{ErrorCode, TopicPartition};

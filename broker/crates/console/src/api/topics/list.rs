@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::{Path, Query};
-use broker_client::admin::load::{self, TopicRate};
-use broker_client::admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
+use broker_admin::load::{self, TopicRate};
+use broker_admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
 use broker_client::cluster::Cluster;
 use broker_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::Path;
-use broker_client::admin::schedule::{self, Pending, TopicStatus};
+use broker_admin::schedule::{self, Pending, TopicStatus};
 
 use crate::error::ApiError;
 use crate::user::ConsoleUser;

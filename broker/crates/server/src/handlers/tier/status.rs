@@ -1,7 +1,6 @@
 //! The requests of the Tier API that only inspect: the status, and the verification of a segment.
 
-use broker_client::admin::tier::VerifiedSegment;
-use broker_client::admin::tier::status::{BrokerStatus, LastError, Usage};
+use broker_client::json_api::tier::{BrokerStatus, LastError, Usage, VerifiedSegment};
 use broker_tier::Tier;
 use controller::ApiError;
 use protocol_codec::{ErrorCode, Offset};

@@ -1,0 +1,59 @@
+//! Fetches a broker's ACLs and authorizer configs.
+
+use std::collections::HashMap;
+
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_common::java_text;
+use broker_config::listed_principals;
+use controller::image::configs::ConfigResourceType;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
+
+use super::{AuthorizerState, any, find};
+
+const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+
+/// Returns the ACLs and the authorizer configs of any one broker.
+///
+/// # Errors
+/// A request fails. The code is `ClusterAuthorizationFailed` if the user lacks the Describe permission on the cluster.
+pub async fn authorizer_state(cluster: &Cluster) -> Result<AuthorizerState, ClusterError> {
+    let acls = match find(cluster, &any()).await {
+        Ok(acls) => acls,
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+            return Ok(AuthorizerState::NoAuthorizer);
+        }
+        Err(error) => return Err(error),
+    };
+    let configs = authorizer_configs(cluster).await?;
+    // An unset config is absent from the response. A set one may have a hidden value.
+    let value = |key: &str| configs.as_ref()?.get(key).map_or(Some(""), Option::as_deref);
+    let is_true = |text: &str| java_text::trim(text).eq_ignore_ascii_case("true");
+    Ok(AuthorizerState::Acls {
+        acls,
+        super_users: value(KEYS[0]).map(|users| listed_principals(users).flatten().collect()),
+        everyone_if_no_acl_found: value(KEYS[1]).map(is_true),
+    })
+}
+
+/// Fetches the authorizer configs. A broker only describes itself and its ID is unknown here, so the request names all
+/// brokers. Returns `None` if the user may not describe configs.
+async fn authorizer_configs(
+    cluster: &Cluster,
+) -> Result<Option<HashMap<String, Option<String>>>, ClusterError> {
+    let resource = |id: i32| DescribeConfigsResource {
+        resource_type: ConfigResourceType::Broker.code(),
+        resource_name: id.to_string().into(),
+        configuration_keys: Some(KEYS.iter().map(|key| (*key).into()).collect()),
+    };
+    let resources = cluster.brokers().into_iter().map(resource).collect();
+    let request = describe_configs::Request { resources, ..Default::default() };
+    let response = cluster.send(SendTo::Any, &request).await?;
+    if response.results.iter().all(|entry| entry.error_code != 0) {
+        return Ok(None);
+    }
+    let text = |config: describe_configs::DescribeConfigsResourceResult| {
+        (config.name.to_string(), config.value.map(|value| value.to_string()))
+    };
+    Ok(Some(response.results.into_iter().flat_map(|entry| entry.configs).map(text).collect()))
+}

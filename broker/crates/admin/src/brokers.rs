@@ -1,0 +1,32 @@
+//! Lists the registered brokers with DescribeCluster.
+
+use broker_client::ClientError;
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
+use protocol_codec::wire::EncodeError;
+
+/// Describes the cluster, including the fenced brokers that a Metadata response omits. Makes a single attempt.
+///
+/// # Errors
+/// The request fails, or the broker cannot report fenced brokers.
+pub async fn describe(cluster: &Cluster) -> Result<Response, ClusterError> {
+    let request = Request { include_fenced_brokers: true, ..Default::default() };
+    let response = cluster.send(SendTo::Any, &request).await?;
+    check(response.error_code, response.error_message.as_deref())?;
+    Ok(response)
+}
+
+/// Returns the fenced brokers. The list is empty for Kafka before 4.0, which does not report them.
+///
+/// # Errors
+/// The request fails after retries.
+pub async fn fenced(cluster: &Cluster) -> Result<Vec<DescribeClusterBroker>, ClusterError> {
+    match cluster.retry(|| describe(cluster)).await {
+        Ok(response) => Ok(response.brokers.into_iter().filter(|entry| entry.is_fenced).collect()),
+        Err(
+            ClusterError::Unsupported { .. }
+            | ClusterError::Call(ClientError::Encode(EncodeError::NotInVersion { .. })),
+        ) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,399 @@
+//! Scans one partition for the topic browser. Reads only committed records and truncates large ones.
+
+use std::io;
+use std::sync::LazyLock;
+
+use broker_client::cluster::{Broker, Cluster, ClusterError, check};
+use broker_client::list_offsets::Isolation;
+use broker_schema::MAGIC;
+use bytes::Bytes;
+use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
+use protocol_codec::records::BatchHeader;
+use protocol_codec::records::compression::DecompressError;
+use protocol_codec::wire::Records;
+use protocol_codec::{ErrorCode, TopicPartition};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
+
+use super::{PageQuery, Record, RecordField};
+use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
+use crate::grouping::by_leader;
+use crate::offsets::no_leader_error;
+use crate::records::FieldView;
+
+/// The size of one fetch. A larger batch is returned alone and in full.
+const FETCH_BYTES: i32 = 256 << 10;
+
+/// The limit on the decompressed size of one fetch. The data is untrusted, and any console user can request it.
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+
+/// The number of fetch responses that are decompressed at a time. Each needs memory for one record and the codec's window.
+const DECOMPRESSIONS_MAX: usize = 2;
+
+/// A record's headers are kept until there are this many or they take this many bytes.
+const HEADERS_MAX: usize = 100;
+const HEADER_BYTES_MAX: usize = 8 << 10;
+
+/// The bytes that are kept of one header key or value.
+const HEADER_PART_BYTES: usize = 1024;
+
+/// The limits for reading one partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ScanLimits {
+    /// Fetched and decompressed bytes.
+    pub(super) read_bytes: usize,
+    /// The memory of the returned records.
+    pub(super) kept_bytes: usize,
+}
+
+/// A half-open range of offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct OffsetRange {
+    pub(super) from: i64,
+    pub(super) to: i64,
+}
+
+/// The result of scanning one partition.
+#[derive(Debug)]
+pub(super) struct PartitionScan {
+    pub(super) partition: i32,
+    /// The range that was fully scanned.
+    pub(super) span: OffsetRange,
+    pub(super) records: Vec<Record>,
+    pub(super) scanned: usize,
+    /// Fetched and decompressed bytes.
+    pub(super) bytes: usize,
+    /// The memory of `records`.
+    pub(super) kept_bytes: usize,
+    /// There are currently no more records in this direction.
+    pub(super) is_last: bool,
+}
+
+/// When a scan stops. The next scan resumes there.
+#[derive(Clone, Copy, Debug)]
+enum StopCondition {
+    /// At the requested number of records, or at a limit.
+    Enough,
+    /// As soon as it is clear that the whole span exceeds a limit.
+    TooLarge,
+}
+
+/// Scans from the start of the range until there are enough records.
+pub(super) async fn scan_forward(
+    broker: &Broker,
+    partition: &TopicPartition,
+    span: OffsetRange,
+    query: &PageQuery,
+    limits: ScanLimits,
+) -> Result<PartitionScan, ClusterError> {
+    scan_range(broker, partition, span, query, limits, StopCondition::Enough).await
+}
+
+/// Scans as much of the end of the range as the limits allow.
+pub(super) async fn scan_backward(
+    broker: &Broker,
+    partition: &TopicPartition,
+    span: OffsetRange,
+    query: &PageQuery,
+    limits: ScanLimits,
+) -> Result<PartitionScan, ClusterError> {
+    let mut span = span;
+    loop {
+        let scan =
+            scan_range(broker, partition, span, query, limits, StopCondition::TooLarge).await?;
+        let length = span.to - span.from;
+        // Records after the start of an open transaction are not visible yet.
+        if scan.span.to >= span.to || scan.is_last || length <= 1 {
+            return Ok(PartitionScan { span, is_last: false, ..scan });
+        }
+        span.from = span.to - estimate_offsets(&scan, limits.read_bytes).clamp(1, length / 2);
+    }
+}
+
+/// Estimates how many offsets fit into `bytes`, based on the records scanned so far.
+fn estimate_offsets(scan: &PartitionScan, bytes: usize) -> i64 {
+    let offsets = usize::try_from(scan.span.to - scan.span.from).unwrap_or_default();
+    i64::try_from(offsets.saturating_mul(bytes) / scan.bytes.max(1)).unwrap_or(i64::MAX)
+}
+
+async fn scan_range(
+    broker: &Broker,
+    partition: &TopicPartition,
+    span: OffsetRange,
+    query: &PageQuery,
+    limits: ScanLimits,
+    end: StopCondition,
+) -> Result<PartitionScan, ClusterError> {
+    let number = partition.partition;
+    let mut scan = PartitionScan {
+        partition: number,
+        span: OffsetRange { from: span.from, to: span.from },
+        records: Vec::new(),
+        scanned: 0,
+        bytes: 0,
+        kept_bytes: 0,
+        is_last: false,
+    };
+    let records_max = query.records;
+    let is_full = move |scan: &PartitionScan| {
+        scan.kept_bytes >= limits.kept_bytes
+            || matches!(end, StopCondition::Enough) && scan.records.len() >= records_max
+    };
+    let has_budget = |scan: &PartitionScan| match end {
+        StopCondition::Enough => scan.bytes < limits.read_bytes,
+        StopCondition::TooLarge => {
+            scan.bytes == 0 || estimate_offsets(scan, limits.read_bytes) >= span.to - span.from
+        }
+    };
+    while scan.span.to < span.to && !is_full(&scan) && has_budget(&scan) {
+        let data = fetch(broker, partition, scan.span.to).await?;
+        scan.bytes += data.records.as_ref().map_or(0, Records::len);
+        let before = scan.span.to;
+        let query = query.clone();
+        let work = move || read(data, span.to, &query, is_full, &mut scan).map(|()| scan);
+        scan = decompress(work).await?;
+        if scan.span.to == before {
+            scan.is_last = true;
+            break;
+        }
+    }
+    Ok(scan)
+}
+
+/// Runs `work` on one of a few dedicated threads, which exit when they are idle.
+///
+/// The allocator keeps freed memory for the thread that allocated it. On the shared blocking pool, the retained memory would
+/// grow with the number of threads.
+async fn decompress(
+    work: impl FnOnce() -> Result<PartitionScan, ClusterError> + Send + 'static,
+) -> Result<PartitionScan, ClusterError> {
+    static PERMITS: Semaphore = Semaphore::const_new(DECOMPRESSIONS_MAX);
+    static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+        Builder::new_current_thread()
+            .max_blocking_threads(DECOMPRESSIONS_MAX)
+            .thread_name("console")
+            .build()
+    });
+    let failed = |error: String| ClusterError::Refused {
+        code: ErrorCode::UnknownServerError,
+        message: Some(format!("failed to read records: {error}")),
+    };
+    let threads = THREADS.as_ref().map_err(|error| failed(error.to_string()))?;
+    // The permit keeps the work of cancelled requests from piling up in the pool's queue.
+    let permit = PERMITS.acquire().await;
+    let task = threads.spawn_blocking(move || {
+        let _permit = permit;
+        work()
+    });
+    task.await.map_err(|error| failed(error.to_string()))?
+}
+
+/// Reads one record without truncating its key or value. Returns `None` if it was compacted or is not committed.
+///
+/// # Errors
+/// The partition has no leader, or the fetch fails.
+pub async fn read_record(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Result<Option<Record>, ClusterError> {
+    let query = PageQuery { records: 1, field_bytes: usize::MAX, ..PageQuery::default() };
+    let span = OffsetRange { from: offset, to: offset.saturating_add(1) };
+    let attempt = || async {
+        let leaders = by_leader(cluster, std::slice::from_ref(partition)).await?;
+        let leader = leaders.into_keys().next().ok_or_else(|| no_leader_error(partition))?;
+        let broker = cluster.broker(leader).await?;
+        let limits = ScanLimits { read_bytes: 1, kept_bytes: 1 };
+        Ok(scan_range(&broker, partition, span, &query, limits, StopCondition::Enough)
+            .await?
+            .records
+            .pop())
+    };
+    cluster.retry(attempt).await
+}
+
+/// Fetches from `offset`. The result has no records only at the last stable offset: an empty response below it means
+/// that the broker is downloading them from tiered storage.
+async fn fetch(
+    broker: &Broker,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Result<PartitionData, ClusterError> {
+    const RETRIES_MAX: usize = 20;
+    const RETRY_WAIT_MS: i32 = 500;
+    for attempt in 0..=RETRIES_MAX {
+        let max_wait_ms = if attempt == 0 { 0 } else { RETRY_WAIT_MS };
+        let data = fetch_once(broker, partition, offset, max_wait_ms).await?;
+        if offset >= data.last_stable_offset || data.records.as_ref().map_or(0, Records::len) > 0 {
+            return Ok(data);
+        }
+    }
+    Err(ClusterError::Refused {
+        code: ErrorCode::KafkaStorageError,
+        message: Some(format!(
+            "the broker has not returned the records of {partition} at offset {offset}. If they are in tiered \
+             storage, run `barnabas doctor` to check the object store"
+        )),
+    })
+}
+
+async fn fetch_once(
+    broker: &Broker,
+    partition: &TopicPartition,
+    offset: i64,
+    max_wait_ms: i32,
+) -> Result<PartitionData, ClusterError> {
+    /// The last version that identifies topics by name, which older brokers also support.
+    const BY_NAME: i16 = 12;
+    const READ_COMMITTED: i8 = 1;
+    let fetch_partition = FetchPartition {
+        partition: partition.partition,
+        fetch_offset: offset,
+        partition_max_bytes: FETCH_BYTES,
+        ..Default::default()
+    };
+    let topic = FetchTopic {
+        topic: (&*partition.topic).into(),
+        partitions: vec![fetch_partition],
+        ..Default::default()
+    };
+    let request = fetch::Request {
+        replica_id: -1,
+        max_wait_ms,
+        min_bytes: 1,
+        max_bytes: FETCH_BYTES,
+        isolation_level: READ_COMMITTED,
+        topics: vec![topic],
+        ..Default::default()
+    };
+    let response = broker.call_up_to(BY_NAME, &request).await?;
+    check(response.error_code, None)?;
+    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let data = data.unwrap_or_default();
+    check(data.error_code, None)?;
+    Ok(data)
+}
+
+/// Collects the matching records of a fetch response and advances the scan past them.
+fn read(
+    data: PartitionData,
+    end: i64,
+    query: &PageQuery,
+    is_full: impl Fn(&PartitionScan) -> bool,
+    scan: &mut PartitionScan,
+) -> Result<(), ClusterError> {
+    let (partition, from) = (scan.partition, scan.span.to);
+    let unreadable = |error: UnreadableRecords| ClusterError::Refused {
+        code: ErrorCode::InvalidRecord,
+        message: Some(format!("partition {partition}, starting at offset {from}: {error}")),
+    };
+    let fetched =
+        Fetched::read(data, (from, Some(end)), Isolation::ReadCommitted).map_err(unreadable)?;
+    let mut records = fetched.records_within(DECOMPRESSED_BYTES_MAX);
+    while !is_full(scan) {
+        match records.next_record() {
+            Ok(Some(record)) => {
+                scan.scanned += 1;
+                scan.span.to = record.offset + 1;
+                if passes_filter(&record, query) {
+                    let record = to_display_record(&record, query);
+                    scan.kept_bytes += memory(&record);
+                    scan.records.push(record);
+                }
+                continue;
+            }
+            Ok(None) => scan.span.to = fetched.next_offset.min(end),
+            // The next fetch starts at this batch and has the whole limit for it.
+            Err(UnreadableRecords::Decompress(DecompressError::TooLarge { .. }))
+                if scan.span.to > from => {}
+            Err(error @ UnreadableRecords::Decompress(DecompressError::TooLarge { .. })) => {
+                let batch = records.batch().ok_or_else(|| unreadable(error))?;
+                scan.span.to = batch.next_offset().min(end);
+                scan.records.push(placeholder(partition, from, batch));
+            }
+            Err(error) => return Err(unreadable(error)),
+        }
+        break;
+    }
+    scan.bytes += records.decompressed_bytes();
+    Ok(())
+}
+
+/// Returns a record that stands for the part of a batch, from `offset` on, that is too large to decompress.
+fn placeholder(partition: i32, offset: i64, batch: &BatchHeader) -> Record {
+    let (last, limit) = (batch.last_offset(), DECOMPRESSED_BYTES_MAX >> 20);
+    let note = format!(
+        "Offsets {offset} to {last} are not shown because their batch decompresses to more than {limit} MiB. Use barnabas consume to read them."
+    );
+    let timestamp = batch.max_timestamp;
+    Record {
+        partition,
+        offset,
+        timestamp,
+        key: None,
+        value: None,
+        headers: Vec::new(),
+        note: Some(note),
+    }
+}
+
+/// Returns the approximate memory of a record in bytes.
+fn memory(record: &Record) -> usize {
+    let headers = record
+        .headers
+        .iter()
+        .map(|header| size_of_val(header) + header.0.len() + length(header.1.as_ref()));
+    size_of::<Record>()
+        + length(record.key.as_ref())
+        + length(record.value.as_ref())
+        + headers.sum::<usize>()
+}
+
+fn length(part: Option<&RecordField>) -> usize {
+    part.map_or(0, |part| part.prefix.len())
+}
+
+fn passes_filter(record: &ConsumerRecord<'_>, query: &PageQuery) -> bool {
+    if query.filter.is_empty() {
+        return true;
+    }
+    let decode = |field: Option<&[u8]>| query.decoder.as_ref()?.to_json(field?);
+    let (key, value) = (decode(record.key), decode(record.value));
+    let key = key.as_deref().map_or(FieldView::Raw(record.key), FieldView::Json);
+    let value = value.as_deref().map_or(FieldView::Raw(record.value), FieldView::Json);
+    query.filter.matches(record, (key, value))
+}
+
+fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
+    let prefix = |part: &[u8], bytes: usize| RecordField {
+        prefix: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
+        size: part.len(),
+    };
+    let part = |part: &[u8]| {
+        let has_schema = part.first() == Some(&MAGIC) && part.len() <= query.schema_bytes;
+        prefix(part, if has_schema { part.len() } else { query.field_bytes })
+    };
+    let (mut headers, mut header_bytes) = (Vec::new(), 0);
+    for header in record.headers.take(HEADERS_MAX) {
+        if header_bytes >= HEADER_BYTES_MAX || header.key.len() > HEADER_PART_BYTES {
+            break;
+        }
+        let value = header.value.map(|value| prefix(value, HEADER_PART_BYTES));
+        header_bytes += header.key.len() + length(value.as_ref());
+        headers.push((String::from_utf8_lossy(header.key).into_owned(), value));
+    }
+    let (shown, all) = (headers.len(), record.headers.len());
+    Record {
+        partition: record.partition,
+        offset: record.offset,
+        timestamp: record.timestamp_ms,
+        key: record.key.map(part),
+        value: record.value.map(part),
+        headers,
+        note: (shown < all).then(|| {
+            format!(
+                "Only {shown} of {all} headers are shown. Use barnabas consume to read all of them."
+            )
+        }),
+    }
+}

@@ -1,0 +1,136 @@
+//! Checks for configs that must be equal on all brokers. Otherwise the broker that a client happens to use determines
+//! its permissions and the durability of its data.
+//!
+//! Dedicated controllers are not compared, because clients cannot reach them through a broker.
+
+use std::collections::BTreeMap;
+
+use broker_client::cluster::{self, Cluster, ClusterError};
+use controller::image::configs::ConfigResourceType;
+use protocol_codec::StrBytes;
+use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
+
+use super::finding::{Check, Finding, Level, Report, abbreviate};
+
+const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
+const DURABILITY: &str = "the durability of a partition changes with its leader";
+const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
+
+/// The compared keys, each with the severity and the effect of a difference.
+const KEYS: [(&str, Level, &str); 13] = [
+    ("authorizer.class.name", Level::Problem, ACCESS),
+    ("super.users", Level::Problem, ACCESS),
+    ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
+    ("min.insync.replicas", Level::Problem, DURABILITY),
+    ("unclean.leader.election.enable", Level::Problem, DURABILITY),
+    ("default.replication.factor", Level::Problem, NEW_TOPICS),
+    ("offsets.topic.replication.factor", Level::Advice, NEW_TOPICS),
+    ("transaction.state.log.replication.factor", Level::Advice, NEW_TOPICS),
+    ("transaction.state.log.min.isr", Level::Advice, NEW_TOPICS),
+    ("share.coordinator.state.topic.replication.factor", Level::Advice, NEW_TOPICS),
+    ("share.coordinator.state.topic.min.isr", Level::Advice, NEW_TOPICS),
+    ("num.partitions", Level::Advice, NEW_TOPICS),
+    ("auto.create.topics.enable", Level::Advice, NEW_TOPICS),
+];
+
+/// The values of one broker by key. Unset and sensitive configs are absent.
+type BrokerConfigs = BTreeMap<String, String>;
+
+pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
+    let brokers = cluster.brokers();
+    let mut report = Report::default();
+    if brokers.len() < 2 {
+        return Ok(report);
+    }
+    let requests = brokers.into_iter().map(|id| (id, request(id))).collect();
+    let mut by_broker = BTreeMap::new();
+    for (id, response) in cluster.send_to_each(requests).await {
+        match response.and_then(read) {
+            Ok(configs) => {
+                by_broker.insert(id, configs);
+            }
+            Err(error) => {
+                report.skip(
+                    Check::Config,
+                    format!("cannot read the configs of broker {id}: {error}"),
+                );
+            }
+        }
+    }
+    report.findings = evaluate(&by_broker);
+    Ok(report)
+}
+
+fn request(broker: i32) -> describe_configs::Request {
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResourceType::Broker.code(),
+        resource_name: broker.to_string().into(),
+        configuration_keys: Some(KEYS.iter().map(|(key, ..)| StrBytes::from(*key)).collect()),
+    };
+    describe_configs::Request { resources: vec![resource], ..Default::default() }
+}
+
+fn read(response: describe_configs::Response) -> Result<BrokerConfigs, ClusterError> {
+    let mut configs = BrokerConfigs::new();
+    for result in response.results {
+        cluster::check(result.error_code, result.error_message.as_deref())?;
+        for entry in result.configs {
+            let value = entry.value.filter(|value| !value.is_empty());
+            configs.extend(value.map(|value| (entry.name.to_string(), value.to_string())));
+        }
+    }
+    Ok(configs)
+}
+
+fn evaluate(by_broker: &BTreeMap<i32, BrokerConfigs>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (key, level, effect) in KEYS {
+        let mut by_value: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (id, configs) in by_broker {
+            let value = configs.get(key).map_or("unset".to_owned(), |value| normalized(value));
+            by_value.entry(value).or_default().push(id.to_string());
+        }
+        if by_value.len() < 2 {
+            continue;
+        }
+        let values = by_value.iter().map(|(value, ids)| format!("{value} on {}", abbreviate(ids)));
+        let message = format!(
+            "{key} differs between brokers ({}), so {effect}; set the same value on all nodes",
+            values.collect::<Vec<_>>().join("; ")
+        );
+        findings.push(Finding { level, check: Check::Config, message });
+    }
+    findings
+}
+
+/// Sorts the items of a list such as `super.users`, whose order has no effect.
+fn normalized(value: &str) -> String {
+    let mut items: Vec<&str> = value.split(';').map(str::trim).collect();
+    items.sort_unstable();
+    items.join(";")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_the_brokers_of_each_value() {
+        let broker = |authorizer: Option<&str>, users: &str| {
+            let authorizer = authorizer.map(|name| ("authorizer.class.name", name));
+            let entries = authorizer.into_iter().chain([("super.users", users)]);
+            entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        };
+        let findings = evaluate(&BTreeMap::from([
+            (1, broker(Some("Standard"), "User:a;User:b")),
+            (2, broker(None, "User:b; User:a")),
+            (3, broker(Some("Standard"), "User:a;User:b")),
+        ]));
+        let [Finding { level: Level::Problem, message, .. }] = &findings[..] else {
+            panic!("{findings:?}")
+        };
+        let expected =
+            "authorizer.class.name differs between brokers (Standard on 1, 3; unset on 2)";
+        assert!(message.starts_with(expected), "{message}");
+    }
+}

@@ -1,0 +1,41 @@
+//! The admin client behind the CLI and the web console, with one module per resource type.
+//!
+//! Each function is one operation on a [`Cluster`](broker_client::cluster::Cluster), which may be any Kafka-compatible
+//! cluster. The JSON form of the results is a stable interface: fields may be added, but not changed or removed.
+//!
+//! [`producer`] and [`consumer`] write and read records for the same tools. The server does not depend on this crate.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+pub mod acls;
+pub mod balancer;
+pub mod brokers;
+pub mod browse;
+pub mod client_metrics;
+pub mod configs;
+pub mod consumer;
+pub mod dead_letters;
+pub mod disks;
+pub mod doctor;
+pub mod features;
+pub mod filter;
+mod grouping;
+pub mod groups;
+pub mod load;
+pub mod log_dirs;
+pub mod offsets;
+pub mod placement;
+pub mod producer;
+pub mod quorum;
+pub mod quotas;
+pub mod records;
+pub mod replicas;
+pub mod schedule;
+pub mod status;
+pub mod tier;
+pub mod tokens;
+pub mod topics;
+pub mod transactions;
+pub mod users;
+
+/// The server-side timeout of admin requests. Kafka's clients use the same default.
+const TIMEOUT_MS: i32 = 30_000;

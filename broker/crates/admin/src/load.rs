@@ -1,0 +1,233 @@
+//! The throughput, latency, disk usage and consumer lag of a cluster, summed from the history of each broker.
+//!
+//! Only Barnabas brokers with an HTTP listener keep a history. The results omit all other brokers and those that do
+//! not respond, and they contain only the topics and groups that the user may describe.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::load_history::{SAMPLE_INTERVAL_MS, SAMPLES_MAX};
+use broker_common::sort::OrderBy as _;
+use protocol_codec::messages::describe_load::{LoadSample, Request, Response};
+use protocol_codec::messages::metadata;
+use serde::Serialize;
+
+/// A broker that takes longer to respond is omitted.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The number of topics, and of groups, that each broker contributes to the rankings.
+const RANKED_PER_BROKER: i32 = 1_000;
+
+/// The traffic of a topic per second, during the last sample interval.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct TopicRate {
+    pub records_in: f64,
+    pub bytes_in: f64,
+    /// Excludes replication.
+    pub bytes_out: f64,
+}
+
+/// The load of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct ClusterLoad {
+    /// `None` if the user lacks Describe permission on the cluster.
+    pub history: Option<History>,
+    pub busiest_topics: Vec<BusyTopic>,
+    pub lagging_groups: Vec<LaggingGroup>,
+    /// The brokers that the figures omit because they did not respond.
+    pub unreachable_brokers: Vec<i32>,
+    /// The brokers that the figures omit because they keep no history.
+    pub brokers_without_history: Vec<i32>,
+}
+
+/// Up to an hour of samples, as columns of equal length. A value is `None` if no broker reported it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct History {
+    /// The end of each interval, in ms since the Unix epoch.
+    pub time_ms: Vec<i64>,
+    /// This field and the next two are rates per second.
+    pub records_in: Vec<Option<f64>>,
+    pub bytes_in: Vec<Option<f64>>,
+    pub bytes_out: Vec<Option<f64>>,
+    /// The median latency of Produce requests on the slowest broker.
+    pub produce_p50_ms: Vec<Option<f64>>,
+    /// The 99th percentile of that latency on the slowest broker.
+    pub produce_p99_ms: Vec<Option<f64>>,
+    /// The used fraction of the fullest log directory's file system.
+    pub disk_fullest: Vec<Option<f64>>,
+    /// The used fraction of all these file systems together.
+    pub disk_average: Vec<Option<f64>>,
+    /// The lag of all groups in records. It is `None` if a part of it is unknown or hidden by ACLs.
+    pub lag: Vec<Option<i64>>,
+}
+
+/// A topic with its traffic.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct BusyTopic {
+    pub topic: String,
+    #[serde(flatten)]
+    pub rate: TopicRate,
+}
+
+/// A group with its lag in records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct LaggingGroup {
+    pub group: String,
+    pub lag: i64,
+    /// The end offset of a partition is unknown, so the actual lag may be higher.
+    #[serde(rename = "partial")]
+    pub is_partial: bool,
+}
+
+/// Returns the traffic by topic name, from the brokers in `metadata`. Idle topics are absent.
+pub async fn topic_rates(
+    cluster: &Cluster,
+    metadata: &metadata::Response,
+) -> BTreeMap<String, TopicRate> {
+    let request = Request { include_samples: false, max_topics: i32::MAX, max_groups: 0 };
+    sum_topics(&collect(cluster, metadata, request).await.0)
+}
+
+/// Returns the load of the brokers in `metadata`, with at most `ranked` topics and as many groups.
+pub async fn describe(cluster: &Cluster, metadata: &metadata::Response, ranked: u8) -> ClusterLoad {
+    // The lag of a share group is spread over several brokers, like the traffic of a topic.
+    let per_broker = RANKED_PER_BROKER;
+    let request = Request { include_samples: true, max_topics: per_broker, max_groups: per_broker };
+    let (responses, mut load) = collect(cluster, metadata, request).await;
+
+    let topics = sum_topics(&responses).into_iter();
+    load.busiest_topics = topics.map(|(topic, rate)| BusyTopic { topic, rate }).collect();
+    let bytes = |entry: &BusyTopic| entry.rate.bytes_in + entry.rate.bytes_out;
+    load.busiest_topics.order_by(|a, b| bytes(b).total_cmp(&bytes(a)));
+    load.busiest_topics.truncate(ranked.into());
+
+    load.lagging_groups = sum_groups(&responses);
+    load.lagging_groups.order_by_key(|entry| Reverse(entry.lag));
+    load.lagging_groups.truncate(ranked.into());
+
+    let samples: Option<Vec<_>> = responses.iter().map(|entry| entry.samples.as_deref()).collect();
+    load.history = samples.as_deref().map(sum_samples);
+    load
+}
+
+/// Returns the responses of the brokers that keep a history, and an empty load that names the other brokers.
+async fn collect(
+    cluster: &Cluster,
+    metadata: &metadata::Response,
+    request: Request,
+) -> (Vec<Response>, ClusterLoad) {
+    let requests =
+        metadata.brokers.iter().map(|broker| (broker.node_id, request.clone())).collect();
+    let (mut responses, mut load) = (Vec::new(), ClusterLoad::default());
+    for (id, result) in cluster.monitoring().send_to_each_within(requests, TIMEOUT).await {
+        match result {
+            Ok(response) if response.is_sampling => responses.push(response),
+            Ok(_) | Err(ClusterError::Unsupported { .. }) => {
+                load.brokers_without_history.push(id);
+            }
+            Err(_) => load.unreachable_brokers.push(id),
+        }
+    }
+    (responses, load)
+}
+
+fn sum_topics(responses: &[Response]) -> BTreeMap<String, TopicRate> {
+    let mut rates: BTreeMap<String, TopicRate> = BTreeMap::new();
+    for topic in responses.iter().flat_map(|response| &response.topics) {
+        let rate = rates.entry(topic.name.to_string()).or_default();
+        rate.records_in += topic.records_in;
+        rate.bytes_in += topic.bytes_in;
+        rate.bytes_out += topic.bytes_out;
+    }
+    rates
+}
+
+fn sum_groups(responses: &[Response]) -> Vec<LaggingGroup> {
+    let mut groups: BTreeMap<&str, (i64, bool)> = BTreeMap::new();
+    for group in responses.iter().flat_map(|response| &response.groups) {
+        let (lag, is_partial) = groups.entry(&group.group_id).or_default();
+        *lag = lag.saturating_add(group.lag);
+        *is_partial |= group.is_partial;
+    }
+    let entry = |(group, (lag, is_partial)): (&str, (i64, bool))| LaggingGroup {
+        group: group.to_owned(),
+        lag,
+        is_partial,
+    };
+    groups.into_iter().map(entry).collect()
+}
+
+/// Combines the samples of all brokers by time.
+fn sum_samples(brokers: &[&[LoadSample]]) -> History {
+    let mut by_time: BTreeMap<i64, Vec<&LoadSample>> = BTreeMap::new();
+    for sample in brokers.iter().copied().flatten() {
+        by_time.entry(sample.time_ms).or_default().push(sample);
+    }
+    // Some brokers may be about to take the newest sample, which would look like a drop in throughput.
+    let mut counts = by_time.values().rev().map(Vec::len);
+    if counts.next().zip(counts.next()).is_some_and(|(newest, previous)| newest < previous) {
+        by_time.pop_last();
+    }
+    let mut history = History::default();
+    let (Some(first), Some(last)) = (by_time.keys().next(), by_time.keys().next_back()) else {
+        return history;
+    };
+    let newest_first =
+        std::iter::successors(Some(*last), |time| time.checked_sub(SAMPLE_INTERVAL_MS));
+    let times: Vec<i64> = newest_first.take_while(|time| time >= first).take(SAMPLES_MAX).collect();
+    for time_ms in times.into_iter().rev() {
+        history.push(time_ms, by_time.get(&time_ms).map(Vec::as_slice).unwrap_or_default());
+    }
+    history
+}
+
+impl History {
+    /// Appends the combination of the brokers' samples for one interval. Negative values are unknown.
+    fn push(&mut self, time_ms: i64, samples: &[&LoadSample]) {
+        let combine = |value: fn(&LoadSample) -> f64, operation: fn(f64, f64) -> f64| {
+            let known = samples.iter().map(|sample| value(sample)).filter(|value| *value >= 0.0);
+            known.reduce(operation)
+        };
+        // More digits would only enlarge the JSON.
+        let round = |value: f64| (value * 1000.0).round() / 1000.0;
+        let sum = |value: fn(&LoadSample) -> f64| combine(value, |a, b| a + b).map(round);
+        let max = |value: fn(&LoadSample) -> f64| combine(value, f64::max).map(round);
+        self.time_ms.push(time_ms);
+        self.records_in.push(sum(|sample| sample.records_in));
+        self.bytes_in.push(sum(|sample| sample.bytes_in));
+        self.bytes_out.push(sum(|sample| sample.bytes_out));
+        self.produce_p50_ms.push(max(|sample| sample.produce_p50_us as f64 / 1e3));
+        self.produce_p99_ms.push(max(|sample| sample.produce_p99_us as f64 / 1e3));
+        self.disk_fullest.push(max(|sample| sample.disk_fullest));
+        let used = sum(|sample| sample.disk_used_bytes as f64);
+        let total = sum(|sample| sample.disk_total_bytes as f64).filter(|total| *total > 0.0);
+        self.disk_average.push(used.zip(total).map(|(used, total)| round(used / total)));
+        let lags = samples.iter().map(|sample| (sample.lag >= 0).then_some(sample.lag));
+        self.lag.push(lags.reduce(|a, b| Some(a?.saturating_add(b?))).flatten());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sums_brokers_marks_gaps_and_waits_for_the_newest_sample() {
+        let sample = |slot: i64, records_in, produce_p99_us, lag| LoadSample {
+            time_ms: slot * SAMPLE_INTERVAL_MS,
+            records_in,
+            produce_p99_us,
+            lag,
+            ..Default::default()
+        };
+        let first = [sample(1, 1.0, 2000, 5), sample(3, 2.0, -1, 6), sample(4, 3.0, -1, 7)];
+        let second = [sample(1, 10.0, 500, 50), sample(3, 20.0, -1, -1)];
+        let history = sum_samples(&[&first, &second]);
+        assert_eq!(history.time_ms, [5_000, 10_000, 15_000]);
+        assert_eq!(history.records_in, [Some(11.0), None, Some(22.0)]);
+        assert_eq!(history.produce_p99_ms, [Some(2.0), None, None]);
+        assert_eq!(history.lag, [Some(55), None, None]);
+    }
+}

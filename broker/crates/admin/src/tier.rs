@@ -1,0 +1,31 @@
+//! Operates tiered storage through the Tier API, which carries its requests and responses as JSON.
+//!
+//! Only Barnabas serves this API. The functions fail with [`ClusterError::Unsupported`] on Apache Kafka.
+
+pub mod status;
+
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::json_api::call;
+use broker_client::json_api::tier::TierRequest;
+
+pub use broker_client::json_api::tier::{RestoreMode, RestoreReport, TopicReport};
+pub use controller::image::tier::{REMOTE_STORAGE_ENABLE, is_true};
+
+/// Restores a new cluster from its bucket, whose URL must be `url`. A dry run changes nothing.
+///
+/// # Errors
+/// The restore is rejected or fails. After a failure, the same call continues it.
+pub async fn restore(
+    cluster: &Cluster,
+    url: &str,
+    dry_run: bool,
+    mode: RestoreMode,
+) -> Result<RestoreReport, ClusterError> {
+    let url = url.to_owned();
+    let request = match mode {
+        RestoreMode::ReadOnly => TierRequest::RestoreReadOnly { url, dry_run },
+        RestoreMode::CheckOwner => TierRequest::CheckOwner { url },
+        _ => TierRequest::Restore { url, dry_run, force: mode == RestoreMode::Force },
+    };
+    call(cluster, SendTo::Any, &request).await
+}

@@ -1,0 +1,212 @@
+//! The requests and responses of the Tier API, which carries them as JSON.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use protocol_codec::Uuid;
+use protocol_codec::messages::tier;
+use serde::{Deserialize, Serialize};
+
+use super::JsonRequest;
+
+/// The body of a Tier request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TierRequest {
+    /// Returns the broker's [`BrokerStatus`], or null without tiered storage. Needs Describe on the cluster.
+    Status,
+    /// Tests the broker's access to the bucket, and returns the cause of a failure or null. Needs Describe on the
+    /// cluster.
+    Probe,
+    /// Uploads a backup for a broker that cannot reach the bucket, and returns null. Needs ClusterAction.
+    StoreBackup(RelayedBackup),
+    /// Verifies the first remote segment that ends after `offset`, and returns a [`VerifiedSegment`], or null if there
+    /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
+    Verify { topic: String, partition: i32, offset: i64 },
+    /// Restores the cluster from the bucket at `url`, and returns a [`RestoreReport`]. Needs Alter on the cluster.
+    Restore {
+        url: String,
+        dry_run: bool,
+        #[serde(default)]
+        force: bool,
+    },
+    /// Like `Restore`, with [`RestoreMode::ReadOnly`]. It is a request of its own, because an older broker would ignore
+    /// a field and take over the bucket.
+    RestoreReadOnly { url: String, dry_run: bool },
+    /// Like a dry run of `Restore`, with [`RestoreMode::CheckOwner`].
+    CheckOwner { url: String },
+    /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
+    /// to each other, so it needs ClusterAction.
+    RestoreOffsets(Vec<GroupOffsets>),
+    /// Returns whether the leader of a schedule partition has restored its pending records. It needs ClusterAction.
+    IsScheduleRestored { topic: String, partition: i32 },
+}
+
+impl JsonRequest for TierRequest {
+    type Message = tier::Request;
+
+    fn message(body: Bytes) -> Self::Message {
+        tier::Request { body }
+    }
+}
+
+/// The effect of a restore on the bucket and its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreMode {
+    /// Takes over the bucket, unless its owner is running.
+    TakeOver,
+    /// Fails if the owner is running, and is otherwise a dry run.
+    CheckOwner,
+    /// Takes over the bucket at once, and fences a running owner.
+    Force,
+    /// The restored cluster never changes the bucket.
+    ReadOnly,
+}
+
+/// A backup of offsets that one broker uploads for another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayedBackup {
+    /// The key of the object. The receiver replaces its sequence and its time.
+    pub key: String,
+    /// The object in Base64.
+    pub contents: String,
+    /// An empty backup is uploaded only to replace an earlier one.
+    pub is_empty: bool,
+}
+
+/// The result of verifying one remote segment, or a manifest that could not be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VerifiedSegment {
+    /// The offset for the next request.
+    pub end_offset: i64,
+    /// The size of the segment's record batches.
+    pub bytes: u64,
+    /// A message that names the missing or corrupt object.
+    pub problem: Option<String>,
+}
+
+/// Committed offsets of one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupOffsets {
+    pub group: String,
+    /// The offsets are the start offsets of a share group, or -1 where it has not fetched yet.
+    #[serde(default)]
+    pub is_share: bool,
+    pub topics: Vec<TopicOffsets>,
+}
+
+/// Committed offsets of one group for one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicOffsets {
+    pub topic: String,
+    /// [`Uuid::ZERO`] if the commits had no topic ID.
+    pub topic_id: Uuid,
+    /// The partition index, the offset and the metadata of each commit.
+    pub partitions: Vec<(i32, i64, String)>,
+}
+
+/// The result of a restore, or the expected result of a dry run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreReport {
+    /// The key of the metadata backup.
+    pub backup: String,
+    /// The time of the metadata backup, in milliseconds since the Unix epoch.
+    pub backup_time_ms: i64,
+    /// The time of the newest backup of committed offsets, if there is one.
+    pub offsets_time_ms: Option<i64>,
+    /// Whether an earlier attempt had already started this restore.
+    pub is_resumed: bool,
+    pub topics: Vec<TopicReport>,
+    pub acls: usize,
+    pub users: usize,
+    /// The number of users, client IDs and IP addresses with quotas.
+    pub quotas: usize,
+    /// The number of groups with restored offsets.
+    pub groups: usize,
+    /// The groups with a committed offset that was changed to the end of the restored log.
+    pub clamped_groups: Vec<String>,
+    /// The offsets that are known to have existed, but are not in the bucket.
+    pub lost: Vec<LostOffsets>,
+    /// Findings about this restore that may need action.
+    pub warnings: Vec<String>,
+    /// The limits that apply to every restore.
+    pub notes: Vec<String>,
+}
+
+/// A restored topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicReport {
+    pub name: String,
+    /// A topic that is neither tiered nor a schedule topic is restored without records.
+    pub is_tiered: bool,
+    #[serde(default)]
+    pub is_schedule: bool,
+    pub partitions: usize,
+    pub replication_factor: usize,
+    pub previous_replication_factor: usize,
+}
+
+/// The offsets of a partition from `start_offset` up to, but not including, `end_offset`. Later ones may be lost too.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostOffsets {
+    pub topic: String,
+    pub partition: i32,
+    pub start_offset: i64,
+    pub end_offset: i64,
+}
+
+/// The amount of tiered data of some partitions, as their leaders report it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Usage {
+    pub partitions: u64,
+    /// The size of the record batches in the bucket.
+    pub remote_bytes: u64,
+    /// The size of the sealed segments that are not yet uploaded. Active segments do not count.
+    pub lag_bytes: u64,
+    /// The number of those segments.
+    pub lag_segments: u64,
+    /// The partitions whose last upload or compaction failed.
+    pub failing_partitions: u64,
+}
+
+/// The most recent failure of an upload, a read or another task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastError {
+    /// Milliseconds since the Unix epoch.
+    pub time_ms: i64,
+    pub message: String,
+}
+
+/// The response of a broker that has `barnabas.tier.url`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerStatus {
+    pub id: i32,
+    pub url: String,
+    /// The reason why the broker does not write to the bucket, or `None` if this cluster owns it.
+    pub suspended: Option<String>,
+    /// Whether the cluster was restored with `--read-only`, so that the suspension is intended.
+    #[serde(default)]
+    pub is_read_only: bool,
+    /// The age and the cause if a backup is overdue and the broker cannot upload it.
+    pub overdue_backup: Option<String>,
+    /// The totals of the partitions that the broker leads.
+    #[serde(flatten)]
+    pub usage: Usage,
+    /// The same by topic name.
+    pub topics: BTreeMap<String, Usage>,
+    /// The reads of remote records that have failed since the broker started.
+    pub failed_reads: u64,
+    /// It remains after the task has recovered.
+    pub last_error: Option<LastError>,
+}
+
+impl Usage {
+    /// Adds `other` to these totals.
+    pub fn add(&mut self, other: &Self) {
+        self.partitions += other.partitions;
+        self.remote_bytes += other.remote_bytes;
+        self.lag_bytes += other.lag_bytes;
+        self.lag_segments += other.lag_segments;
+        self.failing_partitions += other.failing_partitions;
+    }
+}
