@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Runs a producer and a consumer with default configs for tests/src/load/clients.rs. One JVM serves many measurements,
+ * Runs a producer and a consumer with default configs for tests/bench/src/clients.rs. One JVM serves many measurements,
  * so that its code stays compiled. It prints one line for each of these commands, and exits after any error.
  *
  * <pre>

@@ -49,7 +49,7 @@ const SMALL: &[&str] = &["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialG
 
 /// The heap and compilers of `kafka-server-start.sh`. Idle compiler threads do not exit, so that a benchmark can read
 /// their CPU time.
-pub(crate) const PRODUCTION: &[&str] =
+pub const PRODUCTION: &[&str] =
     &["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:-UseDynamicNumberOfCompilerThreads"];
 
 impl Kafka {

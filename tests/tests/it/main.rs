@@ -7,8 +7,6 @@
 
 mod against;
 mod api;
-#[cfg(target_os = "linux")]
-mod benchmark;
 mod clients;
 mod clock_errors;
 mod cluster;

@@ -18,7 +18,7 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 28] = [
+const CRATES: [&str; 29] = [
     "protocol-codec",
     "storage/crates/fs",
     "storage/crates/types",
@@ -49,6 +49,7 @@ const CRATES: [&str; 28] = [
     "broker/crates/console",
     "broker",
     "tests",
+    "tests/bench",
 ];
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.

@@ -173,7 +173,7 @@ fn parse_paths<'a>(rest: &mut &[Token<'a>]) -> Vec<(Vec<&'a str>, &'a str)> {
 }
 
 fn product_crates() -> impl Iterator<Item = &'static str> {
-    CRATES.into_iter().filter(|directory| *directory != "tests")
+    CRATES.into_iter().filter(|directory| !directory.starts_with("tests"))
 }
 
 #[test]

@@ -1,0 +1,308 @@
+//! Runs the groups with default clients. Consecutive groups share the JVMs of Kafka and of the clients.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use bench::clients::{Clients, JavaClients, LibrdkafkaClients, Produced, VALUE_BYTES};
+use tests::disk::{DiskLimits, FsyncDelay, SlowDisk};
+use tests::load::measure::disk_writes;
+use tests::load::topic;
+use tests::tool::output_of;
+
+use super::Variant::{self, Flush, NoFsync, OneNode, Slow, SlowFlush, Untuned};
+use super::{
+    COMPILER_SHARE, CPU_PER_RECORD, DISK_BYTES, DISK_WRITES, Library, Load, Setup, Suite,
+    UNTHROTTLED, WRITTEN_BACK,
+};
+use crate::deployment::{Deployment, compiler_cpu_seconds};
+use crate::results::Contestant;
+use crate::run::{COMPILER_SHARE_MAX, Run};
+use crate::scenarios::{MB_PER_SECOND, P99, Samples};
+
+const FSYNC_DELAY: Duration = Duration::from_millis(2);
+
+/// The throughput and the IOPS are the baseline of an Amazon EBS gp3 volume.
+const CLOUD_LIMITS: DiskLimits =
+    DiskLimits { bytes_per_second: 125_000_000, iops: 3000, flush_latency: FSYNC_DELAY };
+const CLOUD_MEBIBYTES: u64 = 12 << 10;
+
+/// One partition causes the most requests, and many partitions cause the most batches.
+const WARM_UP_LOADS: [Load; 2] = [UNTHROTTLED[0], UNTHROTTLED[2]];
+
+/// The processes and the disk that outlive a group. The disk is declared last, so that it is dropped after its users.
+#[derive(Default)]
+pub(crate) struct Session {
+    java: Option<JavaClients>,
+    librdkafka: LibrdkafkaClients,
+    setup: Option<Setup>,
+    kafka: Option<Rc<Deployment>>,
+    topics: usize,
+    fsync_delay: FsyncDelay,
+    cloud_disk: Option<SlowDisk>,
+}
+
+/// A configuration of a broker, and the clients that use it.
+struct Entrant {
+    contestant: Contestant,
+    variant: Variant,
+    nodes: Rc<Deployment>,
+    library: Library,
+}
+
+/// The result of running the clients once.
+struct Pass {
+    produced: Produced,
+    /// The time from the last acknowledgement until the consumer had read all records.
+    lag_seconds: f64,
+    /// The brokers' CPU time per record, including their JIT compilers.
+    cpu_micros: f64,
+    compiler_share: f64,
+    /// The average number of cores that the JIT compilers of the clients used.
+    client_compiler_cores: f64,
+}
+
+impl Session {
+    pub(crate) fn measure(&mut self, run: &mut Run<'_>, library: Library, suite: &Suite) {
+        let loads: Vec<&Load> = suite.loads.iter().filter(|load| run.selects(load.key)).collect();
+        assert!(!loads.is_empty(), "no scenario key matches the filter");
+        if self.setup.replace(suite.setup) != Some(suite.setup) {
+            self.kafka = None;
+            self.cloud_disk = (suite.setup == Setup::Cloud).then(|| SlowDisk::new(CLOUD_MEBIBYTES));
+        }
+        run.table.notes.push(describe_disk(&self.directory()));
+        let entrants = self.start_all(run, library, suite);
+        let mut time_for_repeats = self.warm_up_limit(run) / 2;
+        for load in loads {
+            let (rounds, duration) = (run.options.rounds, run.options.client_duration);
+            // The default of three rounds of 10 s becomes one of 65 s.
+            let long = (1, duration * rounds as u32 * 65 / 30);
+            let (rounds, duration) = if load.is_long { long } else { (rounds, duration) };
+            for round in 0..rounds {
+                // Each entrant goes first in turn.
+                for entrant in entrants.iter().cycle().skip(round).take(entrants.len()) {
+                    let key = format!("{} ({})", load.key, entrant.variant.name());
+                    let (mut samples, mut share) = self.sample(entrant, load, duration);
+                    while share > COMPILER_SHARE_MAX && time_for_repeats >= duration {
+                        run.progress(&format!(
+                            "{key} kafka: repeated, {share:.2} {COMPILER_SHARE}"
+                        ));
+                        time_for_repeats -= duration;
+                        (samples, share) = self.sample(entrant, load, duration);
+                    }
+                    run.add(entrant.contestant, &key, &load.row_name(entrant.variant), &samples);
+                }
+            }
+        }
+    }
+
+    fn start_all(&mut self, run: &mut Run<'_>, library: Library, suite: &Suite) -> Vec<Entrant> {
+        let mut entrants = Vec::new();
+        // Kafka comes first, because its startup and warm-up could starve the other nodes of CPU.
+        for contestant in run.options.contestants().into_iter().rev() {
+            let is_kafka = contestant == Contestant::Kafka;
+            let variants = if is_kafka { suite.kafka } else { suite.barnabas };
+            for &variant in variants {
+                let nodes = if is_kafka {
+                    self.warm_kafka(run, library)
+                } else {
+                    self.start(run, contestant, variant)
+                };
+                let entrant = Entrant { contestant, variant, nodes, library };
+                self.warm_up_clients(run, &entrant);
+                entrants.push(entrant);
+            }
+        }
+        entrants
+    }
+
+    fn start(&self, run: &Run<'_>, contestant: Contestant, variant: Variant) -> Rc<Deployment> {
+        let binary = run.binary(contestant);
+        if self.setup == Some(Setup::Cluster) && variant != OneNode {
+            return Rc::new(Deployment::three_nodes(binary.as_deref()));
+        }
+        let log_dir = self
+            .cloud_disk
+            .as_ref()
+            .map(|disk| disk.path().join(contestant.key()).display().to_string());
+        let mut properties: Vec<(&str, &str)> =
+            log_dir.iter().map(|path| ("log.dirs", path.as_str())).collect();
+        if matches!(variant, NoFsync | OneNode) {
+            properties.push(("barnabas.durability", "kafka"));
+        }
+        let runner = self.fsync_delay.runner();
+        let runner = runner.each_ref().map(String::as_str);
+        // One Kafka serves all variants.
+        let runner = if variant == Slow || binary.is_none() { &runner[..] } else { &[] };
+        Rc::new(Deployment::one_node_run_by(runner, binary.as_deref(), &properties))
+    }
+
+    fn warm_up_limit(&self, run: &Run<'_>) -> Duration {
+        run.options.warm_up * if self.setup == Some(Setup::Cluster) { 2 } else { 1 }
+    }
+
+    fn warm_kafka(&mut self, run: &mut Run<'_>, library: Library) -> Rc<Deployment> {
+        if let Some(kafka) = &self.kafka {
+            return Rc::clone(kafka);
+        }
+        let (contestant, variant) = (Contestant::Kafka, Untuned);
+        let entrant =
+            Entrant { contestant, variant, nodes: self.start(run, contestant, variant), library };
+        let (limit, duration) = (self.warm_up_limit(run), run.options.client_duration / 2);
+        run.warm_up(&WARM_UP_LOADS.map(|load| load.key), limit, |index| {
+            let pass = self.warm_up_pass(&entrant, &WARM_UP_LOADS[index], duration);
+            (pass.cpu_micros, pass.compiler_share)
+        });
+        Rc::clone(self.kafka.insert(entrant.nodes))
+    }
+
+    /// Runs short passes until the clients' JIT compilers are quiet. The first also creates the broker's internal
+    /// state.
+    fn warm_up_clients(&mut self, run: &mut Run<'_>, entrant: &Entrant) {
+        let (started, duration) = (Instant::now(), run.options.client_duration / 5);
+        loop {
+            let cores = self.warm_up_pass(entrant, &UNTHROTTLED[1], duration).client_compiler_cores;
+            run.progress(&format!(
+                "clients of {}: warm-up, {cores:.2} cores for JIT",
+                entrant.contestant.key()
+            ));
+            if cores <= COMPILER_SHARE_MAX {
+                return;
+            }
+            if started.elapsed() >= run.options.warm_up / 2 {
+                run.table
+                    .notes
+                    .push("The warm-up of the clients reached its time limit.".to_owned());
+                return;
+            }
+        }
+    }
+
+    fn warm_up_pass(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> Pass {
+        self.with_topic(entrant, load, |session| session.pass(entrant, load, duration))
+    }
+
+    /// Takes one measurement. Also returns the share of the JIT compilers in the brokers' CPU time.
+    fn sample(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> (Samples, f64) {
+        let (directory, is_slow) = (self.directory(), matches!(entrant.variant, Slow | SlowFlush));
+        let (pass, writeback_seconds, writes) = self.with_topic(entrant, load, |session| {
+            // The second file system holds the image of the cloud disk.
+            write_back(&[directory.as_path(), std::env::temp_dir().as_path()]);
+            session.limit_disk(CLOUD_LIMITS, FSYNC_DELAY * u32::from(is_slow));
+            let before = disk_writes(&directory);
+            let pass = session.pass(entrant, load, duration);
+            // A broker without fsync leaves most of its writes in the page cache.
+            let writeback_seconds = write_back(&[directory.as_path()]);
+            let writes = before.zip(disk_writes(&directory));
+            assert!(
+                !is_slow || session.fsync_delay.calls() > 0,
+                "no fsync was delayed: use a dynamically linked broker"
+            );
+            session.limit_disk(DiskLimits::default(), Duration::ZERO);
+            (pass, writeback_seconds, writes)
+        });
+        entrant.nodes.wait_until_quiet(duration / 2);
+        let Produced { records, seconds, p99_ms } = pass.produced;
+        let megabytes = records as f64 * VALUE_BYTES as f64 / 1e6;
+        let mut samples = vec![
+            (MB_PER_SECOND, megabytes / seconds),
+            match load.records_per_second {
+                Some(_) => (P99, p99_ms),
+                None => (WRITTEN_BACK, megabytes / (seconds + writeback_seconds)),
+            },
+            (CPU_PER_RECORD, pass.cpu_micros * (1.0 - pass.compiler_share)),
+            ("final consumer lag s", pass.lag_seconds),
+        ];
+        if let Some((before, after)) = writes {
+            let stored = megabytes * entrant.nodes.addresses.len() as f64;
+            let requests = (after.requests - before.requests) as f64;
+            samples.push((DISK_BYTES, (after.bytes - before.bytes) as f64 / 1e6 / stored));
+            samples
+                .extend([(DISK_WRITES, requests / seconds), ("disk writes/MB", requests / stored)]);
+        }
+        if entrant.contestant == Contestant::Kafka {
+            samples.push((COMPILER_SHARE, pass.compiler_share));
+        }
+        if matches!(entrant.library, Library::Java) {
+            samples.push(("client JIT cores", pass.client_compiler_cores));
+        }
+        (samples, pass.compiler_share)
+    }
+
+    /// Runs `work` while the clients are connected to a new topic.
+    fn with_topic<T>(
+        &mut self,
+        entrant: &Entrant,
+        load: &Load,
+        work: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.topics += 1;
+        let (name, nodes) = (format!("load{}", self.topics), &entrant.nodes);
+        if matches!(entrant.variant, Flush | SlowFlush) {
+            topic::create_with(
+                nodes.address(),
+                &name,
+                load.partitions as i32,
+                &[("flush.messages", "1")],
+            );
+        } else {
+            nodes.create_empty(&name, load.partitions);
+        }
+        self.clients(entrant.library).connect(nodes.address(), &name, load.partitions);
+        let result = work(self);
+        self.clients(entrant.library).disconnect();
+        nodes.delete(&name);
+        result
+    }
+
+    fn pass(&mut self, entrant: &Entrant, load: &Load, duration: Duration) -> Pass {
+        let (clients, nodes) = (self.clients(entrant.library), &entrant.nodes);
+        let before = compiler_cpu_seconds(clients.pid());
+        let ((produced, usage), compiler_share) = nodes
+            .with_compiler_share(|| nodes.timed(|| clients.run(duration, load.records_per_second)));
+        Pass {
+            produced,
+            lag_seconds: usage.wall - produced.seconds,
+            cpu_micros: usage.cpu * 1e6 / produced.records as f64,
+            compiler_share,
+            client_compiler_cores: (compiler_cpu_seconds(clients.pid()) - before) / usage.wall,
+        }
+    }
+
+    fn clients(&mut self, library: Library) -> &mut dyn Clients {
+        match library {
+            Library::Java => self.java.get_or_insert_with(JavaClients::start),
+            Library::Librdkafka => &mut self.librdkafka,
+        }
+    }
+
+    fn limit_disk(&mut self, cloud_limits: DiskLimits, fsync_delay: Duration) {
+        self.fsync_delay.set(fsync_delay);
+        if let Some(disk) = &mut self.cloud_disk {
+            disk.limit(cloud_limits);
+        }
+    }
+
+    /// Returns a directory on the brokers' disk.
+    fn directory(&self) -> PathBuf {
+        self.cloud_disk.as_ref().map_or_else(std::env::temp_dir, |disk| disk.path())
+    }
+}
+
+/// Writes the dirty pages of these file systems to their disks, and returns the seconds that this took.
+fn write_back(directories: &[&Path]) -> f64 {
+    let started = Instant::now();
+    let _ = output_of(Command::new("sync").arg("-f").args(directories), "").ok();
+    started.elapsed().as_secs_f64()
+}
+
+/// Returns a note with the kernel parameter that determines how often a broker without fsync writes a partition.
+fn describe_disk(directory: &Path) -> String {
+    if disk_writes(directory).is_none() {
+        return "The disk is not measured, because `TMPDIR` has no block device.".to_owned();
+    }
+    let age = std::fs::read_to_string("/proc/sys/vm/dirty_expire_centisecs")
+        .expect("the system is Linux");
+    format!("`vm.dirty_expire_centisecs` was {}.", age.trim())
+}
