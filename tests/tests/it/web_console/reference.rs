@@ -10,7 +10,6 @@ use tests::ports::free_port;
 use tests::secured::{AUTHORIZER, Secured};
 
 use super::{http_request, status};
-use crate::tidy::sources;
 
 const PAGE: &str = "docs/reference/http-api.md";
 
@@ -155,8 +154,7 @@ fn documents_exactly_the_served_routes() {
     let (node, address) = with_console(Node::new());
     let broker = node.start();
     let mut served = BTreeSet::new();
-    for (file, text) in sources() {
-        let Some(file) = file.strip_prefix("broker/crates/console/src/") else { continue };
+    for (file, text) in console_sources() {
         let prefix = if file.starts_with("api") { "/api" } else { "" };
         for call in text.split("\nmod tests {").next().unwrap().split(".route(").skip(1) {
             let literal = call.trim_start().strip_prefix('"').expect("the path is a literal");
@@ -230,4 +228,19 @@ fn post_routes_reject_unknown_fields() {
     }
     assert!(accepted.is_empty(), "these requests were accepted: {accepted:#?}");
     broker.stop();
+}
+
+/// Returns the path below `src` and the content of each Rust file of the console.
+fn console_sources() -> Vec<(String, String)> {
+    let root = workspace().join("broker/crates/console/src");
+    let (mut pending, mut sources) = (vec![root.clone()], Vec::new());
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let file = path.strip_prefix(&root).unwrap().display().to_string();
+            sources.push((file, std::fs::read_to_string(path).unwrap()));
+        }
+    }
+    sources
 }

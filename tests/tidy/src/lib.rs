@@ -1,4 +1,8 @@
 //! Checks the repository conventions from CONTRIBUTING.md that can be automated.
+//!
+//! The checks read the sources as text and have no dependencies, so `./test tidy` compiles nothing else.
+
+#![cfg(test)]
 
 mod dependencies;
 mod documentation;
@@ -12,13 +16,11 @@ mod project_files;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use tests::environment::workspace;
-
 /// The maximum length of a source file. Split longer files by operation.
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 29] = [
+const CRATES: [&str; 30] = [
     "protocol-codec",
     "storage/crates/fs",
     "storage/crates/types",
@@ -50,6 +52,7 @@ const CRATES: [&str; 29] = [
     "broker",
     "tests",
     "tests/bench",
+    "tests/tidy",
 ];
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
@@ -82,6 +85,11 @@ const UNFINISHED: [&str; 4] = [
     concat!("TO", "DO"),
 ];
 
+/// Returns the root of the repository.
+fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
+}
+
 fn rust_files(below: &Path, found: &mut Vec<PathBuf>) {
     let Ok(entries) = std::fs::read_dir(below) else { return };
     for entry in entries.flatten() {
@@ -100,7 +108,7 @@ fn read(path: &str) -> String {
 }
 
 /// Returns the relative path and the content of every Rust file in the workspace.
-pub(crate) fn sources() -> &'static [(String, String)] {
+fn sources() -> &'static [(String, String)] {
     static SOURCES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
         let mut found = Vec::new();
         for directory in CRATES.iter().filter(|directory| !directory.contains('/')) {

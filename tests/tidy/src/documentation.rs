@@ -6,10 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
-use tests::environment::workspace;
-use tests::tool::output_of;
-
-use super::{CRATES, assert_no_offenders, read};
+use super::{CRATES, assert_no_offenders, read, workspace};
 
 /// The README must have fewer words than this, as `wc -w` counts them.
 const README_WORDS_LIMIT: usize = 1000;
@@ -189,6 +186,7 @@ fn readme_is_short() {
 #[test]
 #[ignore = "needs Python and mdBook; run ./test full"]
 fn site_builds_without_broken_links() {
-    let mut check = Command::new(workspace().join("tests/check-site"));
-    print!("{}", output_of(&mut check, "").ok());
+    let output = Command::new(workspace().join("tests/check-site")).output().unwrap();
+    print!("{}", String::from_utf8_lossy(&output.stdout));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

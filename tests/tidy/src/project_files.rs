@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use tests::environment::workspace;
-
-use super::{assert_no_offenders, read};
+use super::{assert_no_offenders, read, workspace};
 
 /// In a guide, each of these texts precedes the name of a file or directory that the reader creates.
 const CREATED_AFTER: [&str; 8] = [

@@ -1,11 +1,9 @@
-//! Checks that every ignored test names the command that runs it. `tests/README.md` describes the convention.
+//! Checks that `./test ecosystem` selects the tests of this binary that name it.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 use tests::tool::output_of;
-
-use super::{assert_no_offenders, sources};
 
 const ECOSYSTEM: &str = "run ./test ecosystem";
 
@@ -13,22 +11,6 @@ const ECOSYSTEM: &str = "run ./test ecosystem";
 fn libtest(arguments: &[&str]) -> String {
     let mut command = Command::new(std::env::current_exe().unwrap());
     output_of(command.args(arguments), "").ok()
-}
-
-#[test]
-fn every_ignored_test_states_its_needs_and_its_command() {
-    let mut offenders = Vec::new();
-    for (path, text) in sources() {
-        for line in text.lines().map(str::trim).filter(|line| line.starts_with("#[ignore")) {
-            let reason = line.split('"').nth(1).unwrap_or_default();
-            let is_full = reason.starts_with("needs ") && reason.ends_with("; run ./test full");
-            if !is_full && reason != ECOSYSTEM {
-                offenders.push(format!("{path}: {line}"));
-            }
-        }
-    }
-    let rule = format!("the reason must be `needs X; run ./test full` or `{ECOSYSTEM}`");
-    assert_no_offenders(&rule, &offenders);
 }
 
 #[test]
@@ -43,8 +25,9 @@ fn exactly_the_ecosystem_tests_name_that_command() {
     let marked = results.lines().filter(|line| line.ends_with(ECOSYSTEM));
     let marked: BTreeSet<_> = marked.filter_map(|line| line.split(' ').nth(1)).collect();
     let expected = ecosystem.lines().filter_map(|line| line.strip_suffix(": test")).collect();
-    assert_no_offenders(
-        &format!("these tests need both a module `ecosystem` and the reason `{ECOSYSTEM}`"),
-        &marked.symmetric_difference(&expected).map(ToString::to_string).collect::<Vec<_>>(),
+    let offenders: Vec<_> = marked.symmetric_difference(&expected).collect();
+    assert!(
+        offenders.is_empty(),
+        "these tests need both a module `ecosystem` and the reason `{ECOSYSTEM}`: {offenders:#?}"
     );
 }

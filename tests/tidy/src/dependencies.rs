@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use tests::environment::workspace;
-
 use super::lexer::{Token, product_code, starts_with, tokenize};
-use super::{CRATES, assert_no_offenders, read, sources};
+use super::{CRATES, assert_no_offenders, read, sources, workspace};
 
 /// The fuzz targets, which are a package outside the workspace.
 const FUZZ: &str = "tests/fuzz";
