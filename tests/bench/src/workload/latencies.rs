@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use tests::load::measure::quantile;
+use ::tests::load::measure::quantile;
 
 /// The latency of an event that has not happened.
 const PENDING: u32 = u32::MAX;

@@ -1,6 +1,5 @@
 //! Resolves positions such as earliest, latest or a timestamp to offsets.
 
-use crate::offsets::Position;
 use std::collections::{BTreeMap, HashMap};
 
 use broker_client::cluster::{Cluster, ClusterError};
@@ -9,6 +8,8 @@ use broker_client::topic::Topic;
 use broker_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
+
+use crate::offsets::Position;
 
 /// Resolves each partition's position to an offset, which is at most the end offset.
 ///
