@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::lexer::{Token, product_code, starts_with, tokenize};
-use super::{CRATES, assert_no_offenders, read, sources, workspace};
+use super::{assert_no_offenders, crates, read, sources};
 
 /// The fuzz targets, which are a package outside the workspace.
 const FUZZ: &str = "tests/fuzz";
@@ -18,14 +18,8 @@ fn entries<'a>(manifest: &'a str, table: &str) -> Vec<(&'a str, &'a str)> {
     lines.map(|line| (line.split(['.', ' ', '=']).next().unwrap(), line)).collect()
 }
 
-fn manifest(directory: &str) -> String {
+pub(super) fn manifest(directory: &str) -> String {
     read(&format!("{directory}/Cargo.toml"))
-}
-
-/// Returns the dependencies that name one of the crates in `directories`. Dev-dependencies are exempt.
-fn dependencies_on<'a>(manifest: &'a str, directories: &[&str]) -> Vec<&'a str> {
-    let names = entries(manifest, "dependencies").into_iter().map(|(name, _)| name);
-    names.filter(|name| directories.iter().any(|d| d.replace("/crates/", "-") == *name)).collect()
 }
 
 /// Returns the first segment of every path and import.
@@ -56,7 +50,7 @@ fn unused(manifest: &str, files: &[String]) -> Vec<String> {
 /// Returns the content of a package's files, including those that it names in `#[path]` attributes.
 fn package_files(directory: &str) -> Vec<String> {
     let owner = |path: &str| {
-        let packages = CRATES.into_iter().chain([FUZZ]);
+        let packages = crates::directories().chain([FUZZ]);
         packages.filter(|package| Path::new(path).starts_with(package)).max_by_key(|p| p.len())
     };
     let mut files = Vec::new();
@@ -74,23 +68,9 @@ fn package_files(directory: &str) -> Vec<String> {
 }
 
 #[test]
-fn crate_dependencies_follow_the_layering() {
-    for entry in std::fs::read_dir(workspace().join("broker/crates")).unwrap() {
-        let directory = format!("broker/crates/{}", entry.unwrap().file_name().display());
-        assert!(CRATES.contains(&directory.as_str()), "add {directory} to CRATES");
-    }
-    for (index, directory) in CRATES.iter().enumerate() {
-        let manifest = manifest(directory);
-        let later = dependencies_on(&manifest, &CRATES[index..]);
-        let order = CRATES.join(" <- ");
-        assert!(later.is_empty(), "{directory} must not depend on {later:?}: the order is {order}");
-    }
-}
-
-#[test]
 fn every_dependency_is_used() {
     let (mut offenders, mut manifests) = (Vec::new(), String::new());
-    for directory in CRATES.into_iter().chain([FUZZ]) {
+    for directory in crates::directories().chain([FUZZ]) {
         let manifest = manifest(directory);
         let unused = unused(&manifest, &package_files(directory));
         offenders.extend(unused.iter().map(|entry| format!("{directory}: {entry}")));
@@ -125,11 +105,10 @@ fn no_dependency_needs_protoc() {
 }
 
 #[test]
-fn unused_and_upward_dependencies_are_found() {
+fn unused_dependencies_are_found() {
     let manifest = "[dependencies]\nbroker-server.workspace = true\nb = \"1\"\nc = \"1\"\n\n\
                     [dev-dependencies]\nd = \"1\"\ne = \"1\"\n";
     let source = "use broker_server::b::X; // e::X\n#[cfg(test)]\nfn f() { c::f(d::X) }";
     let expected = ["[dependencies] b", "[dependencies] c", "[dev-dependencies] e"];
     assert_eq!(unused(manifest, &[source.to_owned()]), expected);
-    assert_eq!(dependencies_on(manifest, &["broker/crates/server", "d"]), ["broker-server"]);
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
-use super::{CRATES, assert_no_offenders, read, workspace};
+use super::{assert_no_offenders, crates, read, workspace};
 
 /// The README must have fewer words than this, as `wc -w` counts them.
 const README_WORDS_LIMIT: usize = 1000;
@@ -18,7 +18,7 @@ const DIRECTORIES: [&str; 4] = [".ci", ".github", "docs", "packaging"];
 const GENERATED: [&str; 5] = ["target", "node_modules", "corpus", "__pycache__", ".venv"];
 
 fn is_source_directory(name: &str) -> bool {
-    CRATES.contains(&name) || DIRECTORIES.contains(&name)
+    crates::directories().chain(DIRECTORIES).any(|directory| directory == name)
 }
 
 fn collect_text_files(directory: &Path, found: &mut Vec<(PathBuf, String)>) {

@@ -4,6 +4,7 @@
 
 #![cfg(test)]
 
+mod crates;
 mod dependencies;
 mod documentation;
 mod ignored;
@@ -18,42 +19,6 @@ use std::sync::LazyLock;
 
 /// The maximum length of a source file. Split longer files by operation.
 const FILE_LINES_MAX: usize = 600;
-
-/// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 30] = [
-    "protocol-codec",
-    "storage/crates/fs",
-    "storage/crates/types",
-    "storage",
-    "controller/crates/protobuf-build",
-    "broker/crates/common",
-    "controller",
-    "broker/crates/config",
-    "broker/crates/security",
-    "broker/crates/quota",
-    "broker/crates/transport",
-    "broker/crates/client",
-    "broker/crates/coordinator",
-    "broker/crates/import",
-    "broker/crates/telemetry",
-    "broker/crates/quorum",
-    "broker/crates/metrics",
-    "broker/crates/replication",
-    "broker/crates/component",
-    "broker/crates/balancer",
-    "broker/crates/bucket",
-    "broker/crates/tier",
-    "broker/crates/schedule",
-    "broker/crates/restore",
-    "broker/crates/server",
-    "broker/crates/schema",
-    "broker/crates/admin",
-    "broker/crates/console",
-    "broker",
-    "tests",
-    "tests/bench",
-    "tests/tidy",
-];
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
 const PURE: [&str; 14] = [
@@ -111,7 +76,7 @@ fn read(path: &str) -> String {
 fn sources() -> &'static [(String, String)] {
     static SOURCES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
         let mut found = Vec::new();
-        for directory in CRATES.iter().filter(|directory| !directory.contains('/')) {
+        for directory in crates::directories().filter(|directory| !directory.contains('/')) {
             rust_files(&workspace().join(directory), &mut found);
         }
         assert!(found.len() > 50, "the walk found only {} files", found.len());

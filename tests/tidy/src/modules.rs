@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lexer::{Token, product_code, starts_with};
-use super::{CRATES, assert_no_offenders, read};
+use super::{assert_no_offenders, crates, read};
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
 const STORAGE_LAYERS: [&str; 10] = [
@@ -173,7 +173,7 @@ fn parse_paths<'a>(rest: &mut &[Token<'a>]) -> Vec<(Vec<&'a str>, &'a str)> {
 }
 
 fn product_crates() -> impl Iterator<Item = &'static str> {
-    CRATES.into_iter().filter(|directory| !directory.starts_with("tests"))
+    crates::directories().filter(|directory| !directory.starts_with("tests"))
 }
 
 #[test]

@@ -1,0 +1,135 @@
+//! Checks the dependencies between the crates of the workspace. ARCHITECTURE.md shows the same graph.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::dependencies::manifest;
+use super::{assert_no_offenders, read};
+
+/// The directory of each crate, and the earlier crates that it may use. It may also use all crates that those may use.
+/// Names omit the prefix `broker-`. Dev-dependencies are exempt.
+const ALLOWED: &[(&str, &str)] = &[
+    ("controller/crates/protobuf-build", ""),
+    ("protocol-codec", ""),
+    ("storage/crates/fs", ""),
+    ("storage/crates/types", "protocol-codec"),
+    ("storage", "storage-fs storage-types"),
+    ("broker/crates/common", "protocol-codec storage-fs"),
+    ("controller", "common storage-types"),
+    ("broker/crates/config", "controller"),
+    ("broker/crates/bucket", "config"),
+    ("broker/crates/security", "config"),
+    ("broker/crates/quota", "security"),
+    ("broker/crates/schema", "security"),
+    ("broker/crates/telemetry", "security"),
+    ("broker/crates/transport", "security"),
+    ("broker/crates/client", "transport"),
+    ("broker/crates/quorum", "client"),
+    ("broker/crates/import", "config storage"),
+    ("broker/crates/coordinator", "security storage"),
+    ("broker/crates/metrics", "security storage"),
+    ("broker/crates/replication", "client metrics"),
+    ("broker/crates/component", "replication"),
+    ("broker/crates/balancer", "component"),
+    ("broker/crates/schedule", "component"),
+    ("broker/crates/tier", "bucket component"),
+    ("broker/crates/restore", "coordinator schedule tier"),
+    ("broker/crates/server", "balancer import quorum quota restore telemetry"),
+    ("broker/crates/admin", "client schedule schema"),
+    ("broker/crates/console", "admin server"),
+    ("broker", "console"),
+    ("tests", "bucket storage"),
+    ("tests/bench", "tests"),
+    ("tests/tidy", ""),
+];
+
+/// Crates, the crates that [`ALLOWED`] must never let them reach, and the reason.
+const FORBIDDEN: &[(&str, &str, &str)] = &[
+    ("common", "controller storage", "utilities are at the bottom"),
+    ("storage", "common", "the storage engine uses no async runtime"),
+    (
+        "controller config security transport client",
+        "storage",
+        "an edit to the storage engine must not rebuild the metadata and network code",
+    ),
+    (
+        "storage metrics replication component coordinator",
+        "balancer bucket import restore schedule schema telemetry tier",
+        "optional features plug into extension points",
+    ),
+    ("server", "admin", "an edit to the admin client must not rebuild the server"),
+];
+
+/// Returns the directories of all crates.
+pub(super) fn directories() -> impl Iterator<Item = &'static str> {
+    ALLOWED.iter().map(|(directory, _)| *directory)
+}
+
+/// Returns the short name of the package in a manifest or in an entry of the lock file.
+fn package_name(text: &str) -> String {
+    let name = text.lines().find_map(|line| line.strip_prefix("name = ")).unwrap();
+    name.trim_matches('"').trim_start_matches("broker-").to_owned()
+}
+
+/// Returns, for each crate, all crates that it may use.
+fn reachable() -> BTreeMap<String, BTreeSet<&'static str>> {
+    let mut graph = BTreeMap::<String, BTreeSet<&str>>::new();
+    for (directory, allowed) in ALLOWED {
+        let mut all = BTreeSet::new();
+        for name in allowed.split_whitespace() {
+            assert!(graph.contains_key(name), "{name} must precede {directory} in ALLOWED");
+            all.extend(graph[name].iter().copied().chain([name]));
+        }
+        graph.insert(package_name(&manifest(directory)), all);
+    }
+    graph
+}
+
+/// Returns the crates of the workspace that a manifest uses although [`ALLOWED`] does not let it.
+fn violations(manifest: &str) -> Vec<String> {
+    let (graph, user) = (reachable(), package_name(manifest));
+    let tables = manifest.split("\n[").filter_map(|table| table.split_once("]\n"));
+    tables
+        .filter(|(name, _)| name.ends_with("dependencies") && !name.ends_with("dev-dependencies"))
+        .flat_map(|(_, entries)| entries.lines())
+        .filter_map(|entry| entry.trim_start_matches("broker-").split(['.', ' ']).next())
+        .filter(|used| graph.contains_key(*used) && !graph[&user].contains(*used))
+        .map(|used| format!("{user} uses {used}"))
+        .collect()
+}
+
+#[test]
+fn every_crate_is_in_the_table() {
+    let (graph, lock_file) = (reachable(), read("Cargo.lock"));
+    let packages = lock_file.split("[[package]]").skip(1);
+    let local = packages.filter(|entry| !entry.contains("\nsource = ")).map(package_name);
+    let missing: Vec<_> = local.filter(|name| !graph.contains_key(name)).collect();
+    assert_no_offenders(concat!("add these crates to ALLOWED in ", file!()), &missing);
+}
+
+#[test]
+fn crates_use_only_allowed_dependencies() {
+    let offenders: Vec<_> = directories().flat_map(|path| violations(&manifest(path))).collect();
+    assert_no_offenders(concat!("these dependencies are not in ALLOWED in ", file!()), &offenders);
+}
+
+#[test]
+fn the_table_allows_no_forbidden_dependency() {
+    let graph = reachable();
+    for (users, forbidden, reason) in FORBIDDEN {
+        for used in forbidden.split(' ') {
+            assert!(graph.contains_key(used), "{used} does not exist: update FORBIDDEN");
+            for user in users.split(' ') {
+                assert!(!graph[user].contains(used), "{user} must not reach {used}: {reason}");
+            }
+        }
+    }
+}
+
+#[test]
+fn upward_and_sideways_dependencies_are_found() {
+    let manifest = "[package]\nname = \"broker-security\"\n\
+                    [dependencies]\nbytes = \"1\"\ncontroller.workspace = true\nstorage = {}\n\
+                    [target.'cfg(unix)'.dependencies]\nbroker-client.workspace = true\n\
+                    [dev-dependencies]\nbroker-server.workspace = true\n";
+    assert_eq!(violations(manifest), ["security uses storage", "security uses client"]);
+}
