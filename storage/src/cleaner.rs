@@ -22,7 +22,7 @@
 //! | `latest_bitmap.rs` | per-offset results of the first pass, for the second | |
 //! | `transactions.rs` | aborted data and removable markers | |
 //! | `filter.rs` | filtering the records of a batch and rebuilding it | |
-//! | `schedule.rs` | keyless and delivered records of a schedule topic | |
+//! | `obsolete.rs` | keyless and obsolete records of a log with a compaction filter | |
 //! | `group.rs` | grouping segments to merge | |
 //! | `throttle.rs`, `status.rs` | I/O throttling and metrics | |
 //! | `clean.rs`: `mapping.rs`, then `rewrite.rs`; `reader.rs` | compacting one log in two passes | yes |
@@ -37,10 +37,10 @@ pub(crate) mod group;
 pub(crate) mod key_hash;
 pub(crate) mod latest_bitmap;
 mod mapping;
+mod obsolete;
 pub(crate) mod offset_map;
 pub(crate) mod reader;
 mod rewrite;
-mod schedule;
 pub(crate) mod status;
 pub(crate) mod stream;
 pub(crate) mod throttle;

@@ -11,7 +11,6 @@
 //! | [`journal`] | the redo journal, which makes many small appends durable with one fsync |
 //! | [`log`] | one partition's log: append, read, roll, flush, recovery, truncation, retention |
 //! | [`remote`] | the formats of tiered storage: object keys, manifests and footers |
-//! | [`schedule`] | the record formats of delayed delivery |
 //! | `cleaner` | compaction of one log |
 //! | [`log_manager`] | all logs of a node, across its log directories |
 //! | [`inspect`] | inspection, verification and repair of files |
@@ -41,7 +40,6 @@ pub mod log_manager;
 mod proofs;
 pub mod random_id;
 pub mod remote;
-pub mod schedule;
 mod segment;
 
 pub use cleaner::key_hash::KeyHasher;
@@ -80,6 +78,6 @@ pub use segment::SegmentError;
 use storage_fs::{clock_reading, isolate};
 pub use storage_fs::{fs, platform};
 pub use storage_types::{
-    AbortedTxn, CleanerConfig, CleanupPolicy, CompressionType, LogConfig, ScheduleConfig,
-    TimestampType,
+    AbortedTxn, CleanerConfig, CleanupPolicy, Compaction, CompactionFilter, CompressionType,
+    IsObsolete, LogConfig, Opaque, TimestampType,
 };

@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use broker_admin::producer::{Acks, ProducerConfig, ProducerRecord};
 use broker_admin::schedule;
 use broker_client::cluster::Cluster;
+use broker_schedule::format::{DELAY_MS, DELIVER_AT};
 use clap::Args;
 use protocol_codec::records::Header;
-use storage::schedule::{DELAY_MS, DELIVER_AT};
 
 use self::batches::BatchArgs;
 use self::input::{Input, InputBlock};

@@ -43,6 +43,10 @@ pub(crate) enum CleanError {
     /// The disk has no space for the new segment. Compaction is retried later.
     #[error("there is no space for a new segment of up to {needed} bytes")]
     NoSpace { needed: u64 },
+    #[error(
+        "the topic's configs require a compaction filter, but no feature of this broker supplies one"
+    )]
+    NoFilter,
     /// The log directory is offline now.
     #[error("the log directory is offline")]
     Offline,
@@ -157,7 +161,7 @@ impl CompactionRun<'_> {
             last_records: self.log.last_records(),
             transactions: CleanedTransactions::default(),
             plain: HashMap::new(),
-            filter: BatchFilter::new(&self.log.config()),
+            filter: BatchFilter::new(&self.log.config().compaction).ok_or(CleanError::NoFilter)?,
             buffer: vec![0; self.buffer_bytes()],
             stats: CleanedStats { first_dirty_offset: dirty.start, ..CleanedStats::default() },
             may_replace: false,

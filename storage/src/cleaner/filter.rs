@@ -25,14 +25,13 @@ use protocol_codec::records::{
     PlainRecords, RecordView, TimestampType,
 };
 use protocol_codec::{Offset, ProducerId};
-use storage_types::{AbortedTxn, LogConfig};
+use storage_types::{AbortedTxn, Compaction};
 use thiserror::Error;
 
+use super::obsolete::FilterState;
 use super::offset_map::OffsetMap;
-use super::schedule::ScheduleFilter;
 use super::transactions::CleanedTransactions;
 use crate::log::cleaning::LastRecord;
-use crate::schedule::{ProgressError, offset_key};
 
 /// Control records are tiny, and never compressed by Kafka.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
@@ -78,7 +77,7 @@ impl FilterRules<'_> {
 }
 
 /// An error that makes a batch, and therefore its partition, uncleanable.
-#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub(crate) enum FilterError {
     #[error(transparent)]
     Decompress(#[from] DecompressError),
@@ -86,8 +85,8 @@ pub(crate) enum FilterError {
     Compress(#[from] CompressError),
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
-    #[error(transparent)]
-    Progress(#[from] ProgressError),
+    #[error("{0}")]
+    StateRecord(String),
     #[error("the batch would exceed 2147483647 bytes")]
     TooLarge,
 }
@@ -129,8 +128,8 @@ struct RetainedRecord {
     timestamp: i64,
     offset: Offset,
     is_tombstone: bool,
-    /// The record is in a schedule topic and needs no further delivery.
-    is_finished: bool,
+    /// The log's compaction filter allows discarding the record.
+    is_obsolete: bool,
     /// The key hash, if the record still has to be looked up in the offset map.
     lookup_hash: Option<[u64; 2]>,
 }
@@ -158,14 +157,20 @@ pub(crate) struct BatchFilter {
     /// An earlier batch was too large to inspect and was retained. It may contain any key, so deleting a later
     /// tombstone could resurrect that key.
     has_skipped_batch: bool,
-    pub(super) schedule: Option<ScheduleFilter>,
+    pub(super) custom: Option<FilterState>,
     kept: Vec<RetainedRecord>,
     plain: Vec<u8>,
 }
 
 impl BatchFilter {
-    pub(super) fn new(config: &LogConfig) -> Self {
-        Self { schedule: config.schedule.clone().map(ScheduleFilter::new), ..Self::default() }
+    /// Returns `None` if the log must not be compacted.
+    pub(super) fn new(compaction: &Compaction) -> Option<Self> {
+        let custom = match compaction {
+            Compaction::ByKey => None,
+            Compaction::NeedsFilter => return None,
+            Compaction::Filtered(filter) => Some(FilterState::new(filter.clone())),
+        };
+        Some(Self { custom, ..Self::default() })
     }
 
     /// Filters `batch` and appends the result to `out`, unless the batch is unchanged.
@@ -249,16 +254,14 @@ impl BatchFilter {
             result.records_read += 1;
             let is_control = header.attributes.is_control();
             let offset = Offset(header.offset_of(record.offset_delta));
-            let (mut key, mut is_finished) = (record.key, false);
-            let implicit_key;
-            if let Some(schedule) = self.schedule.as_ref().filter(|_| !is_control) {
-                is_finished = schedule.is_finished(header, &record);
+            let (mut key, mut is_obsolete) = (record.key, false);
+            if let Some(custom) = self.custom.as_mut().filter(|_| !is_control) {
+                is_obsolete = custom.is_obsolete(header, &record);
                 if key.is_none() {
-                    if is_finished {
+                    if is_obsolete {
                         continue;
                     }
-                    implicit_key = offset_key(offset);
-                    key = Some(&*implicit_key);
+                    key = Some(custom.implicit_key(offset));
                 }
             }
             result.keyless += u64::from(!is_control && key.is_none());
@@ -277,7 +280,7 @@ impl BatchFilter {
                 timestamp: header.timestamp_of(record.timestamp_delta),
                 offset,
                 is_tombstone,
-                is_finished,
+                is_obsolete,
                 lookup_hash,
             });
         }
@@ -285,7 +288,7 @@ impl BatchFilter {
             return Err(MalformedRecord::TrailingRecords(rest.len()).into());
         }
         self.drop_superseded(rules.map);
-        let has_replacement = self.drop_finished(header, rules);
+        let has_replacement = self.drop_obsolete(header, rules);
         result.records_kept = self.kept.len() as u64;
         Ok(has_replacement || self.kept.iter().any(|record| record.is_tombstone))
     }
@@ -296,23 +299,23 @@ impl BatchFilter {
         self.kept.retain(|record| {
             let last = record.lookup_hash.and_then(|hash| map.get(hash));
             let Some(replacement) = last.filter(|last| record.offset < *last) else { return true };
-            if let Some(schedule) = &mut self.schedule {
-                schedule.add_replacement(replacement);
+            if let Some(custom) = &mut self.custom {
+                custom.add_replacement(replacement);
             }
             false
         });
     }
 
-    /// Drops the finished records of a schedule topic that no replica needs. Returns whether a retained record has
-    /// replaced another one in this cleaning.
-    fn drop_finished(&mut self, header: &BatchHeader, rules: &FilterRules<'_>) -> bool {
-        let Some(schedule) = &self.schedule else { return false };
-        let is_replacement = |record: &RetainedRecord| schedule.is_replacement(record.offset);
+    /// Drops the obsolete records that no replica needs. Returns whether a retained record has replaced another one
+    /// in this cleaning.
+    fn drop_obsolete(&mut self, header: &BatchHeader, rules: &FilterRules<'_>) -> bool {
+        let Some(custom) = &self.custom else { return false };
+        let is_replacement = |record: &RetainedRecord| custom.is_replacement(record.offset);
         if rules.replicas_in_sync && !self.has_skipped_batch {
             if !header.attributes.has_delete_horizon() {
-                self.kept.retain(|record| !record.is_finished || is_replacement(record));
+                self.kept.retain(|record| !record.is_obsolete || is_replacement(record));
             } else if rules.is_past_horizon(header) {
-                self.kept.retain(|record| !record.is_finished);
+                self.kept.retain(|record| !record.is_obsolete);
             }
         }
         self.kept.iter().any(is_replacement)

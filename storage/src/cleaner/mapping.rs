@@ -9,9 +9,9 @@ use protocol_codec::records::compression::DecompressError;
 
 use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{FilterError, bounded_records, control_kind};
+use super::obsolete::FilterState;
 use super::offset_map::OffsetMap;
 use super::reader::{BatchReader, ReadStep};
-use super::schedule::ScheduleFilter;
 use crate::segment::Segment;
 
 /// A fully mapped, non-transactional segment in which every record has a key and a value. Such a record is retained
@@ -85,9 +85,9 @@ impl CompactionRun<'_> {
                 let kind = control_kind(&batch).map_err(failed)?;
                 work.transactions.on_control(&header, kind);
             } else if !work.transactions.on_batch(&header) && last_offset >= start_offset {
-                let schedule = work.filter.schedule.as_mut();
+                let custom = work.filter.custom.as_mut();
                 is_plain &=
-                    map_records(&mut work.map, schedule, &batch, start_offset).map_err(failed)?;
+                    map_records(&mut work.map, custom, &batch, start_offset).map_err(failed)?;
                 plain.records += u64::try_from(header.records_count).unwrap_or(0);
             }
             if last_offset >= start_offset {
@@ -126,7 +126,7 @@ impl CompactionRun<'_> {
 /// Puts the records of a batch into the map. Returns whether the map alone decides which of them are retained.
 pub(super) fn map_records(
     map: &mut OffsetMap,
-    schedule: Option<&mut ScheduleFilter>,
+    custom: Option<&mut FilterState>,
     batch: &BatchView<'_>,
     start_offset: Offset,
 ) -> Result<bool, FilterError> {
@@ -138,14 +138,14 @@ pub(super) fn map_records(
         }
         records => records?,
     };
-    if let Some(schedule) = schedule {
+    if let Some(custom) = custom {
         // The second pass must look up every record, to learn which record has replaced it.
         map.disable_bitmap();
         for record in &records {
             let record = record?;
             let offset = Offset(header.offset_of(record.offset_delta));
             if offset >= start_offset {
-                schedule.map_record(map, &record, offset)?;
+                custom.map_record(map, &record, offset).map_err(FilterError::StateRecord)?;
             }
         }
         return Ok(false);

@@ -190,9 +190,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
         let config = self.config.load();
-        // A progress record contains a whole batch for the target topic, whose limit applies instead.
-        let is_progress = origin.kind != AppendOrigin::Client && config.schedule.is_some();
-        if !is_progress && !origin.admission.allows_oversize {
+        let is_exempt = origin.kind != AppendOrigin::Client && config.limits_only_clients;
+        if !is_exempt && !origin.admission.allows_oversize {
             check_size(batch.size(), &config)?;
         }
         if origin.kind == AppendOrigin::Client {

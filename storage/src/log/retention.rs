@@ -123,7 +123,7 @@ impl Log {
 
     /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
     /// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload, and a
-    /// schedule log if it is older than `segment.ms`.
+    /// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`.
     ///
     /// # Errors
     /// Fails on an I/O error or corruption, or if the log is not writable.
@@ -136,7 +136,7 @@ impl Log {
         if config.remote_storage_enable && !config.remote_log_copy_disable {
             self.roll_for_upload(&config, now.latest_ms)?;
         }
-        if config.schedule.is_some() {
+        if config.rolls_when_idle {
             self.roll_for_cleaning(&config, now.latest_ms)?;
         }
         if self.deletable(&config, now)?.segments.is_empty() {
@@ -191,8 +191,7 @@ impl Log {
         Ok(())
     }
 
-    /// Rolls the active segment of an idle schedule log. The cleaner cannot discard the last delivered records until it
-    /// reaches the last progress record.
+    /// Rolls the active segment if it is older than `segment.ms`, because the cleaner reads only sealed segments.
     fn roll_for_cleaning(
         self: &Arc<Self>,
         config: &LogConfig,

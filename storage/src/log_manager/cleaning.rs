@@ -285,6 +285,7 @@ impl LogManager {
             CleanError::Aborted | CleanError::Offline => {
                 tracing::debug!(%partition, %error, "Log cleaning was aborted");
             }
+            CleanError::NoFilter => self.mark_uncleanable(log, &error.to_string()),
             CleanError::NoSpace { .. } => self.postpone(log, error, now_ms),
             CleanError::Io(source) if is_out_of_space(source) => self.postpone(log, error, now_ms),
             CleanError::Io(source) => {

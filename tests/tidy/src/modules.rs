@@ -6,14 +6,13 @@ use super::lexer::{Token, product_code, starts_with};
 use super::{assert_no_offenders, crates, read};
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
-const STORAGE_LAYERS: [&str; 10] = [
+const STORAGE_LAYERS: [&str; 9] = [
     "files",
     "data_dirs",
     "segment",
     "journal",
     "log",
     "remote",
-    "schedule",
     "cleaner",
     "log_manager",
     "inspect",

@@ -9,9 +9,9 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
 use broker_client::json_api::{call, call_each};
 use broker_client::topic::Topic;
+use broker_schedule::format::offset_key;
 use protocol_codec::{ErrorCode, Offset, TopicPartition};
 use serde::de::DeserializeOwned;
-use storage::schedule::offset_key;
 
 use super::browse::read_record;
 use crate::producer::{ProduceError, Producer, ProducerConfig, ProducerRecord};

@@ -74,7 +74,7 @@ pub use peers::{ConnectTimeout, PeerConfig};
 use reader::Reader;
 pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
-pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS};
+pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS, ScheduleConfig};
 use settings::Layers;
 pub use tier::TierConfig;
 

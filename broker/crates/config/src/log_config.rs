@@ -3,8 +3,7 @@
 //! The order of precedence is: topic config, per-broker dynamic config, cluster-wide dynamic default, static config,
 //! default.
 
-use std::collections::BTreeMap;
-
+use controller::state::schedule::DELIVER_TO;
 use storage_types::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
 use super::BrokerConfig;
@@ -36,16 +35,14 @@ impl BrokerConfig {
     ) -> LogConfig {
         let mut config = self.log.clone();
         let mut internal_segment_bytes = None;
-        let mut schedule_configs = BTreeMap::new();
+        let mut is_schedule = false;
         for (name, text) in overrides {
             let Some(key) = table::find(Scope::Topic, name) else { continue };
             match value::parse(key, name, text) {
                 Ok(value) if name == "internal.segment.bytes" => {
                     internal_segment_bytes = Some(value);
                 }
-                Ok(_) if schedule::TOPIC_KEYS.contains(&name) => {
-                    schedule_configs.insert(name, text);
-                }
+                _ if schedule::TOPIC_KEYS.contains(&name) => is_schedule |= name == DELIVER_TO,
                 Ok(value) => set(&mut config, name, &value),
                 Err(_) => {}
             }
@@ -54,7 +51,9 @@ impl BrokerConfig {
         if let Some(value) = internal_segment_bytes {
             set(&mut config, "segment.bytes", &value);
         }
-        schedule::apply(&mut config, &schedule_configs);
+        if is_schedule {
+            schedule::restrict(&mut config);
+        }
         config
     }
 }
@@ -200,7 +199,7 @@ mod tests {
     fn each_implemented_log_key_changes_its_own_field() {
         for key in table::keys(Scope::Topic) {
             // Replication reads the throttled replica lists, so they are not part of the log config.
-            // The keys of schedule topics share one field, and have their own tests.
+            // The keys of schedule topics have no fields, and have their own tests.
             let is_log_key = key.validator != table::Validator::ThrottledReplicas
                 && !schedule::TOPIC_KEYS.contains(&key.name)
                 && !key.name.starts_with("errors.deadletterqueue.");

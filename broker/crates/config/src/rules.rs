@@ -16,7 +16,7 @@ use super::alter::{self, AlterConfigError, Configs};
 use super::describe::Overrides;
 use super::table::Scope;
 use super::value::Value;
-use super::{BrokerConfig, CoordinatorLogConfig, LiveConfig, schedule};
+use super::{BrokerConfig, CoordinatorLogConfig, LiveConfig, ScheduleConfig, schedule};
 
 impl ConfigRules for LiveConfig {
     fn validate(
@@ -31,8 +31,8 @@ impl ConfigRules for LiveConfig {
             ConfigResourceType::Topic => {
                 let current = config.log_config(existing.iter().map(|(k, v)| (&**k, &**v)));
                 let was_tiered = current.remote_storage_enable;
-                let immutable =
-                    current.schedule.map_or(Ok(()), |it| schedule::check_immutable(&it, &proposed));
+                let immutable = ScheduleConfig::of(existing)
+                    .map_or(Ok(()), |it| schedule::check_immutable(&it, &proposed));
                 immutable.map_err(AlterConfigError::InvalidConfig).and_then(|()| {
                     config.validate_topic_configs(&resource.name, &proposed, was_tiered)
                 })

@@ -1,9 +1,10 @@
 //! The configs of delayed delivery (`barnabas.deliver.*`). The controller checks the rules that involve other topics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use controller::state::schedule::{DELIVER_DELAY_MS, DELIVER_TO, REQUIRED_CONFIGS};
-use storage_types::{CleanupPolicy, LogConfig, ScheduleConfig, TimestampType};
+use storage_types::{CleanupPolicy, Compaction, LogConfig, TimestampType};
 
 use crate::reader::Reader;
 use crate::table::{self, Scope};
@@ -20,6 +21,25 @@ pub const IMMUTABLE_TOPIC_KEYS: [&str; 2] = [DELIVER_TO, DELIVER_DELAY_MS];
 
 /// The topic configs by name.
 type TopicConfigs<'a> = BTreeMap<&'a str, &'a str>;
+
+/// The configs of a schedule topic, whose records are delivered to another topic at a later time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScheduleConfig {
+    /// `barnabas.deliver.to`: the name of the target topic.
+    pub target: Arc<str>,
+    /// `barnabas.deliver.delay.ms`: the delay of a record without a header. With `None`, a header is required.
+    pub delay_ms: Option<i64>,
+    /// `barnabas.deliver.max.delay.ms`: the longest delay that Produce accepts.
+    pub max_delay_ms: i64,
+}
+
+impl ScheduleConfig {
+    /// Reads the configs that are set on a topic. Returns `None` if it is not a schedule topic.
+    pub fn of<'a>(configs: impl IntoIterator<Item = (&'a Arc<str>, &'a Arc<str>)>) -> Option<Self> {
+        let configs = configs.into_iter().map(|(name, value)| (&**name, &**value));
+        schedule_config(&configs.filter(|(name, _)| TOPIC_KEYS.contains(name)).collect())
+    }
+}
 
 /// The limits of delayed delivery on one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,15 +79,14 @@ fn schedule_config(configs: &TopicConfigs<'_>) -> Option<ScheduleConfig> {
     })
 }
 
-/// Completes the log config if `configs` belong to a schedule topic. Retention, producer timestamps and tiering would
-/// lose or misplace pending records, so no broker default can enable them.
-pub(crate) fn apply(log: &mut LogConfig, configs: &TopicConfigs<'_>) {
-    log.schedule = schedule_config(configs);
-    if log.schedule.is_some() {
-        log.cleanup_policy = CleanupPolicy { delete: false, compact: true };
-        log.message_timestamp_type = TimestampType::LogAppendTime;
-        log.remote_storage_enable = false;
-    }
+/// Completes the log config of a schedule topic. Retention, producer timestamps and tiering would lose or misplace
+/// pending records, so no broker default can enable them.
+pub(crate) fn restrict(log: &mut LogConfig) {
+    // Compaction by key alone would discard the pending records that have no key.
+    log.compaction = Compaction::NeedsFilter;
+    log.cleanup_policy = CleanupPolicy { delete: false, compact: true };
+    log.message_timestamp_type = TimestampType::LogAppendTime;
+    log.remote_storage_enable = false;
 }
 
 /// Validates the complete configs of a topic against each other.

@@ -9,13 +9,13 @@
 
 use std::collections::BTreeMap;
 
+use broker_schedule::format::Progress;
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::raft::snapshot;
 use protocol_codec::Uuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use storage::schedule::Progress;
 
 use crate::error::RestoreError;
 

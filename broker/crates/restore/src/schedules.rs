@@ -9,13 +9,13 @@ use std::time::Duration;
 use broker_bucket::Bucket;
 use broker_client::json_api::tier::{RestoreReport, TierRequest};
 use broker_client::json_api::{decode_response, encode_request};
+use broker_schedule::format::Progress;
 use broker_schedule::{BeforeDelivery, Host, Replay, SchedulePartition, Scheduler};
 use broker_tier::backup::schedule::ScheduleKey;
 use broker_tier::{PartitionKey, Tier};
 use bytes::Bytes;
 use controller::MetadataImage;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::schedule::Progress;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 

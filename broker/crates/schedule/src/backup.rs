@@ -11,13 +11,13 @@ use protocol_codec::records::{
 };
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::Log;
-use storage::schedule::{
-    DELAY_MS, DELIVER_AT, DELIVER_KEY, OFFSET_KEY_PREFIX, PROGRESS_KEY, Position, Progress, due_ms,
-    offset_key,
-};
 
 use crate::delivery::Host;
 use crate::error::DeliveryError;
+use crate::format::{
+    DELAY_MS, DELIVER_AT, DELIVER_KEY, OFFSET_KEY_PREFIX, PROGRESS_KEY, Position, Progress, due_ms,
+    offset_key,
+};
 use crate::reader::{CHUNK_BYTES, find_progress, for_each_record, may_be_progress, read_committed};
 use crate::scheduler::{SchedulePartition, Scheduler};
 use crate::target::delivered_key;

@@ -1,13 +1,15 @@
 //! Validates the records that a client produces to a schedule topic, so that each accepted one can be delivered.
 
+use broker_component::Rejection;
+use broker_config::ScheduleConfig;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{BatchView, RecordView, ValidatedBatch};
-use storage::schedule::{
+use storage::TopicPartition;
+
+use crate::format::{
     DELAY_MS, DELIVER_AT, DELIVER_KEY, OFFSET_KEY_PREFIX, RESERVED_PREFIX, RequestedTime,
 };
-use storage::{ScheduleConfig, TopicPartition};
-
 use crate::reader::DECOMPRESSED_BYTES_MAX;
 use crate::target::{Target, delivered_key};
 
@@ -20,31 +22,20 @@ const LIKELY_DELAYS: std::ops::Range<i64> = 1_000..LIKELY_SECONDS.start;
 /// As milliseconds, these are after the year 30000.
 const LIKELY_MICROSECONDS: std::ops::RangeFrom<i64> = 1_000_000_000_000_000..;
 
-/// The reason why Produce rejects a batch for a schedule topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidRecord {
-    /// `INVALID_RECORD` or `MESSAGE_TOO_LARGE`.
-    pub code: ErrorCode,
-    /// The index of the first invalid record in the batch.
-    pub index: i32,
-    /// The condition and its fix.
-    pub message: String,
-}
-
 /// Checks every record of a batch for the schedule partition `source`. The limits of the target apply if it exists.
 ///
 /// # Errors
-/// Returns the first invalid record.
-pub fn check_batch(
+/// Returns the first invalid record, with `INVALID_RECORD` or `MESSAGE_TOO_LARGE`.
+pub(crate) fn check_batch(
     batch: &ValidatedBatch,
     source: &TopicPartition,
     config: &ScheduleConfig,
     target: Option<&Target>,
-) -> Result<(), InvalidRecord> {
+) -> Result<(), Rejection> {
     let reject = |code, index, reason: String| {
         let message =
             format!("The schedule topic {} rejects this record, because {reason}.", source.topic);
-        InvalidRecord { code, index, message }
+        Rejection { code, record_index: Some(index), message }
     };
     let invalid = |index, reason| reject(ErrorCode::InvalidRecord, index, reason);
     let too_large = |index, reason| reject(ErrorCode::MessageTooLarge, index, reason);

@@ -18,10 +18,10 @@ use protocol_codec::records::{
 };
 use protocol_codec::{ErrorCode, Offset, ProducerId};
 use storage::TopicPartition;
-use storage::schedule::{InFlight, PROGRESS_KEY, Position, Progress};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::DeliveryError;
+use crate::format::{InFlight, PROGRESS_KEY, Position, Progress};
 use crate::reader::{FetchedRecords, extend_index, extend_preview, find_progress};
 use crate::scheduler::{SchedulePartition, Scheduler};
 use crate::target::{Target, append_delivered, stamp, with_keys};

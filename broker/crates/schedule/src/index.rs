@@ -10,7 +10,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use protocol_codec::Offset;
 use storage::KeyHasher;
-use storage::schedule::{Finished, Position, offset_key};
+
+use crate::format::{Finished, Position, offset_key};
 
 /// The memory of one record: 40 bytes in tree nodes that are half full, and 33 in a hash table that is a third full.
 pub(crate) const ENTRY_BYTES: u64 = 180;

@@ -1,11 +1,13 @@
 //! Delayed delivery: the leader of a schedule partition appends each record to the target topic when it is due.
 //!
-//! docs/internals/delayed-delivery.md explains the protocol, and `storage::schedule` has the record formats.
+//! docs/internals/delayed-delivery.md explains the protocol.
 //!
 //! | file | contents |
 //! |---|---|
+//! | `format.rs` | the headers, the reserved keys and the progress record |
 //! | `target.rs` | the target topic, and the conversion of a record for it |
 //! | `check.rs` | validation of produced records |
+//! | `policy.rs` | the produce check, the compaction filter and the log options of a schedule topic |
 //! | `index.rs` | the pending records that are due soonest, in bounded memory |
 //! | `reader.rs` | reading the schedule log |
 //! | `scheduler.rs` | the limits and the status of all partitions of a broker |
@@ -19,17 +21,19 @@ mod backup;
 mod check;
 mod delivery;
 mod error;
+pub mod format;
 mod index;
 mod leader;
 mod metrics;
+mod policy;
 mod reader;
 mod scheduler;
 mod target;
 
 pub use backup::{BackupCursor, Replay};
-pub use check::{InvalidRecord, check_batch};
 pub use delivery::{Host, deliver};
 pub use error::DeliveryError;
 pub use leader::{BeforeDelivery, DelayedDelivery, Leader, ProducerIds};
+pub use policy::SchedulePolicy;
 pub use scheduler::{PendingRecord, SchedulePartition, Scheduler, Status};
 pub use target::Target;

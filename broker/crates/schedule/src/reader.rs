@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use broker_config::ScheduleConfig;
 use protocol_codec::Offset;
 use protocol_codec::records::{
     Batch, BatchHeader, Compression, RecordView, SplitError, split_batches,
 };
-use storage::schedule::{Finished, PROGRESS_KEY, Position, Progress, due_ms};
-use storage::{Log, LogSlices, ScheduleConfig};
+use storage::{Log, LogSlices};
 
 use crate::error::DeliveryError;
+use crate::format::{Finished, PROGRESS_KEY, Position, Progress, due_ms};
 use crate::index::Index;
 use crate::target::delivered_size;
 

@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use broker_common::blocking;
 use broker_common::prometheus::histogram::Histogram;
-use broker_config::LiveConfig;
+use broker_config::{LiveConfig, ScheduleConfig};
 use parking_lot::Mutex;
 use protocol_codec::Offset;
-use storage::{Log, ScheduleConfig, TopicPartition};
+use storage::{Log, TopicPartition};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::error::DeliveryError;
 use crate::index::{ENTRY_BYTES, Index};
+use crate::policy::schedule_config;
 use crate::reader::FetchedRecords;
 
 /// The number of partitions that read from one log directory at a time. It leaves CPU time for other clients.
@@ -106,7 +107,7 @@ impl Scheduler {
     /// if `log` does not belong to a schedule topic.
     pub fn add(&self, log: &Arc<Log>) -> Option<Arc<SchedulePartition>> {
         let partition = Arc::new(SchedulePartition {
-            config: log.config().schedule.clone()?,
+            config: schedule_config(&log.config())?,
             log: log.clone(),
             index: Mutex::new(Index::new(log.log_start_offset())),
             status: Mutex::default(),

@@ -10,10 +10,10 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Header, RecordView,
 };
 use protocol_codec::{BrokerId, ProducerId};
-use storage::schedule::{DELAY_MS, DELIVER_AT, DELIVER_KEY, ORIGIN, Position, SCHEDULED_FOR};
 use storage::{CompressionType, TopicPartition};
 
 use crate::error::DeliveryError;
+use crate::format::{DELAY_MS, DELIVER_AT, DELIVER_KEY, ORIGIN, Position, SCHEDULED_FOR};
 
 /// An upper bound for the framing of a record and for the two headers that delivery adds, without the topic name.
 const RECORD_OVERHEAD: usize = 128;
@@ -54,10 +54,10 @@ impl Target {
         let state = found.partition(partition);
         let state =
             state.ok_or_else(|| DeliveryError::NoTargetPartition(topic.clone(), partition))?;
-        let log = config.topic_log_config(&image.configs, topic);
-        if log.schedule.is_some() {
+        if image.is_schedule(topic) {
             return Err(DeliveryError::TargetIsSchedule(topic.clone()));
         }
+        let log = config.topic_log_config(&image.configs, topic);
         let accepted = usize::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
         // The target checks the size after its own compression, which enlarges random data by less than 1 %.
         let is_recompressed = !matches!(

@@ -8,10 +8,10 @@ use broker_admin::consumer::{ConsumerRecord, Fetched};
 use broker_admin::filter::RecordFilter;
 use broker_admin::records;
 use broker_admin::records::FieldView;
+use broker_schedule::format::{PROGRESS_KEY, Progress};
 use broker_schema::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 use regex::bytes::Regex;
 use storage::TopicPartition;
-use storage::schedule::{PROGRESS_KEY, Progress};
 
 use super::delivery::StdoutWriter;
 use super::format::{ByteEncoding, RecordFormat};

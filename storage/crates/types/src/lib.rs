@@ -8,7 +8,9 @@ mod aborted_txn;
 mod cleaner_config;
 mod log_config;
 pub mod object_key;
+mod policy;
 
 pub use aborted_txn::AbortedTxn;
 pub use cleaner_config::CleanerConfig;
-pub use log_config::{CleanupPolicy, CompressionType, LogConfig, ScheduleConfig, TimestampType};
+pub use log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+pub use policy::{Compaction, CompactionFilter, IsObsolete, Opaque};

@@ -3,7 +3,7 @@
 //! Fields are named after Kafka's topic configs, and `Default` has the defaults of Kafka 4.4. The code that parses
 //! configs validates their ranges.
 
-use std::sync::Arc;
+use crate::policy::{Compaction, Opaque};
 
 /// The topic configs that the log engine uses. Times are in milliseconds and sizes in bytes. A value of -1 means no
 /// limit only for the configs where Kafka defines it so.
@@ -61,19 +61,13 @@ pub struct LogConfig {
     pub remote_copy_lag_bytes: i64,
     /// `barnabas.tier.max.lag.ms`: a tiered log rolls its active segment at this age; -1: never.
     pub tier_max_lag_ms: i64,
-    /// Set for a schedule topic.
-    pub schedule: Option<ScheduleConfig>,
-}
-
-/// The configs of a schedule topic, whose records are delivered to another topic at a later time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScheduleConfig {
-    /// `barnabas.deliver.to`: the name of the target topic.
-    pub target: Arc<str>,
-    /// `barnabas.deliver.delay.ms`: the delay of a record without a header. With `None`, a header is required.
-    pub delay_ms: Option<i64>,
-    /// `barnabas.deliver.max.delay.ms`: the longest delay that Produce accepts.
-    pub max_delay_ms: i64,
+    /// `max_message_bytes` and `segment_bytes` limit only the batches of clients, and not those of coordinators.
+    pub limits_only_clients: bool,
+    /// An active segment that is older than `segment_ms` is rolled even without an append, so that it can be compacted.
+    pub rolls_when_idle: bool,
+    pub compaction: Compaction,
+    /// The additional checks of the Produce handler, or `None` if there are none. The engine does not use them.
+    pub produce_checks: Option<Opaque>,
 }
 
 impl LogConfig {
@@ -174,7 +168,10 @@ impl Default for LogConfig {
             remote_copy_lag_ms: 0,
             remote_copy_lag_bytes: -1,
             tier_max_lag_ms: 60 * 60 * 1000,
-            schedule: None,
+            limits_only_clients: false,
+            rolls_when_idle: false,
+            compaction: Compaction::ByKey,
+            produce_checks: None,
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Tests of compacting one log: retained records, concurrent readers and crash safety.
 
 mod crashing_fs;
+mod filtered;
 mod reading;
 mod record_numbering;
-mod schedule;
 mod unchanged;
 
 use std::collections::BTreeMap;

@@ -15,9 +15,13 @@ fn config(overrides: &[&str]) -> BrokerConfig {
     BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config
 }
 
+fn map(configs: &[(&str, &str)]) -> ConfigMap {
+    configs.iter().map(|&(k, v)| (k.into(), v.into())).collect()
+}
+
 /// Sets or removes one config of a topic. Returns the error message, which is empty if the change is valid.
 fn alter(existing: &[(&str, &str)], name: &str, value: Option<&str>) -> String {
-    let existing: ConfigMap = existing.iter().map(|&(k, v)| (k.into(), v.into())).collect();
+    let existing = map(existing);
     let mut proposed = existing.clone();
     proposed.remove(name);
     proposed.extend(value.map(|value| (name.into(), value.into())));
@@ -35,15 +39,17 @@ fn schedule_configs_override_broker_defaults() {
     let log = config.log_config([(DELIVER_TO, "orders"), ("remote.storage.enable", "true")]);
     let expected =
         ScheduleConfig { target: "orders".into(), delay_ms: None, max_delay_ms: 366 * 86_400_000 };
-    assert_eq!(log.schedule, Some(expected));
+    assert_eq!(ScheduleConfig::of(&map(&[(DELIVER_TO, "orders")])), Some(expected));
+    assert_eq!(log.compaction, Compaction::NeedsFilter);
     assert_eq!(log.cleanup_policy, CleanupPolicy { delete: false, compact: true });
     assert_eq!(log.message_timestamp_type, TimestampType::LogAppendTime);
     assert!(!log.remote_storage_enable);
 
-    let log = config.log_config(SCHEDULE.into_iter().chain([(DELIVER_MAX_DELAY_MS, "9000")]));
+    let configs = map(&[SCHEDULE[0], SCHEDULE[1], (DELIVER_MAX_DELAY_MS, "9000")]);
     let expected =
         ScheduleConfig { target: "orders".into(), delay_ms: Some(5000), max_delay_ms: 9000 };
-    assert_eq!(log.schedule, Some(expected));
+    assert_eq!(ScheduleConfig::of(&configs), Some(expected));
+    assert_eq!(ScheduleConfig::of(&map(&[(DELIVER_DELAY_MS, "5000")])), None);
     assert_eq!(config.log_config([(DELIVER_DELAY_MS, "5000")]), config.log);
 }
 

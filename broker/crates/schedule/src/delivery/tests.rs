@@ -1,16 +1,18 @@
 //! Tests of the delivery task with a real log in memory, a scripted target and a paused clock.
 
 use broker_config::{BrokerConfig, LiveConfig, Sources};
+use controller::state::schedule::{DELIVER_DELAY_MS, DELIVER_TO};
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use storage::fs::MemFs;
 use storage::{
-    CommitLimit, DataDirsConfig, LockedDirs, Log, LogConfig, LogManager, LogManagerConfig,
-    MetadataLocation, Placement, RequiredAcks, ScheduleConfig,
+    CommitLimit, DataDirsConfig, LockedDirs, Log, LogManager, LogManagerConfig, MetadataLocation,
+    Placement, RequiredAcks,
 };
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::policy::tests::log_config;
 
 const NODE: BrokerId = BrokerId(1);
 const START_MS: i64 = 1_700_000_000_000;
@@ -66,9 +68,8 @@ impl TestBroker {
         let overrides = vec!["barnabas.deliver.max.records.per.second=10".to_owned()];
         let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
         let logs = open_logs();
-        let (delay_ms, max_delay_ms) = (Some(DELAY.as_millis() as i64), i64::MAX);
-        let schedule = Some(ScheduleConfig { target: "orders".into(), delay_ms, max_delay_ms });
-        let config = Arc::new(LogConfig { schedule, ..LogConfig::default() });
+        let delay_ms = DELAY.as_millis().to_string();
+        let config = log_config(&[(DELIVER_TO, "orders"), (DELIVER_DELAY_MS, &delay_ms)]);
         let name = TopicPartition::new("later", 0);
         let log = logs.get_or_create(&name, Uuid::ONE, config, Placement::Any).unwrap();
         log.become_leader(LeaderEpoch(0));

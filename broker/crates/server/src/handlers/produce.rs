@@ -36,7 +36,7 @@ use storage::{
 };
 
 use self::acks::Acks;
-use self::check::{BatchValidator, check_scheduled, is_early_error};
+use self::check::{BatchValidator, is_early_error};
 use self::leaders::{add_leader_hints, find_topic};
 use self::rejection::{BatchRejection, append_rejection, empty_response, set_error};
 use self::transactions::{UnverifiedBatch, VERSIONS};
@@ -341,8 +341,8 @@ impl<'a> ProduceContext<'a> {
                 return Err(if is_early { refusal } else { refusal.with_log_start(log) });
             }
         };
-        if let Some(schedule) = &config.schedule {
-            check_scheduled(self.broker, partition.topic_partition(), &batch, schedule)?;
+        if config.produce_checks.is_some() {
+            self.validator.run_checks(self.broker, partition.topic_partition(), &batch, &config)?;
         }
         let (epoch, verification) = (leadership.epoch, self.first_in_transaction);
         match self.write((partition, log), &batch, epoch, verification, self.count)? {

@@ -5,10 +5,10 @@ mod coordinators;
 use std::sync::Arc;
 
 use broker_balancer::BalancerComponent;
-use broker_component::{Component, LeaderTasks};
+use broker_component::{Component, LeaderTasks, TopicPolicy};
 use broker_replication::inter_broker::LocalProducer;
 use broker_restore::{Backups, restore_schedules};
-use broker_schedule::DelayedDelivery;
+use broker_schedule::{DelayedDelivery, SchedulePolicy};
 use controller::BoxFuture;
 
 use self::coordinators::Coordinators;
@@ -16,6 +16,11 @@ use super::startup::background;
 use crate::broker::Broker;
 use crate::handlers::init_producer_id::next_producer_id;
 use crate::handlers::produce::handle_internal;
+
+/// Creates the topic policies in the order of their produce checks.
+pub(super) fn topic_policies() -> Vec<Box<dyn TopicPolicy>> {
+    vec![Box::new(SchedulePolicy)]
+}
 
 /// Creates the components in the order of their startup.
 pub(super) fn list(broker: &Arc<Broker>) -> Vec<Arc<dyn Component>> {

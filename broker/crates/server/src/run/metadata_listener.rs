@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use broker_common::clock::Clock;
-use broker_component::Components;
+use broker_component::{Components, TopicPolicy, apply_policies};
 use broker_config::LiveConfig;
 use broker_quorum::QuorumIdentity;
 use broker_quota::Quotas;
@@ -14,10 +14,10 @@ use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
-use controller::image::configs::ConfigResourceType;
+use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::{MetadataDelta, MetadataImage};
 use protocol_codec::BrokerId;
-use storage::catch_panic;
+use storage::{LogConfig, catch_panic};
 
 use super::address_conflicts;
 
@@ -29,6 +29,7 @@ pub(super) struct BrokerMetadataListener {
     pub(super) connectivity: Arc<Connectivity>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) components: Weak<Components>,
+    pub(super) policies: Vec<Box<dyn TopicPolicy>>,
     pub(super) identity: Arc<QuorumIdentity>,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) authenticator: Arc<Authenticator>,
@@ -39,9 +40,7 @@ pub(super) struct BrokerMetadataListener {
 impl BrokerMetadataListener {
     pub(super) fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let _roles = self.connectivity.lock_roles();
-        let log_config = |image: &MetadataImage, topic: &str| {
-            self.config.load().topic_log_config(&image.configs, topic)
-        };
+        let log_config = |image: &MetadataImage, topic: &str| self.log_config(image, topic);
         let apply_to_replicas = || {
             catch_panic("applying partition changes", || {
                 self.replicas.apply(delta, image, &log_config, self.clock.wall_ms());
@@ -86,6 +85,15 @@ impl BrokerMetadataListener {
         if let Some(components) = self.components.upgrade() {
             components.on_metadata_update(delta, image);
         }
+    }
+
+    /// Returns the config for the logs of a topic. No log is served, compacted or expired with any other config.
+    fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
+        let mut log = self.config.load().topic_log_config(&image.configs, topic);
+        if let Some(configs) = image.configs.get(&ConfigResource::topic(topic)) {
+            apply_policies(&self.policies, configs, &mut log);
+        }
+        log
     }
 
     /// Handles changed broker registrations while this broker is serving.

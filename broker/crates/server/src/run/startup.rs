@@ -242,6 +242,7 @@ pub(super) async fn start(
         config: config.clone(),
         replicas: replicas.clone(),
         components: Arc::downgrade(&components),
+        policies: components::topic_policies(),
         identity: quorum.identity.clone(),
         authorizer: guards.authorizer.clone(),
         authenticator: authenticator.clone(),

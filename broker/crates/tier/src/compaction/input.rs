@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol_codec::Offset;
-use storage::AbortedTxn;
 use storage::remote::RemoteSegment;
+use storage::{AbortedTxn, Compaction};
 use tokio::time::sleep;
 
 use super::state::CompactionError;
@@ -35,6 +35,7 @@ impl Target {
             current.is_some_and(|current| current.leader_epoch == self.partition.leader_epoch)
         };
         config.cleanup_policy.compact
+            && config.compaction == Compaction::ByKey
             && config.remote_storage_enable
             && !config.remote_log_copy_disable
             && self.tier.config().storage.cleaner.enable

@@ -1,13 +1,13 @@
 //! Validates the batches of a Produce request before they are appended.
 
 use broker_common::blocking;
-use broker_schedule::{Target, check_batch};
+use broker_component::{ProducedBatch, produce_checks};
 use bytes::Bytes;
 use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
     validate_produce,
 };
-use storage::{CompressionType, LogConfig, ScheduleConfig, TimestampType, TopicPartition};
+use storage::{Compaction, CompressionType, LogConfig, TimestampType, TopicPartition};
 
 use super::rejection::BatchRejection;
 use crate::broker::Broker;
@@ -38,7 +38,6 @@ impl BatchValidator {
         records: &Bytes,
         config: &LogConfig,
     ) -> Result<ValidatedBatch, RecordError> {
-        // A delay starts at the append time, so only the upper bound of a suspect clock cannot shorten it.
         let now_ms = self.now_ms;
         let mut rules = produce_rules(config, self.version, self.compressed);
         if self.is_own_write {
@@ -67,6 +66,27 @@ impl BatchValidator {
         let decompressed = checked.as_ref().map_or(budget, ValidatedBatch::decompressed_bytes);
         self.decompressed = self.decompressed.saturating_add(decompressed);
         checked
+    }
+
+    /// Runs the topic's produce checks on a valid batch.
+    #[inline(never)]
+    pub(super) fn run_checks(
+        &self,
+        broker: &Broker,
+        partition: &TopicPartition,
+        batch: &ValidatedBatch,
+        config: &LogConfig,
+    ) -> Result<(), BatchRejection> {
+        let produced = ProducedBatch {
+            node: broker.node(),
+            partition,
+            batch,
+            is_own_write: self.is_own_write,
+        };
+        let is_long = batch.size().max(batch.decompressed_bytes())
+            > DECOMPRESSED_INLINE_MAX / EXPECTED_COMPRESSION_RATIO;
+        let run = || produce_checks(config).iter().try_for_each(|check| check.check(&produced));
+        Ok(blocking::allow_if(is_long, run)?)
     }
 }
 
@@ -100,21 +120,6 @@ impl ValidationCost {
     }
 }
 
-/// Checks that the records of a valid batch for a schedule topic can be delivered.
-#[inline(never)]
-pub(super) fn check_scheduled(
-    broker: &Broker,
-    source: &TopicPartition,
-    batch: &ValidatedBatch,
-    config: &ScheduleConfig,
-) -> Result<(), BatchRejection> {
-    let target =
-        Target::find(&broker.image(), &broker.config(), &config.target, source.partition).ok();
-    let is_long = batch.size().max(batch.decompressed_bytes())
-        > DECOMPRESSED_INLINE_MAX / EXPECTED_COMPRESSION_RATIO;
-    Ok(blocking::allow_if(is_long, || check_batch(batch, source, config, target.as_ref()))?)
-}
-
 /// Returns whether Kafka reports this error before it looks at the partition.
 pub(super) fn is_early_error(error: &RecordError) -> bool {
     matches!(
@@ -145,10 +150,11 @@ fn produce_rules(config: &LogConfig, version: i16, validate: CompressedCheck) ->
         },
         timestamp_before_max_ms: config.message_timestamp_before_max_ms,
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-        // A schedule topic identifies a record without a key by its offset.
-        compacted: config.cleanup_policy.compact && config.schedule.is_none(),
+        // A compaction filter identifies a record without a key by its offset.
+        compacted: config.cleanup_policy.compact
+            && !matches!(config.compaction, Compaction::Filtered(_)),
         max_record_bytes: size(config.max_decompressed_message_bytes),
-        compressed_check: if config.schedule.is_some() {
+        compressed_check: if config.produce_checks.is_some() {
             CompressedCheck::Records
         } else {
             validate

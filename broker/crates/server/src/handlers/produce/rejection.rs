@@ -1,9 +1,9 @@
 //! The error that a Produce response reports for a rejected batch.
 
+use broker_component::Rejection;
 use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::partition::PartitionError;
-use broker_schedule::InvalidRecord;
 use protocol_codec::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use protocol_codec::records::{RecordError, RefusedRecord};
 use protocol_codec::{ErrorCode, Offset, StrBytes};
@@ -64,11 +64,13 @@ impl From<ErrorCode> for BatchRejection {
     }
 }
 
-impl From<InvalidRecord> for BatchRejection {
-    fn from(InvalidRecord { code, index, message }: InvalidRecord) -> Self {
-        let batch_index_error_message = Some(StrBytes::from(message.clone()));
-        let record_errors =
-            vec![BatchIndexAndErrorMessage { batch_index: index, batch_index_error_message }];
+impl From<Rejection> for BatchRejection {
+    fn from(Rejection { code, record_index, message }: Rejection) -> Self {
+        let to_error = |batch_index| BatchIndexAndErrorMessage {
+            batch_index,
+            batch_index_error_message: Some(StrBytes::from(message.clone())),
+        };
+        let record_errors = record_index.into_iter().map(to_error).collect();
         Self { record_errors, ..Self::from(code).with_message(message) }
     }
 }

@@ -1,15 +1,15 @@
 //! The records of a schedule topic (delayed delivery): their delivery times, their keys and the progress record.
 //!
-//! The log cleaner and the delivery both use these rules. They must never change, because a [`Progress`] record refers
+//! The compaction filter and the delivery both use these rules. They must never change, because a [`Progress`] record refers
 //! to other records by their delivery time.
 
 mod progress;
 
 use std::io::Write;
 
+use broker_config::ScheduleConfig;
 use protocol_codec::Offset;
 use protocol_codec::records::RecordView;
-use storage_types::ScheduleConfig;
 use thiserror::Error;
 
 pub use progress::{Finished, InFlight, Position, Progress, ProgressError};
