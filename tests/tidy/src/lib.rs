@@ -135,6 +135,41 @@ fn pure_code_has_no_side_effects() {
     );
 }
 
+/// Delayed delivery reaches this code only through its topic policy and its leader task.
+#[test]
+fn the_data_path_does_not_mention_schedule_topics() {
+    let terms = [
+        "schedule topic",
+        "schedule_topic",
+        "schedule partition",
+        "schedule log",
+        "scheduleconfig",
+        "is_schedule(",
+        "broker_schedule",
+        "delayed delivery",
+        "deliver_to",
+        "barnabas.deliver",
+        "barnabas-del",
+        "progress record",
+    ];
+    let mut offenders = Vec::new();
+    for prefix in [
+        "storage/",
+        "broker/crates/replication/",
+        "broker/crates/server/src/handlers/produce",
+        "broker/crates/server/src/handlers/fetch",
+    ] {
+        let files: Vec<_> = sources().iter().filter(|(path, _)| path.starts_with(prefix)).collect();
+        assert!(!files.is_empty(), "{prefix} does not exist: update this test");
+        for (path, text) in files {
+            let text = text.to_lowercase();
+            let found = terms.iter().filter(|term| text.contains(**term));
+            offenders.extend(found.map(|term| format!("{path}: {term}")));
+        }
+    }
+    assert_no_offenders("these files must use an extension point instead", &offenders);
+}
+
 /// Code that parses untrusted bytes must not panic. Clippy enforces that, and this test checks that the lints stay
 /// enabled. `unwrap` is denied in all crates.
 #[test]
