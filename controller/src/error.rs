@@ -23,6 +23,17 @@ impl ApiError {
     pub fn bare(code: ErrorCode) -> Self {
         ApiError { code, message: None }
     }
+
+    /// Creates an `INVALID_REQUEST` error.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ErrorCode::InvalidRequest, message)
+    }
+}
+
+impl From<ErrorCode> for ApiError {
+    fn from(code: ErrorCode) -> Self {
+        Self::bare(code)
+    }
 }
 
 /// The reason that a command has no outcome. An [`ApiError`] is a result and is part of the [`crate::CommandOutcome`].

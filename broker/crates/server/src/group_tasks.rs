@@ -68,7 +68,7 @@ async fn initialize_share_state(
                 timeout(INITIALIZE_TIMEOUT, persister::change(&context, &key, &request)).await;
             let error = match done {
                 Ok(Ok(())) => return Some((topic_id, partition)),
-                Ok(Err(refusal)) => refusal.to_string(),
+                Ok(Err(error)) => error.to_string(),
                 Err(_) => "the request timed out".to_owned(),
             };
             tracing::warn!(share = %key, "Failed to initialize the share partition: {error}");

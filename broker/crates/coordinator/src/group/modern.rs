@@ -12,18 +12,18 @@
 //! - [`reconciliation`]: moving one member to its target assignment
 //! - [`epochs`]: group and member epochs
 //! - [`topics`]: subscribed topics and the hash that detects their changes
-//! - [`refusal`]: errors with messages for clients
+//! - [`errors`]: errors with messages for clients
 
 pub(super) mod assigning;
 pub(super) mod committing;
 pub(super) mod epochs;
+pub(super) mod errors;
 pub(super) mod group;
 pub(super) mod joining;
 pub(super) mod leaving;
 pub(super) mod protocol;
 pub(super) mod reconciliation;
 pub(super) mod record;
-pub(super) mod refusal;
 pub(super) mod replay;
 pub(super) mod state;
 pub(super) mod topics;

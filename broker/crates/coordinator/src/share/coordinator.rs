@@ -25,10 +25,10 @@ use std::time::Duration;
 
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_config::BrokerConfig;
-use controller::MetadataImage;
+use controller::{ApiError, MetadataImage};
 use protocol_codec::ErrorCode;
 
-use self::event::{Event, Outcome, Refusal, StateRequest, StateResponse, StateSummary};
+use self::event::{Event, Outcome, StateRequest, StateResponse, StateSummary};
 use self::record::{ShareSnapshot, ShareStateRecord, StateChange, UNREAD};
 use self::stamp::Stamp;
 use super::key::ShareKey;
@@ -177,7 +177,7 @@ impl ShareStateMachine {
             return request.error_response(ErrorCode::UnknownTopicOrPartition.into());
         }
         match self.compare_stamp(key, &request, stamp) {
-            Some(Ordering::Less) => return request.error_response(Refusal::DELAYED),
+            Some(Ordering::Less) => return request.error_response(delayed_request()),
             Some(Ordering::Equal) if !matches!(request, StateRequest::Read { .. }) => {
                 return StateResponse::Done(Ok(()));
             }
@@ -231,10 +231,10 @@ impl ShareStateMachine {
         state_epoch: i32,
         start_offset: i64,
         stamp: Option<Stamp>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let before = self.states.get(key);
         if before.is_some_and(|snapshot| snapshot.state_epoch > state_epoch) {
-            return Err(Refusal::OLD_STATE);
+            return Err(fenced_state_epoch());
         }
         let mut snapshot = ShareSnapshot::new(now.wall_ms, state_epoch, start_offset);
         snapshot.group_stamp = stamp;
@@ -253,10 +253,10 @@ impl ShareStateMachine {
         key: &ShareKey,
         leader_epoch: i32,
         stamp: Option<Stamp>,
-    ) -> Result<(i32, PersistedState), Refusal> {
-        let snapshot = self.states.get(key).ok_or(Refusal::UNINITIALIZED_READ)?;
+    ) -> Result<(i32, PersistedState), ApiError> {
+        let snapshot = self.states.get(key).ok_or_else(|| uninitialized("Read"))?;
         if snapshot.leader_epoch > leader_epoch {
-            return Err(Refusal::OLD_LEADER);
+            return Err(fenced_leader_epoch());
         }
         let state =
             persisted_state(snapshot.start_offset, snapshot.complete_count, &snapshot.records);
@@ -279,14 +279,14 @@ impl ShareStateMachine {
         (state_epoch, leader_epoch): (i32, i32),
         state: &PersistedState,
         stamp: Option<Stamp>,
-    ) -> Result<(), Refusal> {
-        let snapshot = self.states.get(key).ok_or(Refusal::UNINITIALIZED_WRITE)?;
+    ) -> Result<(), ApiError> {
+        let snapshot = self.states.get(key).ok_or_else(|| uninitialized("Write"))?;
         if snapshot.leader_epoch > leader_epoch {
-            return Err(Refusal::OLD_LEADER);
+            return Err(fenced_leader_epoch());
         }
         // A recreated group reuses its epochs, so the leader must also have read this state.
         if snapshot.state_epoch > state_epoch || snapshot.leader_epoch == UNREAD {
-            return Err(Refusal::OLD_STATE);
+            return Err(fenced_state_epoch());
         }
         let mut snapshot = snapshot.next(now.wall_ms);
         snapshot.state_epoch = state_epoch;
@@ -333,29 +333,21 @@ impl From<&ShareSnapshot> for StateSummary {
     }
 }
 
-impl Refusal {
-    const OLD_STATE: Self = Self {
-        error: ErrorCode::FencedStateEpoch,
-        message: Some(
-            "The coordinator rejected the request because the state epoch did not match.",
-        ),
-    };
-    const OLD_LEADER: Self = Self {
-        error: ErrorCode::FencedLeaderEpoch,
-        message: Some("The leader epoch in the request is older than the epoch on the broker."),
-    };
-    const DELAYED: Self = Self {
-        error: ErrorCode::FencedStateEpoch,
-        message: Some(
-            "The coordinator has already applied a later request for this share partition.",
-        ),
-    };
-    const UNINITIALIZED_READ: Self = Self {
-        error: ErrorCode::InvalidRequest,
-        message: Some("Read operation on uninitialized share partition not allowed."),
-    };
-    const UNINITIALIZED_WRITE: Self = Self {
-        error: ErrorCode::InvalidRequest,
-        message: Some("Write operation on uninitialized share partition not allowed."),
-    };
+fn fenced_state_epoch() -> ApiError {
+    let message = "The coordinator rejected the request because the state epoch did not match.";
+    ApiError::new(ErrorCode::FencedStateEpoch, message)
+}
+
+fn fenced_leader_epoch() -> ApiError {
+    let message = "The leader epoch in the request is older than the epoch on the broker.";
+    ApiError::new(ErrorCode::FencedLeaderEpoch, message)
+}
+
+fn delayed_request() -> ApiError {
+    let message = "The coordinator has already applied a later request for this share partition.";
+    ApiError::new(ErrorCode::FencedStateEpoch, message)
+}
+
+fn uninitialized(kind: &str) -> ApiError {
+    ApiError::invalid(format!("{kind} operation on uninitialized share partition not allowed."))
 }

@@ -109,7 +109,7 @@ async fn alter(
                 let start_offset = partition.start_offset;
                 let initialize = StateRequest::Initialize { state_epoch, start_offset };
                 let done = persister::change(broker.share_context(), &key, &initialize).await;
-                done.err().map_or(ErrorCode::None, |refusal| refusal.error)
+                done.err().map_or(ErrorCode::None, |error| error.code)
             }
         };
         partitions.push(Partition {

@@ -103,7 +103,7 @@ async fn describe_partition(broker: &Broker, topic: &StrBytes, key: &ShareKey) -
     let summary = match persister::summarize(broker.share_context(), key).await {
         Ok(summary) => summary,
         // A partition that does not exist is reported like one that the group has not initialized.
-        Err(refusal) if refusal.error == ErrorCode::UnknownTopicOrPartition => {
+        Err(error) if error.code == ErrorCode::UnknownTopicOrPartition => {
             return Partition {
                 partition_index: key.partition,
                 start_offset: NO_OFFSET,
@@ -111,7 +111,7 @@ async fn describe_partition(broker: &Broker, topic: &StrBytes, key: &ShareKey) -
                 ..Default::default()
             };
         }
-        Err(refusal) => return error_partition(key.partition, refusal.error),
+        Err(error) => return error_partition(key.partition, error.code),
     };
     // The lag is unknown until the group has a start offset.
     let end = match summary.start_offset {

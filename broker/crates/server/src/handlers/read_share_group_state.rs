@@ -30,7 +30,7 @@ pub(crate) async fn handle(
             let operation = StateRequest::Read { leader_epoch: entry.leader_epoch };
             let read = match handler.validate(topic_id, partition, &operation) {
                 Ok(key) => handler.coordinator().read(&key, entry.leader_epoch, stamp).await,
-                Err(refusal) => Err(refusal),
+                Err(error) => Err(error),
             };
             partitions.push(match read {
                 Ok((state_epoch, state)) => PartitionResult {
@@ -40,8 +40,8 @@ pub(crate) async fn handle(
                     state_batches: batches_of!(StateBatch, state.batches),
                     ..Default::default()
                 },
-                Err(refusal) => {
-                    let (error_code, error_message) = error_fields(refusal);
+                Err(error) => {
+                    let (error_code, error_message) = error_fields(error);
                     PartitionResult { partition, error_code, error_message, ..Default::default() }
                 }
             });

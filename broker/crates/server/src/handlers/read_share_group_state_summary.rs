@@ -26,7 +26,7 @@ pub(crate) async fn handle(
             let partition = entry.partition;
             let summary = match handler.validate(topic_id, partition, &StateRequest::Summarize) {
                 Ok(key) => handler.coordinator().summarize(&key).await,
-                Err(refusal) => Err(refusal),
+                Err(error) => Err(error),
             };
             partitions.push(match summary {
                 Ok(summary) => PartitionResult {
@@ -37,8 +37,8 @@ pub(crate) async fn handle(
                     delivery_complete_count: summary.complete_count,
                     ..Default::default()
                 },
-                Err(refusal) => {
-                    let (error_code, error_message) = error_fields(refusal);
+                Err(error) => {
+                    let (error_code, error_message) = error_fields(error);
                     PartitionResult { partition, error_code, error_message, ..Default::default() }
                 }
             });

@@ -1,12 +1,13 @@
 //! Code shared by the five APIs that brokers send to a share coordinator.
 
 use broker_coordinator::share::coordinator::ShareCoordinator;
-use broker_coordinator::share::coordinator::event::{Refusal, StateRequest};
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
@@ -48,18 +49,19 @@ impl<'a> ShareStateHandler<'a> {
         topic: Uuid,
         partition: i32,
         operation: &StateRequest,
-    ) -> Result<ShareKey, Refusal> {
+    ) -> Result<ShareKey, ApiError> {
         let (leader_epoch, state_epoch) = match *operation {
             StateRequest::Initialize { state_epoch, .. } => (0, state_epoch),
             StateRequest::Read { leader_epoch } => (leader_epoch, 0),
             StateRequest::Write { leader_epoch, state_epoch, .. } => (leader_epoch, state_epoch),
             StateRequest::Summarize | StateRequest::Delete => (0, 0),
         };
+        let invalid = |message: &str| Err(ApiError::invalid(message));
         match () {
             () if !self.is_allowed => Err(Resource::Cluster.denied().into()),
-            () if partition < 0 => Err(invalid("The partition id cannot be a negative number.")),
-            () if leader_epoch < 0 => Err(invalid("The leader epoch cannot be a negative number.")),
-            () if state_epoch < 0 => Err(invalid("The state epoch cannot be a negative number.")),
+            () if partition < 0 => invalid("The partition id cannot be a negative number."),
+            () if leader_epoch < 0 => invalid("The leader epoch cannot be a negative number."),
+            () if state_epoch < 0 => invalid("The state epoch cannot be a negative number."),
             () => Ok(ShareKey::new(self.group_id, topic, partition)),
         }
     }
@@ -74,7 +76,7 @@ impl<'a> ShareStateHandler<'a> {
     ) -> (i16, Option<StrBytes>) {
         let done = match self.validate(topic, partition, &operation) {
             Ok(key) => self.coordinator().change(&key, operation, stamp).await,
-            Err(refusal) => Err(refusal),
+            Err(error) => Err(error),
         };
         done.map_or_else(error_fields, |()| (ErrorCode::None.into(), None))
     }
@@ -84,12 +86,8 @@ impl<'a> ShareStateHandler<'a> {
     }
 }
 
-fn invalid(message: &'static str) -> Refusal {
-    Refusal { error: ErrorCode::InvalidRequest, message: Some(message) }
-}
-
 /// Returns the error code and message for the response.
-pub(super) fn error_fields(refusal: Refusal) -> (i16, Option<StrBytes>) {
-    let message = refusal.message.map(StrBytes::from_static);
-    (refusal.error.into(), message.or_else(|| default_message(refusal.error)))
+pub(super) fn error_fields(error: ApiError) -> (i16, Option<StrBytes>) {
+    let message = error.message.map(StrBytes::from);
+    (error.code.into(), message.or_else(|| default_message(error.code)))
 }

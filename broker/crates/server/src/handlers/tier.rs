@@ -75,7 +75,7 @@ async fn execute_authorized(
         client_for: &|id| broker.inter_broker_client(id),
         change_share: &|key, request| {
             let context = broker.share_context().clone();
-            Box::pin(async move { change(&context, &key, &request).await.map_err(|it| it.error) })
+            Box::pin(async move { change(&context, &key, &request).await.map_err(|it| it.code) })
         },
         create_topic: &|name| broker.auto_topics().create([name], None),
     };

@@ -41,7 +41,7 @@ async fn delete_states(
         let key = ShareKey::new(group, topic_id, partition);
         persister::change(context, &key, &StateRequest::Delete)
             .await
-            .map_err(|refusal| refusal.error)?;
+            .map_err(|error| error.code)?;
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use broker_common::fair_pool::Charge;
 use broker_common::principal::Principal;
 use broker_config::share_group::{OffsetReset, ShareGroupConfig};
-use broker_coordinator::share::coordinator::event::{Refusal, StateRequest};
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::offset_ranges::OffsetRange;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
@@ -22,6 +22,7 @@ use broker_coordinator::share::state::{NO_OFFSET, PersistedState};
 use broker_replication::Partition;
 use broker_replication::purgatory::Purgatory;
 use broker_tier::read::TimestampQuery;
+use controller::ApiError;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes};
 use tokio::sync::{Notify, oneshot};
@@ -294,9 +295,9 @@ impl ShareLeader {
 
     async fn load(&self, context: &ShareContext) -> Result<Serving, ErrorCode> {
         let read = persister::read(context, &self.key, self.epoch.0).await;
-        let (state_epoch, mut state) = read.map_err(|refusal| {
-            tracing::warn!(share = %self.key, "Failed to load a share partition: {refusal}");
-            client_error(refusal)
+        let (state_epoch, mut state) = read.map_err(|error| {
+            tracing::warn!(share = %self.key, "Failed to load a share partition: {error}");
+            client_error(error.code)
         })?;
         let is_new = state.start_offset == NO_OFFSET;
         if is_new {
@@ -346,23 +347,23 @@ impl ShareLeader {
     }
 
     /// Completes the acknowledgements that waited for a write. Returns whether waiting fetches should wake up.
-    fn written(&self, now_ms: i64, written: Result<(), Refusal>) -> bool {
+    fn written(&self, now_ms: i64, written: Result<(), ApiError>) -> bool {
         let mut stage = self.stage.lock();
         let LeaderStage::Serving(serving) = &mut *stage else { return true };
         // The timer wakes the fetches for records that are in a retry backoff.
         let before = serving.partition.next_offset(now_ms);
         let number = serving.partition.written(written.is_ok());
         let has_changed = serving.partition.next_offset(now_ms) != before;
-        let result = written.as_ref().map_err(|refusal| client_error(*refusal)).copied();
+        let result = written.as_ref().map_err(|error| client_error(error.code)).copied();
         let is_due = |(write, _): &mut (u64, _)| *write <= number;
         for (_, client) in serving.pending_acks.extract_if(.., is_due) {
             // The client may have disconnected.
             let _ = client.send(result);
         }
-        if let Err(refusal) = written {
-            tracing::warn!(share = %self.key, "Failed to write the share partition state: {refusal}");
-            if !persister::is_transient(refusal.error) {
-                *stage = LeaderStage::Ended { error: client_error(refusal), is_reported: false };
+        if let Err(error) = written {
+            tracing::warn!(share = %self.key, "Failed to write the share partition state: {error}");
+            if !persister::is_transient(error.code) {
+                *stage = LeaderStage::Ended { error: client_error(error.code), is_reported: false };
                 return true;
             }
         }
@@ -434,8 +435,8 @@ impl From<ErrorCode> for AckFailure {
 }
 
 /// Maps a share coordinator error to the error for clients, as Kafka does.
-fn client_error(refusal: Refusal) -> ErrorCode {
-    match refusal.error {
+fn client_error(code: ErrorCode) -> ErrorCode {
+    match code {
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
             ErrorCode::NotLeaderOrFollower
         }

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use broker_common::backoff::Backoff;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
-use broker_coordinator::share::coordinator::event::{Refusal, StateRequest, StateSummary};
+use broker_coordinator::share::coordinator::event::{StateRequest, StateSummary};
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::{PersistedState, batches_of};
 use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
+use controller::ApiError;
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,
@@ -50,7 +51,7 @@ pub(crate) async fn read(
     context: &ShareContext,
     key: &ShareKey,
     leader_epoch: i32,
-) -> Result<(i32, PersistedState), Refusal> {
+) -> Result<(i32, PersistedState), ApiError> {
     match send(context, key, &StateRequest::Read { leader_epoch }).await? {
         PersisterResponse::State(epoch, state) => Ok((epoch, state)),
         PersisterResponse::Done | PersisterResponse::Summary(_) => {
@@ -67,7 +68,7 @@ pub(crate) async fn change(
     context: &ShareContext,
     key: &ShareKey,
     operation: &StateRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     send(context, key, operation).await.map(|_done| ())
 }
 
@@ -78,7 +79,7 @@ pub(crate) async fn change(
 pub(crate) async fn summarize(
     context: &ShareContext,
     key: &ShareKey,
-) -> Result<StateSummary, Refusal> {
+) -> Result<StateSummary, ApiError> {
     match send(context, key, &StateRequest::Summarize).await? {
         PersisterResponse::Summary(summary) => Ok(summary),
         PersisterResponse::Done | PersisterResponse::State(..) => {
@@ -91,7 +92,7 @@ async fn send(
     context: &ShareContext,
     key: &ShareKey,
     operation: &StateRequest,
-) -> Result<PersisterResponse, Refusal> {
+) -> Result<PersisterResponse, ApiError> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
     let mut backoff = RETRY_BACKOFF;
     let stamp = Some(Stamp {
@@ -100,13 +101,12 @@ async fn send(
     });
     loop {
         match send_once(context, key, operation, stamp).await {
-            Err(refusal)
-                if is_transient(refusal.error)
-                    && writer_lost_leadership(context, key, operation) =>
+            Err(error)
+                if is_transient(error.code) && writer_lost_leadership(context, key, operation) =>
             {
                 return Err(ErrorCode::FencedLeaderEpoch.into());
             }
-            Err(refusal) if is_retriable(context, key, refusal) && backoff.ends_by(deadline) => {}
+            Err(error) if is_retriable(context, key, error.code) && backoff.ends_by(deadline) => {}
             result => return result,
         }
         backoff.wait().await;
@@ -127,7 +127,7 @@ fn writer_lost_leadership(
 }
 
 /// Like [`is_transient`], but also covers a new partition that the coordinator's metadata may still lack.
-fn is_retriable(context: &ShareContext, key: &ShareKey, refusal: Refusal) -> bool {
+fn is_retriable(context: &ShareContext, key: &ShareKey, code: ErrorCode) -> bool {
     let is_known = || {
         context
             .node
@@ -136,7 +136,7 @@ fn is_retriable(context: &ShareContext, key: &ShareKey, refusal: Refusal) -> boo
             .by_id(&key.topic_id)
             .is_some_and(|topic| topic.partition(key.partition).is_some())
     };
-    is_transient(refusal.error) || refusal.error == ErrorCode::UnknownTopicOrPartition && is_known()
+    is_transient(code) || code == ErrorCode::UnknownTopicOrPartition && is_known()
 }
 
 /// Returns whether the error means that a coordinator or leader is temporarily unavailable.
@@ -157,7 +157,7 @@ async fn send_once(
     key: &ShareKey,
     operation: &StateRequest,
     stamp: Option<Stamp>,
-) -> Result<PersisterResponse, Refusal> {
+) -> Result<PersisterResponse, ApiError> {
     let coordinator = context.shares.coordinator();
     let index = coordinator.partition_for(&key.coordinator_id());
     let image = context.node.image();
@@ -196,7 +196,7 @@ async fn send_remote(
     key: &ShareKey,
     operation: &StateRequest,
     stamp: Option<Stamp>,
-) -> Result<PersisterResponse, Refusal> {
+) -> Result<PersisterResponse, ApiError> {
     let ShareKey { group, topic_id, partition } = key;
     let (group_id, topic_id, partition) = (group.clone(), *topic_id, *partition);
     let (barnabas_metadata_index, barnabas_sequence) = Stamp::encode(stamp);
@@ -210,7 +210,7 @@ async fn send_remote(
             let response = send_to_leader(&context.node, leader, targets, $version, &request).await?;
             let mut partitions = response.results.into_iter().flat_map(|topic| topic.partitions);
             let result = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
-            refusal(result.error_code, result.error_message.as_ref())?;
+            check_remote_error(result.error_code, result.error_message.as_ref())?;
             result
         }};
     }
@@ -257,7 +257,7 @@ async fn send_remote(
 }
 
 /// Converts a remote error code to a result. The remote message is only logged.
-fn refusal(code: i16, detail: Option<&StrBytes>) -> Result<(), Refusal> {
+fn check_remote_error(code: i16, detail: Option<&StrBytes>) -> Result<(), ApiError> {
     match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         error => {

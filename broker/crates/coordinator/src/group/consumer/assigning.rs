@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use controller::ApiError;
 use protocol_codec::messages::consumer_group_heartbeat::{Assignment, Response, TopicPartitions};
 use protocol_codec::{StrBytes, Uuid};
 use tracing::{error, info};
@@ -20,7 +21,6 @@ use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
-use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
 use crate::group::size;
 use crate::runtime::Token;
@@ -194,15 +194,15 @@ pub(super) fn reject_pending(
     ctx: &mut Context<'_>,
     member_id: &StrBytes,
     pending: &PendingRequest,
-    refusal: &Refusal,
+    error: &ApiError,
 ) {
     match pending.kind {
-        RequestKind::Heartbeat { .. } => reject(ctx, pending.token, refusal),
-        RequestKind::Join => ctx.reply_join_error(pending.token, member_id, refusal.code),
+        RequestKind::Heartbeat { .. } => reject(ctx, pending.token, error),
+        RequestKind::Join => ctx.reply_join_error(pending.token, member_id, error.code),
     }
 }
 
 /// Fails a heartbeat.
-pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
-    ctx.out.reply(token, GroupResponse::ConsumerHeartbeat(error_response(refused)));
+pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, error: &ApiError) {
+    ctx.out.reply(token, GroupResponse::ConsumerHeartbeat(error_response(error)));
 }

@@ -83,7 +83,7 @@ fn try_join(
     let owned = owned_partitions(ctx, &subscription);
     let metadata = member_metadata(join, &subscription);
     write_subscription(ctx, group, &member_id, &kind, metadata)
-        .map_err(|refusal| (member_id.clone(), refusal.code))?;
+        .map_err(|error| (member_id.clone(), error.code))?;
     ctx.set_session(&group.id, &member_id, request.session_timeout_ms);
     let (epoch, owned) = (group.epochs.group, Some(owned));
     let pending = PendingRequest { token, epoch, owned, kind: RequestKind::Join };

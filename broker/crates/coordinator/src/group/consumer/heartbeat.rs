@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_common::pattern::Pattern;
+use controller::ApiError;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
@@ -24,7 +25,6 @@ use crate::group::modern::joining::{
 };
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
-use crate::group::modern::refusal::Refusal;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
@@ -82,7 +82,7 @@ pub(crate) fn heartbeat(
     group: &mut ConsumerGroup,
     token: Token,
     beat: &ConsumerHeartbeat,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let member_id = owned_str(&beat.request.member_id);
     let sender = beat.sender();
     let kind = identify(ctx, group, &sender)?;
@@ -115,17 +115,17 @@ pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
     beat: &ConsumerHeartbeat,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     leaving::leave(ctx, group, &beat.sender())?;
     let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
     Ok(Response { member_id: Some(member_id), member_epoch, ..Response::default() })
 }
 
 /// Builds an error response.
-pub(super) fn error_response(refused: &Refusal) -> Response {
+pub(super) fn error_response(error: &ApiError) -> Response {
     Response {
-        error_code: refused.code.into(),
-        error_message: refused.message(),
+        error_code: error.code.into(),
+        error_message: error.message.as_deref().map(StrBytes::from),
         ..Response::default()
     }
 }
@@ -137,13 +137,13 @@ pub(super) fn write_subscription(
     member_id: &StrBytes,
     kind: &SenderKind,
     subscription: Subscription,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     ctx.charges.admit(&group.id, kind.growth(group, member_id, &subscription))?;
     let before = kind.existing(group, member_id).map(|member| member.metadata.clone());
     let has_changed = before.as_ref() != Some(&subscription);
     let record = has_changed.then(|| Consumer::member_record(&group.id, member_id, &subscription));
     if record.as_ref().is_some_and(|record| record.batch_size() > ctx.config.record_bytes_max) {
-        return Err(Refusal::invalid("The subscription does not fit into a record."));
+        return Err(ApiError::invalid("The subscription does not fit into a record."));
     }
     if let SenderKind::Replacing(old_id) = kind {
         replace(ctx, group, old_id, member_id);
@@ -193,43 +193,43 @@ fn updated(before: Option<&Subscription>, beat: &ConsumerHeartbeat) -> Subscript
 }
 
 /// Validates a request, with the same order of checks and the same messages as Kafka.
-pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal> {
+pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), ApiError> {
     let is_blank =
         |text: &Option<StrBytes>| text.as_ref().is_some_and(|text| text.trim().is_empty());
     if request.group_id.trim().is_empty() {
-        return Err(Refusal::invalid("GroupId can't be empty."));
+        return Err(ApiError::invalid("GroupId can't be empty."));
     }
     if request.member_id.trim().is_empty() {
-        return Err(Refusal::invalid("MemberId can't be empty."));
+        return Err(ApiError::invalid("MemberId can't be empty."));
     }
     if is_blank(&request.instance_id) {
-        return Err(Refusal::invalid("InstanceId can't be empty."));
+        return Err(ApiError::invalid("InstanceId can't be empty."));
     }
     if is_blank(&request.rack_id) {
-        return Err(Refusal::invalid("RackId can't be empty."));
+        return Err(ApiError::invalid("RackId can't be empty."));
     }
     match request.member_epoch {
         JOIN_EPOCH => {
             if request.rebalance_timeout_ms == UNCHANGED {
-                return Err(Refusal::invalid(
+                return Err(ApiError::invalid(
                     "RebalanceTimeoutMs must be provided in first request.",
                 ));
             }
             if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) {
-                return Err(Refusal::invalid("TopicPartitions must be empty when (re-)joining."));
+                return Err(ApiError::invalid("TopicPartitions must be empty when (re-)joining."));
             }
             if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none()
             {
                 let message = "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
                                (re-)joining.";
-                return Err(Refusal::invalid(message));
+                return Err(ApiError::invalid(message));
             }
         }
         STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
-            return Err(Refusal::invalid("InstanceId can't be null."));
+            return Err(ApiError::invalid("InstanceId can't be null."));
         }
         epoch if epoch < STATIC_LEAVE_EPOCH => {
-            return Err(Refusal::invalid("MemberEpoch is invalid."));
+            return Err(ApiError::invalid("MemberEpoch is invalid."));
         }
         _ => {}
     }
@@ -242,7 +242,7 @@ pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal
         let message = format!(
             "SubscribedTopicRegex `{expression}` is not a valid regular expression: {reason}."
         );
-        return Err(Refusal::new(ErrorCode::InvalidRegularExpression, message));
+        return Err(ApiError::new(ErrorCode::InvalidRegularExpression, message));
     }
     match request.server_assignor.as_deref() {
         Some(name) if !assignors.contains(&name) => {
@@ -250,7 +250,7 @@ pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal
                 "ServerAssignor {name} is not supported. Supported assignors: {}.",
                 assignors.join(", ")
             );
-            Err(Refusal::new(ErrorCode::UnsupportedAssignor, message))
+            Err(ApiError::new(ErrorCode::UnsupportedAssignor, message))
         }
         _ => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! The [`Protocol`] implementation of consumer groups (KIP-848).
 
 use broker_config::groups::MembershipConfig;
+use controller::ApiError;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 use protocol_codec::{StrBytes, Uuid};
@@ -15,7 +16,6 @@ use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
-use crate::group::modern::refusal::Refusal;
 
 impl Protocol for Consumer {
     const NAME: &'static str = "consumer";
@@ -115,9 +115,9 @@ impl Protocol for Consumer {
         ctx: &mut Context<'_>,
         member_id: &StrBytes,
         pending: &PendingRequest,
-        refusal: &Refusal,
+        error: &ApiError,
     ) {
-        assigning::reject_pending(ctx, member_id, pending, refusal);
+        assigning::reject_pending(ctx, member_id, pending, error);
     }
 
     fn check(group: &ConsumerGroup) {

@@ -1,5 +1,6 @@
 //! Routes requests to consumer groups, and triggers their online upgrade and downgrade.
 
+use controller::ApiError;
 use protocol_codec::messages::leave_group;
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -17,7 +18,6 @@ use crate::group::modern::assigning::reject_all_pending;
 use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::modern::joining::identify;
 use crate::group::modern::leaving::start_timers;
-use crate::group::modern::refusal::Refusal;
 use crate::group::size;
 use crate::runtime::StateMachine;
 
@@ -30,9 +30,9 @@ impl GroupMachine {
         token: Token,
         beat: &ConsumerHeartbeat,
     ) {
-        if let Err(refusal) = self.try_consumer_heartbeat(now, out, token, beat) {
+        if let Err(error) = self.try_consumer_heartbeat(now, out, token, beat) {
             let mut ctx = context!(self, now, out);
-            reject(&mut ctx, token, &refusal);
+            reject(&mut ctx, token, &error);
         }
     }
 
@@ -42,7 +42,7 @@ impl GroupMachine {
         out: &mut Outcome,
         token: Token,
         beat: &ConsumerHeartbeat,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
         if member_epoch >= JOIN_EPOCH {
             if member_epoch == JOIN_EPOCH {
@@ -66,7 +66,7 @@ impl GroupMachine {
         now: Now,
         out: &mut Outcome,
         beat: &ConsumerHeartbeat,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let group_id = &beat.request.group_id;
         let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(()) };
         if group.is_in(GroupState::Empty) {
@@ -78,14 +78,14 @@ impl GroupMachine {
             let message = format!(
                 "Cannot upgrade classic group {group_id} to consumer group because {reason}"
             );
-            Refusal::new(ErrorCode::GroupIdNotFound, message)
+            ApiError::new(ErrorCode::GroupIdNotFound, message)
         })?;
         let growth = size::upgrade_growth(group, &upgraded);
         let admitted = identify(&ctx, &upgraded, &beat.sender())
-            .and_then(|_| ctx.charges.admit(group_id, growth).map_err(Refusal::from));
-        if let Err(refusal) = admitted {
+            .and_then(|_| ctx.charges.admit(group_id, growth).map_err(ApiError::from));
+        if let Err(error) = admitted {
             out.records.truncate(written);
-            return Err(refusal);
+            return Err(error);
         }
         request_rejoin(&mut ctx, group);
         if let Some(Group::Classic(group)) = self.groups.remove(group_id) {

@@ -1,5 +1,6 @@
 //! Routes heartbeats, timers, task results and records to KIP-848 style groups.
 
+use controller::ApiError;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -15,7 +16,6 @@ use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::modern::group::ModernGroup;
 use crate::group::modern::leaving::expire;
 use crate::group::modern::protocol::Protocol;
-use crate::group::modern::refusal::Refusal;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;
 use crate::group::{consumer, share, size, streams};
@@ -29,11 +29,11 @@ impl GroupMachine {
         now: Now,
         out: &mut Outcome,
         (group_id, member_epoch): (&StrBytes, i32),
-        handle: impl FnOnce(&mut Context<'_>, &mut ModernGroup<P>) -> Result<(), Refusal>,
-    ) -> Result<(), Refusal> {
+        handle: impl FnOnce(&mut Context<'_>, &mut ModernGroup<P>) -> Result<(), ApiError>,
+    ) -> Result<(), ApiError> {
         let mut ctx = context!(self, now, out);
         let joins = member_epoch == JOIN_EPOCH;
-        let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        let not_found = |message: String| Err(ApiError::new(ErrorCode::GroupIdNotFound, message));
         match self.groups.get_mut(group_id) {
             Some(any) => {
                 let is_replaceable = joins && any.is_replaceable();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::GroupMachine;
@@ -9,7 +10,6 @@ use crate::group::event::{GroupResponse, Now, Outcome, Token};
 use crate::group::kind::Group;
 use crate::group::modern::assigning::schedule_assignment;
 use crate::group::modern::epochs::JOIN_EPOCH;
-use crate::group::modern::refusal::Refusal;
 use crate::group::record::STRING_BYTES_MAX;
 use crate::group::share::assigning::{bump_epoch, reject};
 use crate::group::share::group::{ShareGroup, StatePartitions};
@@ -27,8 +27,8 @@ impl GroupMachine {
         token: Token,
         beat: &ShareHeartbeat,
     ) {
-        if let Err(refusal) = self.try_share_heartbeat(now, out, token, beat) {
-            reject(&mut context!(self, now, out), token, &refusal);
+        if let Err(error) = self.try_share_heartbeat(now, out, token, beat) {
+            reject(&mut context!(self, now, out), token, &error);
         }
     }
 
@@ -38,12 +38,12 @@ impl GroupMachine {
         out: &mut Outcome,
         token: Token,
         beat: &ShareHeartbeat,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
         // As in Kafka, a share group never replaces another group, even an empty one.
         if self.groups.get(group_id).is_some_and(|group| !matches!(group, Group::Share(_))) {
             let message = format!("Group {group_id} is not a share group.");
-            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, message));
         }
         self.with_heartbeat_group(now, out, (group_id, member_epoch), |ctx, group| {
             if member_epoch >= JOIN_EPOCH {

@@ -30,8 +30,8 @@ impl GroupMachine {
             ctx.out.reply(token, GroupResponse::StreamsHeartbeat(Box::new(response)));
             Ok(())
         });
-        if let Err(refusal) = result {
-            reject(&mut context!(self, now, out), token, &refusal);
+        if let Err(error) = result {
+            reject(&mut context!(self, now, out), token, &error);
         }
     }
 

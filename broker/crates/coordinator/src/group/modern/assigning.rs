@@ -4,13 +4,14 @@
 //! concurrent joins cost a few assignments. A heartbeat waits for a running task, which takes milliseconds, so that its
 //! response already carries the new assignment.
 
+use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::error;
 
+use super::errors::unknown_member;
 use super::group::{ModernGroup, PendingRequest};
 use super::protocol::{Assignment, Protocol, TaskOutcome};
 use super::reconciliation::{self, MemberState, PartitionSet};
-use super::refusal::Refusal;
 use crate::group::background_task::{BackgroundTask, TaskResult};
 use crate::group::context::Context;
 use crate::group::record::GroupRecord;
@@ -95,7 +96,7 @@ pub(crate) fn on_task_result<P: Protocol>(
         return reject_all_pending(
             ctx,
             group,
-            &Refusal::new(ErrorCode::UnknownServerError, message),
+            &ApiError::new(ErrorCode::UnknownServerError, message),
         );
     }
     schedule_assignment(ctx, group);
@@ -156,10 +157,10 @@ fn write_targets<P: Protocol>(
 pub(crate) fn reject_all_pending<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
-    refusal: &Refusal,
+    error: &ApiError,
 ) {
     for (member_id, pending) in &std::mem::take(&mut group.live.pending) {
-        P::reject(ctx, member_id, pending, refusal);
+        P::reject(ctx, member_id, pending, error);
     }
 }
 
@@ -188,8 +189,8 @@ fn respond<P: Protocol>(
     pending: &PendingRequest<P>,
 ) {
     if !group.members.contains_key(member_id) {
-        let refusal = Refusal::unknown_member(member_id, &group.id);
-        return P::reject(ctx, member_id, pending, &refusal);
+        let error = unknown_member(member_id, &group.id);
+        return P::reject(ctx, member_id, pending, &error);
     }
     let has_changed = reconcile(ctx, group, member_id, pending.owned.as_ref()) == Some(true);
     P::respond(ctx, group, member_id, pending, has_changed);

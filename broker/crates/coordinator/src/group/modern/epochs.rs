@@ -3,7 +3,8 @@
 //! The group epoch is bumped by every change that can affect the assignment. The assignment epoch is the group epoch
 //! for which the target assignment was computed. A member's epoch is the assignment epoch that it has reconciled to.
 
-use super::refusal::Refusal;
+use controller::ApiError;
+use protocol_codec::ErrorCode;
 
 /// The member epoch of a joining member.
 pub(crate) const JOIN_EPOCH: i32 = 0;
@@ -53,7 +54,7 @@ impl MemberEpochs {
         kind: &str,
         received: i32,
         owns_subset: impl FnOnce() -> bool,
-    ) -> Result<EpochMatch, Refusal> {
+    ) -> Result<EpochMatch, ApiError> {
         if received == self.current {
             return Ok(EpochMatch::Current);
         }
@@ -63,11 +64,12 @@ impl MemberEpochs {
             return Ok(EpochMatch::Stale);
         }
         let order = if received > self.current { "greater" } else { "smaller" };
-        Err(Refusal::fenced(format!(
+        let message = format!(
             "The {kind} group member has a {order} member epoch ({received}) than the one known by the group \
              coordinator ({}). The member must abandon all its partitions and rejoin.",
             self.current
-        )))
+        );
+        Err(ApiError::new(ErrorCode::FencedMemberEpoch, message))
     }
 }
 
@@ -86,9 +88,9 @@ mod tests {
     fn accepts_current_or_previous_epoch() {
         let member = MemberEpochs { current: 7, previous: 4 };
         let admit = |received, claim: bool| {
-            member.admit("consumer", received, || claim).map_err(|refusal| refusal.code)
+            member.admit("consumer", received, || claim).map_err(|error| error.code)
         };
-        let fenced = Err(protocol_codec::ErrorCode::FencedMemberEpoch);
+        let fenced = Err(ErrorCode::FencedMemberEpoch);
         assert_eq!(admit(7, false), Ok(EpochMatch::Current));
         assert_eq!(admit(4, true), Ok(EpochMatch::Stale));
         assert_eq!(admit(4, false), fenced);

@@ -1,13 +1,14 @@
 //! Identifies the sender of a heartbeat: an existing member, a new member, or a static member with a new member ID.
 
+use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
 use super::epochs::{EpochMatch, JOIN_EPOCH, MemberEpochs, STATIC_LEAVE_EPOCH};
+use super::errors::{fenced_instance, unknown_instance, unknown_member, unreleased_instance};
 use super::group::{Member, ModernGroup};
 use super::protocol::Protocol;
 use super::reconciliation::{CurrentAssignment, PartitionSet};
-use super::refusal::Refusal;
 use crate::group::context::Context;
 use crate::group::size;
 use crate::group::timer::TimerKey;
@@ -65,20 +66,20 @@ pub(crate) fn identify<P: Protocol>(
     ctx: &Context<'_>,
     group: &ModernGroup<P>,
     sender: &HeartbeatSender<'_, P>,
-) -> Result<SenderKind, Refusal> {
+) -> Result<SenderKind, ApiError> {
     let (member_id, joins) = (sender.member_id, sender.member_epoch == JOIN_EPOCH);
     if let Some(instance_id) = sender.instance_id {
         match group.static_members.get(instance_id) {
             Some(owner) if owner == member_id => {}
             Some(owner) if joins => return check_replacement(group, member_id, instance_id, owner),
-            Some(owner) => return Err(Refusal::fenced_instance(member_id, instance_id, owner)),
+            Some(owner) => return Err(fenced_instance(member_id, instance_id, owner)),
             None if joins => {}
-            None => return Err(Refusal::unknown_instance(instance_id)),
+            None => return Err(unknown_instance(instance_id)),
         }
     }
     let Some(member) = group.members.get(member_id) else {
         if !joins {
-            return Err(Refusal::unknown_member(member_id, &group.id));
+            return Err(unknown_member(member_id, &group.id));
         }
         return is_full(ctx, group).map_or(Ok(SenderKind::New), Err);
     };
@@ -103,13 +104,13 @@ pub(super) fn is_superseded<P: Protocol>(
     newest.is_some_and(|newest| *newest > sender.connection)
 }
 
-pub(crate) fn is_full<P: Protocol>(ctx: &Context<'_>, group: &ModernGroup<P>) -> Option<Refusal> {
+pub(crate) fn is_full<P: Protocol>(ctx: &Context<'_>, group: &ModernGroup<P>) -> Option<ApiError> {
     let max_size = P::membership(ctx.config).max_size;
     (group.members.len() >= max_size).then(|| {
         let name = P::NAME;
         let message =
             format!("The {name} group has reached its maximum capacity of {max_size} members.");
-        Refusal::new(ErrorCode::GroupMaxSizeReached, message)
+        ApiError::new(ErrorCode::GroupMaxSizeReached, message)
     })
 }
 
@@ -120,14 +121,14 @@ fn check_replacement<P: Protocol>(
     member_id: &StrBytes,
     instance_id: &StrBytes,
     owner: &StrBytes,
-) -> Result<SenderKind, Refusal> {
+) -> Result<SenderKind, ApiError> {
     // A classic member is always replaced, as in a classic group.
     let is_replaceable =
         |old: &Member<P>| old.assignment.epochs.current == STATIC_LEAVE_EPOCH || old.is_classic();
     if group.members.get(owner).is_none_or(is_replaceable) {
         return Ok(SenderKind::Replacing(owner.clone()));
     }
-    Err(Refusal::unreleased_instance(member_id, instance_id, owner))
+    Err(unreleased_instance(member_id, instance_id, owner))
 }
 
 /// Moves a static member's metadata and assignments to its new ID, without a rebalance.
@@ -140,7 +141,7 @@ pub(crate) fn replace<P: Protocol>(
     let Some(old) = group.members.get(old_id).cloned() else { return };
     info!("[GroupId {}] Static member {new_id} replaces {old_id}", group.id);
     let target = group.target(old_id);
-    clean_up_member(ctx, group, old_id, &Refusal::fenced_instance(old_id, "", new_id));
+    clean_up_member(ctx, group, old_id, &fenced_instance(old_id, "", new_id));
     for record in P::member_tombstones(&group.id, old_id) {
         group.write(ctx, record);
     }
@@ -168,7 +169,7 @@ pub(super) fn clean_up_member<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
-    reason: &Refusal,
+    reason: &ApiError,
 ) {
     ctx.cancel_session(&group.id, member_id);
     let key = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };

@@ -1,15 +1,16 @@
 //! Removes members that leave or time out, and handles the temporary leave of static members.
 
+use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
 use super::assigning::schedule_assignment;
 use super::epochs::{MemberEpochs, STATIC_LEAVE_EPOCH};
+use super::errors::{fenced_instance, unknown_instance, unknown_member};
 use super::group::ModernGroup;
 use super::joining::{HeartbeatSender, clean_up_member, is_superseded};
 use super::protocol::Protocol;
 use super::reconciliation::{MemberState, PartitionEpochs};
-use super::refusal::Refusal;
 use crate::group::context::Context;
 use crate::group::timer::TimerKey;
 
@@ -18,15 +19,15 @@ pub(crate) fn leave<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     sender: &HeartbeatSender<'_, P>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let member_id = sender.member_id;
     match sender.instance_id {
         None if group.members.contains_key(member_id) => {}
-        None => return Err(Refusal::unknown_member(member_id, &group.id)),
+        None => return Err(unknown_member(member_id, &group.id)),
         Some(instance_id) => match group.static_members.get(instance_id) {
             Some(owner) if owner == member_id => {}
-            Some(owner) => return Err(Refusal::fenced_instance(member_id, instance_id, owner)),
-            None => return Err(Refusal::unknown_instance(instance_id)),
+            Some(owner) => return Err(fenced_instance(member_id, instance_id, owner)),
+            None => return Err(unknown_instance(instance_id)),
         },
     }
     if is_superseded(group, sender) {
@@ -82,7 +83,7 @@ pub(crate) fn remove<P: Protocol>(
     member_ids: &[StrBytes],
 ) {
     for member_id in member_ids {
-        clean_up_member(ctx, group, member_id, &Refusal::unknown_member(member_id, &group.id));
+        clean_up_member(ctx, group, member_id, &unknown_member(member_id, &group.id));
         for record in P::member_tombstones(&group.id, member_id) {
             group.write(ctx, record);
         }

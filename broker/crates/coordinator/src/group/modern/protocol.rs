@@ -6,13 +6,13 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use broker_config::groups::MembershipConfig;
+use controller::ApiError;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 
 use super::group::{Member, ModernGroup, ModernGroupState, PendingRequest};
 use super::reconciliation::{CurrentAssignment, PartitionEpochs, PartitionSet};
-use super::refusal::Refusal;
 use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
@@ -171,7 +171,7 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
         ctx: &mut Context<'_>,
         member_id: &StrBytes,
         pending: &PendingRequest<Self>,
-        refusal: &Refusal,
+        error: &ApiError,
     );
 
     /// Returns the state of a non-empty group.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_config::groups::Assignor;
+use controller::ApiError;
 use protocol_codec::messages::share_group_heartbeat::{Assignment, Response, TopicPartitions};
 use protocol_codec::{StrBytes, Uuid};
 use tracing::info;
@@ -19,7 +20,6 @@ use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
-use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
 use crate::runtime::Token;
 
@@ -95,6 +95,6 @@ fn assignment(assigned: &PartitionEpochs<Uuid>) -> Assignment {
 }
 
 /// Fails a heartbeat.
-pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
-    ctx.out.reply(token, GroupResponse::ShareHeartbeat(error_response(refused)));
+pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, error: &ApiError) {
+    ctx.out.reply(token, GroupResponse::ShareHeartbeat(error_response(error)));
 }

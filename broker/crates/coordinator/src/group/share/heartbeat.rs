@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller::ApiError;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use tracing::info;
@@ -17,7 +18,6 @@ use crate::group::modern::epochs::{EpochMatch, JOIN_EPOCH, LEAVE_EPOCH};
 use crate::group::modern::joining::{HeartbeatSender, SenderKind, identify};
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::{Protocol, Records};
-use crate::group::modern::refusal::Refusal;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
@@ -43,7 +43,7 @@ impl ShareHeartbeat {
 }
 
 /// Validates a request, with the same order of checks and the same messages as Kafka.
-pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
+pub(crate) fn check(request: &Request) -> Result<(), ApiError> {
     let topics = request.subscribed_topic_names.as_ref();
     let refused = if request.member_id.trim().is_empty() {
         "MemberId can't be empty."
@@ -58,7 +58,7 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     } else {
         return Ok(());
     };
-    Err(Refusal::invalid(refused))
+    Err(ApiError::invalid(refused))
 }
 
 pub(crate) fn heartbeat(
@@ -66,7 +66,7 @@ pub(crate) fn heartbeat(
     group: &mut ShareGroup,
     token: Token,
     beat: &ShareHeartbeat,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let member_id = owned_str(&beat.request.member_id);
     let kind = identify(ctx, group, &beat.sender())?;
     let existing = kind.existing(group, &member_id).map(|member| &member.metadata);
@@ -74,7 +74,7 @@ pub(crate) fn heartbeat(
     if existing != Some(&metadata) {
         let record = Share::member_record(&group.id, &member_id, &metadata);
         if record.batch_size() > ctx.config.record_bytes_max {
-            return Err(Refusal::invalid("The subscription does not fit into a record."));
+            return Err(ApiError::invalid("The subscription does not fit into a record."));
         }
         ctx.charges.admit(&group.id, kind.growth(group, &member_id, &metadata))?;
         let affects_assignment = existing.is_none_or(|existing| existing.topics != metadata.topics);
@@ -135,17 +135,17 @@ pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ShareGroup,
     beat: &ShareHeartbeat,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     leaving::leave(ctx, group, &beat.sender())?;
     let member_id = Some(beat.request.member_id.clone());
     Ok(Response { member_id, member_epoch: LEAVE_EPOCH, ..Response::default() })
 }
 
 /// Builds an error response.
-pub(super) fn error_response(refused: &Refusal) -> Response {
+pub(super) fn error_response(error: &ApiError) -> Response {
     Response {
-        error_code: refused.code.into(),
-        error_message: refused.message(),
+        error_code: error.code.into(),
+        error_message: error.message.as_deref().map(StrBytes::from),
         ..Response::default()
     }
 }

@@ -1,6 +1,7 @@
 //! The [`Protocol`] implementation of share groups (KIP-932).
 
 use broker_config::groups::MembershipConfig;
+use controller::ApiError;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 use protocol_codec::{StrBytes, Uuid};
@@ -13,7 +14,6 @@ use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
-use crate::group::modern::refusal::Refusal;
 use crate::group::modern::state::ModernGroupState;
 
 impl Protocol for Share {
@@ -101,8 +101,8 @@ impl Protocol for Share {
         assigning::respond(ctx, group, member_id, pending, has_changed);
     }
 
-    fn reject(ctx: &mut Context<'_>, _: &StrBytes, pending: &PendingRequest, refusal: &Refusal) {
-        assigning::reject(ctx, pending.token, refusal);
+    fn reject(ctx: &mut Context<'_>, _: &StrBytes, pending: &PendingRequest, error: &ApiError) {
+        assigning::reject(ctx, pending.token, error);
     }
 
     /// Kafka always reports a non-empty share group as `Stable`.

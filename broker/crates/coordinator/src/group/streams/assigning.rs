@@ -1,5 +1,6 @@
 //! Assignor input and heartbeat responses for streams groups.
 
+use controller::ApiError;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{Response, Status, TaskIds};
 
@@ -17,7 +18,6 @@ use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
-use crate::group::modern::refusal::Refusal;
 use crate::group::settings::streams as settings;
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
@@ -198,6 +198,6 @@ fn delay_cause(ctx: &Context<'_>, group: &StreamsGroup) -> Option<&'static str> 
 }
 
 /// Fails a heartbeat.
-pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
-    ctx.out.reply(token, GroupResponse::StreamsHeartbeat(Box::new(error_response(refused))));
+pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, error: &ApiError) {
+    ctx.out.reply(token, GroupResponse::StreamsHeartbeat(Box::new(error_response(error))));
 }

@@ -3,6 +3,7 @@
 //! The request carries the member's metadata and owned tasks, and the topology when joining. The response carries the
 //! member's assignment and the group's status.
 
+use controller::ApiError;
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_topology as record_of;
 use protocol_codec::messages::streams_group_heartbeat as wire;
 use protocol_codec::messages::streams_group_heartbeat::{Request, Response};
@@ -24,7 +25,6 @@ use crate::group::modern::joining::{
 };
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
-use crate::group::modern::refusal::Refusal;
 use crate::group::size;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
@@ -82,7 +82,7 @@ pub(crate) fn heartbeat(
     group: &mut StreamsGroup,
     token: Token,
     beat: &StreamsHeartbeat,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let request = &beat.request;
     let member_id = owned_str(&request.member_id);
     let kind = identify(ctx, group, &beat.sender())?;
@@ -102,7 +102,7 @@ pub(crate) fn heartbeat(
     let topology = topology.map(|topology| record::topology(&group.id, topology));
     let records: Vec<_> = member.into_iter().chain(topology).collect();
     if records.iter().any(|record| record.batch_size() > ctx.config.record_bytes_max) {
-        return Err(Refusal::invalid("The member or its topology does not fit into a record."));
+        return Err(ApiError::invalid("The member or its topology does not fit into a record."));
     }
 
     if group.members.is_empty() {
@@ -146,7 +146,7 @@ pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut StreamsGroup,
     beat: &StreamsHeartbeat,
-) -> Result<StreamsResponse, Refusal> {
+) -> Result<StreamsResponse, ApiError> {
     leaving::leave(ctx, group, &beat.sender())?;
     let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
     if beat.request.shutdown_application {
@@ -158,10 +158,10 @@ pub(crate) fn leave(
 }
 
 /// Builds an error response.
-pub(super) fn error_response(refused: &Refusal) -> StreamsResponse {
+pub(super) fn error_response(error: &ApiError) -> StreamsResponse {
     let response = Response {
-        error_code: refused.code.into(),
-        error_message: refused.message(),
+        error_code: error.code.into(),
+        error_message: error.message.as_deref().map(StrBytes::from),
         ..Response::default()
     };
     StreamsResponse { response, missing: Vec::new() }
@@ -213,7 +213,7 @@ fn new_topology(
     kind: &SenderKind,
     member_id: &StrBytes,
     request: &Request,
-) -> Result<Option<Topology>, Refusal> {
+) -> Result<Option<Topology>, ApiError> {
     let Some(given) = &request.topology else { return Ok(None) };
     let topology = as_record(given);
     if let Some(current) = &group.specific.topology {
@@ -225,7 +225,7 @@ fn new_topology(
             if current.epoch > topology.epoch {
                 return Ok(None);
             }
-            return Err(Refusal::invalid("Topology updates are not supported yet."));
+            return Err(ApiError::invalid("Topology updates are not supported yet."));
         }
     }
     let image = ctx.image;
@@ -233,7 +233,7 @@ fn new_topology(
         |name: &StrBytes| image.topics.by_name(name).map(|topic| topic.partition_count());
     match configure(&topology, partitions_of) {
         Err(TopologyError::Invalid(message)) => {
-            Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
+            Err(ApiError::new(ErrorCode::StreamsInvalidTopology, message))
         }
         _ => Ok(Some(topology)),
     }
@@ -274,30 +274,30 @@ fn topic(topic: &wire::TopicInfo) -> record_of::TopicInfo {
 }
 
 /// Checks that the owned tasks exist, if the topology is resolved.
-fn check_tasks(group: &StreamsGroup, owned: Option<&Tasks>) -> Result<(), Refusal> {
+fn check_tasks(group: &StreamsGroup, owned: Option<&Tasks>) -> Result<(), ApiError> {
     let Some(configured) = group.ready() else { return Ok(()) };
     for ((_, id), tasks) in owned.into_iter().flatten() {
         let Some(part) = configured.subtopologies.get(id) else {
             let message = format!("Subtopology {id} does not exist in the topology.");
-            return Err(Refusal::invalid(message));
+            return Err(ApiError::invalid(message));
         };
         if let Some(task) = tasks.iter().find(|task| !(0..part.task_count).contains(*task)) {
             let message = format!(
                 "Task {task} for subtopology {id} is invalid. Number of tasks for this subtopology: {}",
                 part.task_count
             );
-            return Err(Refusal::invalid(message));
+            return Err(ApiError::invalid(message));
         }
     }
     Ok(())
 }
 
 /// Validates a request, with the same order of checks and the same messages as Kafka.
-pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
+pub(crate) fn check(request: &Request) -> Result<(), ApiError> {
     let is_blank =
         |text: &Option<StrBytes>| text.as_ref().is_some_and(|text| text.trim().is_empty());
     let parts = || request.topology.iter().flat_map(|topology| &topology.subtopologies);
-    let reject = |message: &str| Err(Refusal::invalid(message));
+    let reject = |message: &str| Err(ApiError::invalid(message));
     if parts().any(|part| !part.source_topic_regex.is_empty()) {
         return reject("Regular expressions for source topics are not supported yet.");
     }
@@ -337,7 +337,7 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
                     "Changelog topic {} must have an undefined partition count, but it is set to {}.",
                     topic.name, topic.partitions
                 );
-                return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message));
+                return Err(ApiError::new(ErrorCode::StreamsInvalidTopology, message));
             }
         }
         STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_config::groups::MembershipConfig;
+use controller::ApiError;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
@@ -18,7 +19,6 @@ use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
-use crate::group::modern::refusal::Refusal;
 use crate::group::modern::state::ModernGroupState;
 
 impl Protocol for Streams {
@@ -134,8 +134,8 @@ impl Protocol for Streams {
         assigning::respond(ctx, group, member_id, pending, has_changed);
     }
 
-    fn reject(ctx: &mut Context<'_>, _: &StrBytes, pending: &PendingRequest, refusal: &Refusal) {
-        assigning::reject(ctx, pending.token, refusal);
+    fn reject(ctx: &mut Context<'_>, _: &StrBytes, pending: &PendingRequest, error: &ApiError) {
+        assigning::reject(ctx, pending.token, error);
     }
 
     fn state(group: &StreamsGroup) -> ModernGroupState {

@@ -1,10 +1,11 @@
 //! Entry points of the local share coordinator, for partition leaders and the group coordinator.
 
+use controller::ApiError;
 use protocol_codec::ErrorCode;
 use tokio::time::timeout;
 
 use super::ShareCoordinator;
-use super::event::{Event, Refusal, StateRequest, StateResponse, StateSummary};
+use super::event::{Event, StateRequest, StateResponse, StateSummary};
 use super::stamp::Stamp;
 use crate::runtime::await_reply;
 use crate::share::key::ShareKey;
@@ -20,7 +21,7 @@ impl ShareCoordinator {
         key: &ShareKey,
         leader_epoch: i32,
         stamp: Option<Stamp>,
-    ) -> Result<(i32, PersistedState), Refusal> {
+    ) -> Result<(i32, PersistedState), ApiError> {
         match self.call(key, StateRequest::Read { leader_epoch }, stamp).await? {
             StateResponse::State(state) => state,
             StateResponse::Done(_) | StateResponse::Summary(_) => {
@@ -38,7 +39,7 @@ impl ShareCoordinator {
         key: &ShareKey,
         request: StateRequest,
         stamp: Option<Stamp>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         match self.call(key, request, stamp).await? {
             StateResponse::Done(done) => done,
             StateResponse::State(_) | StateResponse::Summary(_) => {
@@ -51,7 +52,7 @@ impl ShareCoordinator {
     ///
     /// # Errors
     /// The partition is unknown, or the coordinator is unavailable.
-    pub async fn summarize(&self, key: &ShareKey) -> Result<StateSummary, Refusal> {
+    pub async fn summarize(&self, key: &ShareKey) -> Result<StateSummary, ApiError> {
         match self.call(key, StateRequest::Summarize, None).await? {
             StateResponse::Summary(summary) => summary,
             StateResponse::State(_) | StateResponse::Done(_) => {

@@ -1,6 +1,6 @@
 //! The requests and responses of the share coordinator.
 
-use protocol_codec::ErrorCode;
+use controller::ApiError;
 
 use super::record::ShareStateRecord;
 use super::stamp::Stamp;
@@ -42,20 +42,20 @@ pub enum StateRequest {
 /// The response to a [`StateRequest`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum StateResponse {
-    Done(Result<(), Refusal>),
+    Done(Result<(), ApiError>),
     /// The state epoch and the state.
-    State(Result<(i32, PersistedState), Refusal>),
-    Summary(Result<StateSummary, Refusal>),
+    State(Result<(i32, PersistedState), ApiError>),
+    Summary(Result<StateSummary, ApiError>),
 }
 
 impl StateRequest {
     /// Builds the error response for this request.
-    pub(super) fn error_response(&self, refusal: Refusal) -> StateResponse {
+    pub(super) fn error_response(&self, error: ApiError) -> StateResponse {
         match self {
-            StateRequest::Read { .. } => StateResponse::State(Err(refusal)),
-            StateRequest::Summarize => StateResponse::Summary(Err(refusal)),
+            StateRequest::Read { .. } => StateResponse::State(Err(error)),
+            StateRequest::Summarize => StateResponse::Summary(Err(error)),
             StateRequest::Initialize { .. } | StateRequest::Write { .. } | StateRequest::Delete => {
-                StateResponse::Done(Err(refusal))
+                StateResponse::Done(Err(error))
             }
         }
     }
@@ -70,26 +70,6 @@ pub struct StateSummary {
     pub start_offset: i64,
     /// The number of completed records after the start offset, or -1 if unknown.
     pub complete_count: i32,
-}
-
-/// A rejection, with Kafka's error code and message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Refusal {
-    pub error: ErrorCode,
-    /// `None` if the error code needs no further explanation.
-    pub message: Option<&'static str>,
-}
-
-impl From<ErrorCode> for Refusal {
-    fn from(error: ErrorCode) -> Self {
-        Self { error, message: None }
-    }
-}
-
-impl std::fmt::Display for Refusal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.message.unwrap_or(self.error.name()))
-    }
 }
 
 /// The outcome of one event of the share coordinator.

@@ -11,7 +11,7 @@ use protocol_codec::coordinator_records::share_group_state::{
 };
 use protocol_codec::{ErrorCode, Uuid};
 
-use super::event::{Event, Refusal, StateRequest, StateResponse};
+use super::event::{Event, StateRequest, StateResponse};
 use super::record::{ShareStateRecord, StateChange};
 use super::stamp::Stamp;
 use super::{ShareCoordinator, ShareCoordinatorConfig, ShareStateMachine};
@@ -57,14 +57,14 @@ impl Fixture {
 
     fn done(&mut self, request: StateRequest) -> Result<(), ErrorCode> {
         match self.handle(request) {
-            StateResponse::Done(done) => done.map_err(|refusal: Refusal| refusal.error),
+            StateResponse::Done(done) => done.map_err(|error| error.code),
             other => panic!("{other:?}"),
         }
     }
 
     fn read(&mut self, leader_epoch: i32) -> Result<(i32, PersistedState), ErrorCode> {
         match self.handle(StateRequest::Read { leader_epoch }) {
-            StateResponse::State(state) => state.map_err(|refusal| refusal.error),
+            StateResponse::State(state) => state.map_err(|error| error.code),
             other => panic!("{other:?}"),
         }
     }
@@ -229,6 +229,6 @@ async fn a_write_times_out_as_configured() {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             assert!(log.release_one());
         };
-        assert_eq!(tokio::join!(write, commit).0.map_err(|refusal| refusal.error), expected);
+        assert_eq!(tokio::join!(write, commit).0.map_err(|error| error.code), expected);
     }
 }
