@@ -16,7 +16,7 @@ use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
-use crate::group::modern::record::{record, record_keys};
+use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;
 
 record_keys! {
@@ -79,16 +79,9 @@ impl Records for Consumer {
         record(current_key(group, member_id), Some(value))
     }
 
-    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> GroupRecord {
-        let assignment_timestamp = at_ms;
-        let value =
-            ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
-        record(assignment_key(group), Some(Value::ConsumerGroupTargetAssignmentMetadata(value)))
-    }
-
-    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
-        [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
-    }
+    common_records!(ConsumerGroupTargetAssignmentMetadata(
+        ConsumerGroupTargetAssignmentMetadataValue
+    ));
 }
 
 /// Builds the group metadata record with the group epoch and the metadata hash.

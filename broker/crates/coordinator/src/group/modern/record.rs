@@ -19,3 +19,19 @@ macro_rules! record_keys {
     )+};
 }
 pub(crate) use record_keys;
+
+/// Defines the methods of `Records` that are the same for all protocols. It takes the `Variant(ValueStruct)` of the
+/// target assignment metadata, and uses the caller's key functions.
+macro_rules! common_records {
+    ($variant:ident($value:ident)) => {
+        fn assignment_record(group: &StrBytes, epoch: i32, at_ms: i64) -> GroupRecord {
+            let value = $value { assignment_epoch: epoch, assignment_timestamp: at_ms };
+            record(assignment_key(group), Some(Value::$variant(value)))
+        }
+
+        fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
+            [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
+        }
+    };
+}
+pub(crate) use common_records;

@@ -18,7 +18,7 @@ use super::group::{NamedPartitions, Share, ShareGroup, ShareMemberMetadata, Stat
 use crate::group::assignor::Partitions;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::CurrentAssignment;
-use crate::group::modern::record::{record, record_keys};
+use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;
 
 record_keys! {
@@ -78,16 +78,7 @@ impl Records for Share {
         record(current_key(group, member_id), Some(value))
     }
 
-    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> GroupRecord {
-        let assignment_timestamp = at_ms;
-        let value =
-            ShareGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
-        record(assignment_key(group), Some(Value::ShareGroupTargetAssignmentMetadata(value)))
-    }
-
-    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
-        [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
-    }
+    common_records!(ShareGroupTargetAssignmentMetadata(ShareGroupTargetAssignmentMetadataValue));
 }
 
 /// Builds the group metadata record with the group epoch and the metadata hash.

@@ -16,7 +16,7 @@ use super::member::{StreamsMemberMetadata, TaskKey};
 use super::topology::Topology;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
-use crate::group::modern::record::{record, record_keys};
+use crate::group::modern::record::{common_records, record, record_keys};
 use crate::group::record::GroupRecord;
 
 /// Kafka numbers the states of these members from 1 (`streams.MemberState`), those of other groups from 0.
@@ -97,16 +97,9 @@ impl Records for Streams {
         record(current_key(group, member_id), Some(value))
     }
 
-    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> GroupRecord {
-        let assignment_timestamp = at_ms;
-        let value =
-            StreamsGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
-        record(assignment_key(group), Some(Value::StreamsGroupTargetAssignmentMetadata(value)))
-    }
-
-    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
-        [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
-    }
+    common_records!(StreamsGroupTargetAssignmentMetadata(
+        StreamsGroupTargetAssignmentMetadataValue
+    ));
 }
 
 /// Builds the group metadata record with the group epoch and the assignment inputs.
