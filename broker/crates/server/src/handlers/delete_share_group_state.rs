@@ -7,7 +7,7 @@ use protocol_codec::messages::delete_share_group_state::{
     DeleteStateResult, PartitionResult, Request, Response,
 };
 
-use super::share_state::ShareStateHandler;
+use super::share_state::{ShareStateHandler, map_partitions};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
@@ -20,17 +20,11 @@ pub(crate) async fn handle(
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
-    let mut results = Vec::with_capacity(topics.len());
-    for topic in topics {
-        let topic_id = topic.topic_id;
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for entry in topic.partitions {
-            let partition = entry.partition;
-            let (error_code, error_message) =
-                handler.change(topic_id, partition, StateRequest::Delete, stamp).await;
-            partitions.push(PartitionResult { partition, error_code, error_message });
-        }
-        results.push(DeleteStateResult { topic_id, partitions });
-    }
+    let results = map_partitions!(topics, DeleteStateResult, |topic_id, entry| {
+        let partition = entry.partition;
+        let (error_code, error_message) =
+            handler.change(topic_id, partition, StateRequest::Delete, stamp).await;
+        PartitionResult { partition, error_code, error_message }
+    });
     handler.respond(Response { results })
 }

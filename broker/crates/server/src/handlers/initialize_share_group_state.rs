@@ -7,7 +7,7 @@ use protocol_codec::messages::initialize_share_group_state::{
     InitializeStateResult, PartitionResult, Request, Response,
 };
 
-use super::share_state::ShareStateHandler;
+use super::share_state::{ShareStateHandler, map_partitions};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
@@ -20,19 +20,14 @@ pub(crate) async fn handle(
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |_| false);
-    let mut results = Vec::with_capacity(topics.len());
-    for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
-        let topic_id = topic.topic_id;
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for entry in topic.partitions {
-            let partition = entry.partition;
-            let (state_epoch, start_offset) = (entry.state_epoch, entry.start_offset);
-            let operation = StateRequest::Initialize { state_epoch, start_offset };
-            let (error_code, error_message) =
-                handler.change(topic_id, partition, operation, stamp).await;
-            partitions.push(PartitionResult { partition, error_code, error_message });
-        }
-        results.push(InitializeStateResult { topic_id, partitions });
-    }
+    let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty());
+    let results = map_partitions!(topics, InitializeStateResult, |topic_id, entry| {
+        let partition = entry.partition;
+        let (state_epoch, start_offset) = (entry.state_epoch, entry.start_offset);
+        let operation = StateRequest::Initialize { state_epoch, start_offset };
+        let (error_code, error_message) =
+            handler.change(topic_id, partition, operation, stamp).await;
+        PartitionResult { partition, error_code, error_message }
+    });
     handler.respond(Response { results })
 }

@@ -8,7 +8,7 @@ use protocol_codec::messages::read_share_group_state::{
     PartitionResult, ReadStateResult, Request, Response, StateBatch,
 };
 
-use super::share_state::{ShareStateHandler, error_fields};
+use super::share_state::{ShareStateHandler, error_fields, map_partitions};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
@@ -21,32 +21,26 @@ pub(crate) async fn handle(
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
-    let mut results = Vec::with_capacity(topics.len());
-    for topic in topics {
-        let topic_id = topic.topic_id;
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for entry in topic.partitions {
-            let partition = entry.partition;
-            let operation = StateRequest::Read { leader_epoch: entry.leader_epoch };
-            let read = match handler.validate(topic_id, partition, &operation) {
-                Ok(key) => handler.coordinator().read(&key, entry.leader_epoch, stamp).await,
-                Err(error) => Err(error),
-            };
-            partitions.push(match read {
-                Ok((state_epoch, state)) => PartitionResult {
-                    partition,
-                    state_epoch,
-                    start_offset: state.start_offset,
-                    state_batches: batches_of!(StateBatch, state.batches),
-                    ..Default::default()
-                },
-                Err(error) => {
-                    let (error_code, error_message) = error_fields(error);
-                    PartitionResult { partition, error_code, error_message, ..Default::default() }
-                }
-            });
+    let results = map_partitions!(topics, ReadStateResult, |topic_id, entry| {
+        let partition = entry.partition;
+        let operation = StateRequest::Read { leader_epoch: entry.leader_epoch };
+        let read = match handler.validate(topic_id, partition, &operation) {
+            Ok(key) => handler.coordinator().read(&key, entry.leader_epoch, stamp).await,
+            Err(error) => Err(error),
+        };
+        match read {
+            Ok((state_epoch, state)) => PartitionResult {
+                partition,
+                state_epoch,
+                start_offset: state.start_offset,
+                state_batches: batches_of!(StateBatch, state.batches),
+                ..Default::default()
+            },
+            Err(error) => {
+                let (error_code, error_message) = error_fields(error);
+                PartitionResult { partition, error_code, error_message, ..Default::default() }
+            }
         }
-        results.push(ReadStateResult { topic_id, partitions });
-    }
+    });
     handler.respond(Response { results })
 }

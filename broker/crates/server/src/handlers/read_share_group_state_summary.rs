@@ -6,7 +6,7 @@ use protocol_codec::messages::read_share_group_state_summary::{
     PartitionResult, ReadStateSummaryResult, Request, Response,
 };
 
-use super::share_state::{ShareStateHandler, error_fields};
+use super::share_state::{ShareStateHandler, error_fields, map_partitions};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
@@ -18,32 +18,26 @@ pub(crate) async fn handle(
     let Request { group_id, topics } = request;
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
-    let mut results = Vec::with_capacity(topics.len());
-    for topic in topics {
-        let topic_id = topic.topic_id;
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for entry in topic.partitions {
-            let partition = entry.partition;
-            let summary = match handler.validate(topic_id, partition, &StateRequest::Summarize) {
-                Ok(key) => handler.coordinator().summarize(&key).await,
-                Err(error) => Err(error),
-            };
-            partitions.push(match summary {
-                Ok(summary) => PartitionResult {
-                    partition,
-                    state_epoch: summary.state_epoch,
-                    leader_epoch: summary.leader_epoch,
-                    start_offset: summary.start_offset,
-                    delivery_complete_count: summary.complete_count,
-                    ..Default::default()
-                },
-                Err(error) => {
-                    let (error_code, error_message) = error_fields(error);
-                    PartitionResult { partition, error_code, error_message, ..Default::default() }
-                }
-            });
+    let results = map_partitions!(topics, ReadStateSummaryResult, |topic_id, entry| {
+        let partition = entry.partition;
+        let summary = match handler.validate(topic_id, partition, &StateRequest::Summarize) {
+            Ok(key) => handler.coordinator().summarize(&key).await,
+            Err(error) => Err(error),
+        };
+        match summary {
+            Ok(summary) => PartitionResult {
+                partition,
+                state_epoch: summary.state_epoch,
+                leader_epoch: summary.leader_epoch,
+                start_offset: summary.start_offset,
+                delivery_complete_count: summary.complete_count,
+                ..Default::default()
+            },
+            Err(error) => {
+                let (error_code, error_message) = error_fields(error);
+                PartitionResult { partition, error_code, error_message, ..Default::default() }
+            }
         }
-        results.push(ReadStateSummaryResult { topic_id, partitions });
-    }
+    });
     handler.respond(Response { results })
 }

@@ -13,6 +13,23 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
+/// Evaluates `$body`, which may await, for each partition of `$topics` in order. Returns one `$result` per topic.
+macro_rules! map_partitions {
+    ($topics:expr, $result:ident, |$topic_id:ident, $entry:ident| $body:expr) => {{
+        let mut results = Vec::new();
+        for topic in $topics {
+            let $topic_id = topic.topic_id;
+            let mut partitions = Vec::with_capacity(topic.partitions.len());
+            for $entry in topic.partitions {
+                partitions.push($body);
+            }
+            results.push($result { topic_id: topic.topic_id, partitions });
+        }
+        results
+    }};
+}
+pub(super) use map_partitions;
+
 /// The context of one share state request.
 #[derive(Debug)]
 pub(super) struct ShareStateHandler<'a> {

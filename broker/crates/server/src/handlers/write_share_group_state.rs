@@ -8,7 +8,7 @@ use protocol_codec::messages::write_share_group_state::{
     PartitionResult, Request, Response, WriteStateResult,
 };
 
-use super::share_state::ShareStateHandler;
+use super::share_state::{ShareStateHandler, map_partitions};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
@@ -21,26 +21,20 @@ pub(crate) async fn handle(
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
-    let mut results = Vec::with_capacity(topics.len());
-    for topic in topics {
-        let topic_id = topic.topic_id;
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for entry in topic.partitions {
-            let partition = entry.partition;
-            let operation = StateRequest::Write {
-                state_epoch: entry.state_epoch,
-                leader_epoch: entry.leader_epoch,
-                state: PersistedState {
-                    start_offset: entry.start_offset,
-                    complete_count: entry.delivery_complete_count,
-                    batches: batches_of!(entry.state_batches),
-                },
-            };
-            let (error_code, error_message) =
-                handler.change(topic_id, partition, operation, stamp).await;
-            partitions.push(PartitionResult { partition, error_code, error_message });
-        }
-        results.push(WriteStateResult { topic_id, partitions });
-    }
+    let results = map_partitions!(topics, WriteStateResult, |topic_id, entry| {
+        let partition = entry.partition;
+        let operation = StateRequest::Write {
+            state_epoch: entry.state_epoch,
+            leader_epoch: entry.leader_epoch,
+            state: PersistedState {
+                start_offset: entry.start_offset,
+                complete_count: entry.delivery_complete_count,
+                batches: batches_of!(entry.state_batches),
+            },
+        };
+        let (error_code, error_message) =
+            handler.change(topic_id, partition, operation, stamp).await;
+        PartitionResult { partition, error_code, error_message }
+    });
     handler.respond(Response { results })
 }
