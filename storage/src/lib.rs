@@ -15,8 +15,8 @@
 //! | [`log_manager`] | all logs of a node, across its log directories |
 //! | [`inspect`] | inspection, verification and repair of files |
 //!
-//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], `delay`, `isolate` and
-//! `lazy_box`.
+//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], `delay`, `isolate`,
+//! `lazy_box` and `threads`.
 //!
 //! Invariants of the crate:
 //!
@@ -41,6 +41,7 @@ mod proofs;
 pub mod random_id;
 pub mod remote;
 mod segment;
+mod threads;
 
 pub use cleaner::key_hash::KeyHasher;
 pub use cleaner::stream::{

@@ -67,6 +67,7 @@ use crate::log::flush_timer::{FlushTimer, FlushTimerThread};
 use crate::log::sync_queue::{CommitTotals, SyncThreads};
 use crate::log::{Log, LogContext};
 use crate::segment::open_files::OpenFiles;
+use crate::threads::ThreadGroup;
 use cleaning::Cleaners;
 pub use create::{CreateLogError, Placement};
 use delete::PendingRemoval;
@@ -78,7 +79,7 @@ use moves::{MoveTable, Mover};
 pub use open::OpenError;
 pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
 pub use tick::TickReport;
-use tick::{TickSchedule, Ticker};
+use tick::TickSchedule;
 pub use truncate::Truncation;
 
 /// Number of logs from which the whole file system is synced instead of each log. Every fsync flushes the disk cache,
@@ -143,7 +144,7 @@ pub struct LogManager {
     producer_count: Arc<AtomicUsize>,
     schedule: Mutex<TickSchedule>,
     producer_id_expiration_ms: AtomicI64,
-    ticker: Mutex<Option<Ticker>>,
+    ticker: Mutex<Option<ThreadGroup>>,
     cleaners: Cleaners,
     mover: Mover,
     flush_timer: FlushTimer,

@@ -16,10 +16,8 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
@@ -33,6 +31,7 @@ use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::log_manager::LogManager;
 use crate::segment::Segment;
+use crate::threads::{StopSignal, ThreadGroup};
 
 const TICK: Duration = Duration::from_secs(1);
 /// Delays the first pass until well after startup.
@@ -56,8 +55,7 @@ impl ScrubConfig {
 /// A handle that stops the scrubber thread when it is dropped.
 #[derive(Debug)]
 pub struct Scrubber {
-    stop: Arc<StopSignal>,
-    thread: Option<JoinHandle<()>>,
+    _thread: ThreadGroup,
 }
 
 impl Scrubber {
@@ -66,48 +64,9 @@ impl Scrubber {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start(manager: &Arc<LogManager>, config: ScrubConfig) -> io::Result<Self> {
-        let stop = Arc::new(StopSignal::default());
-        let scrub =
-            ScrubWorker { manager: Arc::downgrade(manager), stop: Arc::clone(&stop), config };
-        let thread = thread::Builder::new().name("scrub".to_owned()).spawn(move || scrub.run())?;
-        Ok(Self { stop, thread: Some(thread) })
-    }
-}
-
-impl Drop for Scrubber {
-    fn drop(&mut self) {
-        self.stop.set();
-        if let Some(thread) = self.thread.take() {
-            // The thread catches the panics of its work.
-            let _ = thread.join();
-        }
-    }
-}
-
-/// A stop flag that interrupts sleeps.
-#[derive(Debug, Default)]
-struct StopSignal {
-    stopped: Mutex<bool>,
-    wake: Condvar,
-}
-
-impl StopSignal {
-    fn set(&self) {
-        *self.stopped.lock() = true;
-        self.wake.notify_all();
-    }
-
-    fn is_set(&self) -> bool {
-        *self.stopped.lock()
-    }
-
-    /// Waits for `time` or until the flag is set. Returns whether it is set.
-    fn wait(&self, time: Duration) -> bool {
-        let mut stopped = self.stopped.lock();
-        if !*stopped {
-            self.wake.wait_for(&mut stopped, time);
-        }
-        *stopped
+        let (manager, mut thread) = (Arc::downgrade(manager), ThreadGroup::default());
+        thread.spawn("scrub", move |stop| ScrubWorker { manager, stop, config }.run())?;
+        Ok(Self { _thread: thread })
     }
 }
 
@@ -121,7 +80,7 @@ impl ScrubWorker {
     fn run(&self) {
         let mut waited = Duration::ZERO;
         let mut due = self.config.interval.map(|interval| interval.min(FIRST_PASS_AFTER));
-        while !self.stop.wait(TICK) {
+        while self.stop.wait(TICK) {
             waited += TICK;
             if !self.checksum_pending() {
                 return;
@@ -199,7 +158,7 @@ impl ScrubWorker {
     fn throttled(&self, log: &Log) -> ThrottledFs {
         let (stop, config) = (Arc::clone(&self.stop), self.config);
         ThrottledFs::new(log.shared_fs(), move |bytes| {
-            if stop.wait(config.delay_after(bytes)) {
+            if !stop.wait(config.delay_after(bytes)) {
                 return Err(io::Error::other("the scrubber was stopped"));
             }
             Ok(())

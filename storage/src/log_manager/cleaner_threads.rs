@@ -1,15 +1,12 @@
 //! The log cleaner threads. Each compacts one log at a time.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io;
 use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use std::{fmt, io};
-
-use parking_lot::{Condvar, Mutex};
 
 use crate::clock_reading::ClockReading;
 use crate::log_manager::LogManager;
+use crate::threads::{StopSignal, ThreadGroup};
 
 /// The time source of the log cleaner, and of the throttle for moves between log directories.
 pub trait CleanerClock: Send + Sync + 'static {
@@ -23,62 +20,19 @@ pub trait CleanerClock: Send + Sync + 'static {
     }
 }
 
-/// Signals the cleaner threads to stop, and interrupts their waits.
-#[derive(Default)]
-pub(crate) struct StopSignal {
-    stopped: AtomicBool,
-    lock: Mutex<()>,
-    wake: Condvar,
-}
-
-impl StopSignal {
-    pub(crate) fn is_set(&self) -> bool {
-        self.stopped.load(Ordering::Acquire)
+/// Starts `count` cleaner threads.
+pub(super) fn start(
+    manager: &Arc<LogManager>,
+    count: usize,
+    clock: &Arc<dyn CleanerClock>,
+) -> io::Result<ThreadGroup> {
+    let mut threads = ThreadGroup::default();
+    for number in 0..count {
+        let (manager, clock) = (Arc::downgrade(manager), Arc::clone(clock));
+        let name = format!("kafka-log-cleaner-thread-{number}");
+        threads.spawn(&name, move |stop| run_cleaner(&manager, number, &stop, &*clock))?;
     }
-
-    /// Waits for `timeout` or until the signal is set. Returns `false` if the thread must stop.
-    pub(crate) fn wait(&self, timeout: Duration) -> bool {
-        let mut lock = self.lock.lock();
-        if !self.is_set() && !timeout.is_zero() {
-            self.wake.wait_for(&mut lock, timeout);
-        }
-        !self.is_set()
-    }
-
-    pub(super) fn set(&self) {
-        let _lock = self.lock.lock();
-        self.stopped.store(true, Ordering::Release);
-        self.wake.notify_all();
-    }
-}
-
-/// The running cleaner threads. Dropping this value stops and joins them.
-pub(crate) struct CleanerThreads {
-    stop: Arc<StopSignal>,
-    threads: Vec<JoinHandle<()>>,
-}
-
-impl CleanerThreads {
-    pub(crate) fn start(
-        manager: &Arc<LogManager>,
-        count: usize,
-        clock: &Arc<dyn CleanerClock>,
-    ) -> io::Result<Self> {
-        let mut started = Self { stop: Arc::default(), threads: Vec::new() };
-        for number in 0..count {
-            let (manager, stop) = (Arc::downgrade(manager), Arc::clone(&started.stop));
-            let clock = Arc::clone(clock);
-            let name = format!("kafka-log-cleaner-thread-{number}");
-            let run = move || run_cleaner(&manager, number, &stop, &*clock);
-            started.threads.push(thread::Builder::new().name(name).spawn(run)?);
-        }
-        Ok(started)
-    }
-
-    /// Returns the number of threads that have exited unexpectedly.
-    pub(crate) fn dead_count(&self) -> usize {
-        self.threads.iter().filter(|thread| thread.is_finished()).count()
-    }
+    Ok(threads)
 }
 
 fn run_cleaner(
@@ -96,24 +50,5 @@ fn run_cleaner(
         if !backoff.is_zero() {
             stop.wait(backoff);
         }
-    }
-}
-
-impl Drop for CleanerThreads {
-    fn drop(&mut self) {
-        self.stop.set();
-        for thread in self.threads.drain(..) {
-            // A cleaner thread may drop the last reference to the manager, and must not join itself.
-            if thread.thread().id() != thread::current().id() {
-                // The thread catches the panics of its work.
-                let _ = thread.join();
-            }
-        }
-    }
-}
-
-impl fmt::Debug for CleanerThreads {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CleanerThreads").field("count", &self.threads.len()).finish()
     }
 }

@@ -24,7 +24,8 @@ use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::log::Log;
-use crate::log_manager::cleaner_threads::{CleanerClock, CleanerThreads, StopSignal};
+use crate::log_manager::cleaner_threads::{self, CleanerClock};
+use crate::threads::{StopSignal, ThreadGroup};
 
 /// Delay before compaction of a log is retried after the disk was full.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
@@ -36,7 +37,7 @@ pub(super) struct Cleaners {
     throttle: Mutex<Throttle>,
     state: Mutex<CleanerState>,
     last: Mutex<HashMap<usize, LastCleaning>>,
-    threads: Mutex<Option<CleanerThreads>>,
+    threads: Mutex<Option<ThreadGroup>>,
     reconfiguring: Mutex<()>,
 }
 
@@ -111,7 +112,7 @@ impl LogManager {
         }
         *self.cleaners.throttle.lock() = Throttle::new(config.io_max_bytes_per_second);
         *self.cleaners.config.lock() = config;
-        *self.cleaners.threads.lock() = Some(CleanerThreads::start(self, count, &clock)?);
+        *self.cleaners.threads.lock() = Some(cleaner_threads::start(self, count, &clock)?);
         Ok(())
     }
 
@@ -313,7 +314,7 @@ impl LogManager {
         let last: Vec<LastCleaning> = self.cleaners.last.lock().values().copied().collect();
         status.update(&last);
         status.dead_threads =
-            self.cleaners.threads.lock().as_ref().map_or(0, CleanerThreads::dead_count);
+            self.cleaners.threads.lock().as_ref().map_or(0, ThreadGroup::dead_count);
         let mut state = self.cleaners.state.lock();
         state.remove_expired(now_ms);
         status.max_dirty_percent = (state.dirtiest_ratio * 100.0) as i64;

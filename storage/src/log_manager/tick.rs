@@ -1,14 +1,10 @@
 //! The log manager's periodic work and its background threads.
 
-use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{io, mem};
-
-use parking_lot::{Condvar, Mutex};
 
 use super::writeback::Writeback;
 use super::{LogManager, LogManagerConfig, ManagedDir};
@@ -16,6 +12,7 @@ use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::LogDir;
 use crate::isolate::catch_panic;
 use crate::log::Log;
+use crate::threads::ThreadGroup;
 
 /// Interval between ticks of the background thread. This is also the precision of `flush.ms`.
 pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -230,15 +227,14 @@ impl LogManager {
         let flushing = self.flush_timer.start(move || flush_clock().latest_ms)?;
         let previous = self.flush_thread.lock().replace(flushing);
         drop(previous);
-        let stop = Arc::new(StopSignal::default());
-        let mut ticker = Ticker { stop: Arc::clone(&stop), threads: Vec::new() };
+        let mut ticker = ThreadGroup::default();
         for index in 0..self.dirs.len() {
             let (clock, mut writeback) = (clock.clone(), Writeback::new(self, index));
-            ticker.start("log-writeback", self, move |manager| {
+            spawn_periodic(&mut ticker, "log-writeback", self, move |manager| {
                 writeback.run(manager, clock().monotonic_ms)
             })?;
         }
-        ticker.start("log-manager", self, move |manager| {
+        spawn_periodic(&mut ticker, "log-manager", self, move |manager| {
             let report = manager.tick(clock());
             if report.all_offline || !report.newly_offline.is_empty() {
                 on_report(report);
@@ -257,75 +253,22 @@ impl LogManager {
     }
 }
 
-#[derive(Default)]
-struct StopSignal {
-    stopped: Mutex<bool>,
-    wake: Condvar,
-}
-
-/// The manager's background threads. Dropping this value stops and joins them.
-pub(super) struct Ticker {
-    stop: Arc<StopSignal>,
-    threads: Vec<JoinHandle<()>>,
-}
-
-impl Ticker {
-    /// Starts a thread that runs `work` repeatedly. `work` returns the time until its next run.
-    fn start(
-        &mut self,
-        name: &str,
-        manager: &Arc<LogManager>,
-        mut work: impl FnMut(&LogManager) -> Duration + Send + 'static,
-    ) -> io::Result<()> {
-        let (stop, manager) = (Arc::clone(&self.stop), Arc::downgrade(manager));
-        let run = move || work_until_stopped(&manager, &stop, &mut work);
-        self.threads.push(thread::Builder::new().name(name.to_owned()).spawn(run)?);
-        Ok(())
-    }
-}
-
-impl fmt::Debug for Ticker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ticker").finish_non_exhaustive()
-    }
-}
-
-impl Drop for Ticker {
-    fn drop(&mut self) {
-        *self.stop.stopped.lock() = true;
-        self.stop.wake.notify_all();
-        for thread in self.threads.drain(..) {
-            // The thread may drop the last reference to the manager, and must not join itself.
-            if thread.thread().id() != thread::current().id() {
-                // The thread catches the panics of its work.
-                let _ = thread.join();
-            }
+/// Starts a thread that runs `work` repeatedly. `work` returns the time until its next run.
+fn spawn_periodic(
+    threads: &mut ThreadGroup,
+    name: &str,
+    manager: &Arc<LogManager>,
+    mut work: impl FnMut(&LogManager) -> Duration + Send + 'static,
+) -> io::Result<()> {
+    let manager = Arc::downgrade(manager);
+    threads.spawn(name, move |stop| {
+        let mut delay = TICK_INTERVAL;
+        while stop.wait(delay) {
+            let Some(manager) = manager.upgrade() else { return };
+            delay = catch_panic("the log manager's periodic work", || work(&manager))
+                .unwrap_or(TICK_INTERVAL);
         }
-    }
-}
-
-fn work_until_stopped(
-    manager: &Weak<LogManager>,
-    stop: &StopSignal,
-    work: &mut dyn FnMut(&LogManager) -> Duration,
-) {
-    let mut delay = TICK_INTERVAL;
-    loop {
-        {
-            let mut stopped = stop.stopped.lock();
-            if !*stopped {
-                stop.wake.wait_for(&mut stopped, delay);
-            }
-            if *stopped {
-                return;
-            }
-        }
-        let Some(manager) = manager.upgrade() else {
-            return;
-        };
-        delay = catch_panic("the log manager's periodic work", || work(&manager))
-            .unwrap_or(TICK_INTERVAL);
-    }
+    })
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use super::world::{Partition, World};
 use crate::Log;
 use crate::cleaner::choose::cleanable;
 use crate::log::locks::FreeLocks;
-use crate::log_manager::cleaner_threads::StopSignal;
+use crate::threads::StopSignal;
 
 impl World {
     /// Advances the clock by `ms` and compacts all due logs on one thread, interleaved with the `concurrent` steps.

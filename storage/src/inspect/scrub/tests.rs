@@ -187,7 +187,7 @@ fn stop_interrupts_pass() {
     scrub.config.bytes_per_second = 1;
     flip(&fs, "00000000000000000000.log", 100);
     let stop = Arc::clone(&scrub.stop);
-    let pass = thread::spawn(move || scrub.pass());
+    let pass = std::thread::spawn(move || scrub.pass());
     stop.set();
     pass.join().unwrap();
     assert_eq!(manager.corrupt_files(), 0, "an interrupted scrub reports nothing");

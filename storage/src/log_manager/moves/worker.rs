@@ -16,8 +16,9 @@ use super::LogMove;
 use super::task::{MoveStep, MoveTask};
 use crate::TopicPartition;
 use crate::log::copy::CHUNK_BYTES;
-use crate::log_manager::cleaner_threads::{CleanerClock, StopSignal};
+use crate::log_manager::cleaner_threads::CleanerClock;
 use crate::log_manager::{LogManager, ManagedDir};
+use crate::threads::StopSignal;
 
 /// The wait of a move that is throttled or blocked.
 const BACKOFF: Duration = Duration::from_millis(50);

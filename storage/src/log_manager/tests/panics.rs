@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicBool;
 
 use super::*;
-use crate::log_manager::cleaner_threads::StopSignal;
+use crate::threads::StopSignal;
 use crate::{CleanerClock, CleanupPolicy};
 
 /// Makes the next fsync panic.
