@@ -41,6 +41,7 @@ use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset, Uuid};
 use storage::LogManager;
 use storage::remote::{Manifest, ObjectId};
+use tokio_util::sync::CancellationToken;
 
 pub use compaction::CompactionStats;
 pub use duty::{BackupAge, brokers_with_bucket};
@@ -80,7 +81,7 @@ pub struct Tier {
     initial_config: TierConfig,
     wall_clock: WallClock,
     random: Mutex<Random>,
-    stop: Arc<tasks::StopSignal>,
+    stop: CancellationToken,
     led: Mutex<leadership::LedPartitions>,
     manifests: ManifestCache,
     reader: read::RemoteReader,
@@ -123,7 +124,7 @@ impl Tier {
             initial_config: parts.tier_config,
             wall_clock: parts.wall_clock,
             random: Mutex::new(Random::new(parts.seed)),
-            stop: Arc::default(),
+            stop: CancellationToken::new(),
             led: Mutex::default(),
             manifests,
             reader,

@@ -3,13 +3,11 @@
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_common::blocking::threaded_runtime;
 use futures_util::FutureExt;
 use protocol_codec::Uuid;
-use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::Instrument;
 
@@ -18,27 +16,10 @@ use crate::Tier;
 /// The delay before a task is restarted after a panic.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Ends all tasks of a [`Tier`].
-#[derive(Debug, Default)]
-pub(crate) struct StopSignal {
-    is_set: AtomicBool,
-    notify: Notify,
-}
-
-impl StopSignal {
-    async fn wait(&self) {
-        let notified = self.notify.notified();
-        if !self.is_set.load(Ordering::SeqCst) {
-            notified.await;
-        }
-    }
-}
-
 impl Tier {
     /// Ends all tasks. None of them is polled again, but a request that has been sent may still take effect.
     pub fn stop(&self) {
-        self.stop.is_set.store(true, Ordering::SeqCst);
-        self.stop.notify.notify_waiters();
+        self.stop.cancel();
     }
 
     /// Runs `task` until it completes or [`Tier::stop`] is called.
@@ -55,7 +36,7 @@ impl Tier {
         let guarded = async move {
             tokio::select! {
                 biased;
-                () = stop.wait() => None,
+                () = stop.cancelled() => None,
                 output = task => Some(output),
             }
         };
