@@ -86,21 +86,25 @@ impl AutoTopicCreator {
         if topics.is_empty() {
             return;
         }
-        let command = CreateTopics {
-            topics,
-            validate_only: false,
-            default_num_partitions: config.topics.num_partitions,
-            default_replication_factor: config.topics.default_replication_factor,
-        };
-        let names = command.topics.iter().map(|topic| topic.name.clone()).collect();
+        let names = topics.iter().map(|topic| topic.name.clone()).collect();
         let pending = PendingCreation { names, user, in_flight: self.in_flight.clone() };
-        let command = Command::CreateTopics(command);
+        let command = create_command(topics, &config);
         let command = match client {
             Some(client) => client.charge(command, &self.controller.image().client_quotas),
             None => command,
         };
         spawn(submit(self.controller.clone(), command, pending));
     }
+}
+
+/// Builds the command for topics that the broker creates by itself. A count of -1 selects the default in `config`.
+pub(crate) fn create_command(topics: Vec<NewTopic>, config: &BrokerConfig) -> Command {
+    Command::CreateTopics(CreateTopics {
+        topics,
+        validate_only: false,
+        default_num_partitions: config.topics.num_partitions,
+        default_replication_factor: config.topics.default_replication_factor,
+    })
 }
 
 /// The topics of one CreateTopics command. Dropping it, even in a panic, allows them to be requested again.

@@ -3,11 +3,11 @@
 use std::io;
 
 use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
+use controller::command::{CommandOutcome, NewTopic};
 use controller::image::configs::DELIVER_TO;
 
 use super::StartError;
-use crate::auto_topics::new_topic;
+use crate::auto_topics::{create_command, new_topic};
 use crate::broker::Broker;
 
 /// Receives the broker and the URLs of its HTTP listeners.
@@ -48,13 +48,7 @@ impl DevOptions {
 }
 
 async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Result<(), StartError> {
-    let config = broker.config().clone();
-    let command = Command::CreateTopics(CreateTopics {
-        topics,
-        validate_only: false,
-        default_num_partitions: config.topics.num_partitions,
-        default_replication_factor: config.topics.default_replication_factor,
-    });
+    let command = create_command(topics, &broker.config());
     let CommandOutcome::CreateTopics(results) = broker.controller().submit(command).await? else {
         return Err(StartError::Failed("CreateTopics had an unexpected result".to_owned()));
     };

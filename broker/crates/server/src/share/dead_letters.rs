@@ -14,7 +14,7 @@ use broker_common::backoff::Backoff;
 use broker_common::{blocking, watchdog};
 use broker_coordinator::share::partition::ArchivedRange;
 use broker_replication::inter_broker::{LocalProducer, produce_batch};
-use controller::command::{Command, CreateTopics, NewTopic};
+use controller::command::NewTopic;
 use controller::image::configs::ConfigResource;
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use self::batch::{DeadLetterBatch, Format, Omission};
 use super::leader::ShareLeader;
 use super::persister::RETRY_TIMEOUT;
+use crate::auto_topics::create_command;
 use crate::share::context::ShareContext;
 
 /// The topic config that allows share groups to write DLQ records to it.
@@ -265,10 +266,6 @@ async fn destination(
 }
 
 async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
-    let (default_num_partitions, default_replication_factor) = {
-        let topics = &context.node.config().topics;
-        (topics.num_partitions, topics.default_replication_factor)
-    };
     let new = NewTopic {
         name: topic.into(),
         num_partitions: -1,
@@ -276,12 +273,7 @@ async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
         configs: vec![(ENABLE.into(), Some("true".into()))],
         ..NewTopic::default()
     };
-    let command = Command::CreateTopics(CreateTopics {
-        topics: vec![new],
-        validate_only: false,
-        default_num_partitions,
-        default_replication_factor,
-    });
+    let command = create_command(vec![new], &context.node.config());
     let created = context.node.controller.submit(command).await;
     created.map(|_| ()).map_err(|_| DlqError::Refused(ErrorCode::LeaderNotAvailable))
 }

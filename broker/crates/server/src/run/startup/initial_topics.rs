@@ -10,11 +10,12 @@ use broker_common::task::spawn;
 use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_restore::RestorePending;
 use controller::ControllerError;
-use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
+use controller::command::{CommandOutcome, NewTopic};
 use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 use super::StartError;
+use crate::auto_topics::create_command;
 use crate::broker::Broker;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -103,12 +104,8 @@ enum Attempt {
 }
 
 async fn create(broker: &Broker, topic: &NewTopic) -> Result<Attempt, StartError> {
-    let command = CreateTopics {
-        topics: vec![topic.clone()],
-        default_num_partitions: broker.config().topics.num_partitions,
-        ..CreateTopics::default()
-    };
-    let result = match broker.controller().submit(Command::CreateTopics(command)).await {
+    let command = create_command(vec![topic.clone()], &broker.config());
+    let result = match broker.controller().submit(command).await {
         Ok(CommandOutcome::CreateTopics(mut results)) => results.pop().map(|topic| topic.result),
         Err(error @ (ControllerError::NotController { .. } | ControllerError::OutcomeUnknown)) => {
             return Ok(Attempt::Retry(error.to_string()));
