@@ -1,8 +1,8 @@
 //! The file system abstraction used by the log engine.
 //!
-//! [`RealFs`] uses the operating system. [`MemFs`] keeps files in memory and loses unsynced changes in a simulated
-//! power failure. [`FaultyFs`] wraps another file system and injects faults. Everything in `storage` takes an
-//! `Arc<dyn Fs>`.
+//! [`RealFs`] uses the operating system. The `testing` feature adds `MemFs`, which keeps files in memory and loses
+//! unsynced changes in a simulated power failure, and `FaultyFs`, which wraps another file system and injects faults.
+//! Everything in `storage` takes an `Arc<dyn Fs>`.
 //!
 //! The contract:
 //!
@@ -18,7 +18,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(any(test, feature = "testing"))]
 mod faulty;
+#[cfg(any(test, feature = "testing"))]
 mod mem;
 mod pacing;
 mod real;
@@ -29,7 +31,9 @@ mod watched;
 mod window;
 
 pub use crate::platform::WritebackMode;
+#[cfg(any(test, feature = "testing"))]
 pub use faulty::{Fault, FaultRule, FaultyFs, Op};
+#[cfg(any(test, feature = "testing"))]
 pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
 pub use real::RealFs;
 pub use region::FileRegion;
