@@ -19,8 +19,9 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use broker_common::principal::Principal;
 use broker_common::scram::{ScramKeys, ScramMechanism};
-use broker_common::simulation::{Random, first_failure, short_or_long};
+use broker_common::simulation::{first_failure, short_or_long};
 use broker_config::LoginModules;
+use broker_rng::SeededRng;
 use broker_security::oauth::initial_response::InitialResponse;
 use broker_security::oauth::jwks::Jwks;
 use broker_security::oauth::jwt::Jwt;
@@ -39,14 +40,14 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 const SPECIAL: &[u8] = b"\0\x01,=.\"\\{}[]; \n\x30\x82\x80\xff";
 
 /// Returns `good` with one to four mutations: bytes are replaced, inserted, removed, repeated or truncated.
-fn mutate(good: &[u8], random: &mut Random) -> Vec<u8> {
+fn mutate(good: &[u8], random: &mut SeededRng) -> Vec<u8> {
     let mut bytes = good.to_vec();
-    for _ in 0..=random.below(4) {
-        let at = random.below(bytes.len());
-        let any = u8::try_from(random.below(256)).unwrap();
-        let special = SPECIAL[random.below(SPECIAL.len())];
-        let byte = if random.below(2) == 0 { any } else { special };
-        match random.below(16) {
+    for _ in 0..=random.index(4) {
+        let at = random.index(bytes.len());
+        let any = u8::try_from(random.index(256)).unwrap();
+        let special = SPECIAL[random.index(SPECIAL.len())];
+        let byte = if random.index(2) == 0 { any } else { special };
+        match random.index(16) {
             0 => bytes.truncate(at),
             1 => bytes.extend_from_within(at..),
             2..=4 => bytes.insert(at, byte),
@@ -57,9 +58,9 @@ fn mutate(good: &[u8], random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-fn each_seed(seeds: u64, run: impl Fn(&mut Random) -> Result<(), String>) {
+fn each_seed(seeds: u64, run: impl Fn(&mut SeededRng) -> Result<(), String>) {
     let failure = first_failure(short_or_long(seeds), |seed| {
-        let result = catch_unwind(AssertUnwindSafe(|| run(&mut Random::new(seed))));
+        let result = catch_unwind(AssertUnwindSafe(|| run(&mut SeededRng::new(seed))));
         result.unwrap_or_else(|_| Err("panicked".to_owned()))
     });
     assert_eq!(failure, None);
@@ -190,7 +191,7 @@ fn mutated_certificate_never_changes_principal() {
     assert_eq!(name(&good).as_deref(), Some("CN=client"));
     each_seed(3000, |random| {
         let mut presented = good.clone();
-        let certificate = &mut presented[random.below(2)];
+        let certificate = &mut presented[random.index(2)];
         *certificate = mutate(certificate, random).into();
         fail_if(name(&presented).is_some_and(|name| name != "CN=client"), &presented[0])
     });
@@ -199,7 +200,7 @@ fn mutated_certificate_never_changes_principal() {
 /// Runs a fuzz harness on `count` mutations of its seeds.
 fn fuzz(count: u64, seeds: &[Vec<u8>], run: impl Fn(&[u8]) -> bool) {
     each_seed(count, |random| {
-        run(&mutate(&seeds[random.below(seeds.len())], random));
+        run(&mutate(&seeds[random.index(seeds.len())], random));
         Ok(())
     });
 }

@@ -6,6 +6,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use broker_rng::SeededRng;
 use bytes::Bytes;
 use protocol_codec::wire::allocation_limit;
 
@@ -77,11 +78,11 @@ fn huge_lengths_at_every_position_are_harmless() {
     // Try the largest plain and compact length at every position, and similar values at a sample of positions.
     let everywhere: [&[u8]; 2] = [&[0x7f, 0xff, 0xff, 0xff], &[0xff, 0xff, 0xff, 0xff, 0x07]];
     let variants: [&[u8]; 3] = [&[0x80, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x7f, 0xff]];
-    let mut random = Random(4);
+    let mut random = SeededRng::new(4);
     for line in golden::messages() {
         let version = line.versions[0];
         for position in 0..line.bytes.len() {
-            let variants = if random.below(8) == 0 { &variants[..] } else { &[] };
+            let variants = if random.index(8) == 0 { &variants[..] } else { &[] };
             for length in everywhere.iter().chain(variants) {
                 let mut bytes = line.bytes.to_vec();
                 let end = bytes.len().min(position + length.len());
@@ -96,10 +97,10 @@ fn huge_lengths_at_every_position_are_harmless() {
 #[test]
 fn arrays_of_the_smallest_elements_stay_within_the_limit() {
     const FILLER: usize = 20_000;
-    let mut random = Random(1);
+    let mut random = SeededRng::new(1);
     for line in golden::messages().filter(|line| line.kind == "request") {
         let version = line.versions[0];
-        for position in (0..line.bytes.len()).filter(|_| random.below(8) == 0) {
+        for position in (0..line.bytes.len()).filter(|_| random.index(8) == 0) {
             for filler in [0, 1, 2] {
                 for count in [&[0, 0, 0x4e, 0x20][..], &[0xa0, 0x9c, 0x01]] {
                     let head = &line.bytes[..position];
@@ -112,12 +113,12 @@ fn arrays_of_the_smallest_elements_stay_within_the_limit() {
 
 #[test]
 fn mutants_are_harmless() {
-    let mut random = Random(2);
+    let mut random = SeededRng::new(2);
     for line in golden::messages() {
         for _ in 0..MUTANTS {
-            let version = line.versions[random.below(line.versions.len())];
+            let version = line.versions[random.index(line.versions.len())];
             let mut bytes = line.bytes.to_vec();
-            for _ in 0..=random.below(4) {
+            for _ in 0..=random.index(4) {
                 mutate(&mut random, &mut bytes);
             }
             decode(&line, version, bytes);
@@ -129,44 +130,23 @@ fn mutants_are_harmless() {
 #[test]
 fn other_message_types_are_harmless() {
     let lines: Vec<_> = golden::messages().collect();
-    let mut random = Random(3);
+    let mut random = SeededRng::new(3);
     for line in &lines {
         for _ in 0..20 {
-            let other = &lines[random.below(lines.len())];
+            let other = &lines[random.index(lines.len())];
             decode(line, line.versions[0], other.bytes.to_vec());
         }
     }
 }
 
-fn mutate(random: &mut Random, bytes: &mut Vec<u8>) {
-    let at = random.below(bytes.len() + 1);
-    match random.below(5) {
+fn mutate(random: &mut SeededRng, bytes: &mut Vec<u8>) {
+    let at = random.index(bytes.len() + 1);
+    match random.index(5) {
         0 => bytes.truncate(at),
-        1 => bytes.insert(at, random.byte()),
+        1 => bytes.insert(at, random.next_u64() as u8),
         2 if at < bytes.len() => drop(bytes.remove(at)),
-        3 if at < bytes.len() => bytes[at] = [0, 1, 0x7f, 0x80, 0xff][random.below(5)],
-        _ if at < bytes.len() => bytes[at] = random.byte(),
-        _ => bytes.push(random.byte()),
-    }
-}
-
-/// Splitmix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn byte(&mut self) -> u8 {
-        self.next() as u8
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit as u64) as usize
+        3 if at < bytes.len() => bytes[at] = [0, 1, 0x7f, 0x80, 0xff][random.index(5)],
+        _ if at < bytes.len() => bytes[at] = random.next_u64() as u8,
+        _ => bytes.push(random.next_u64() as u8),
     }
 }

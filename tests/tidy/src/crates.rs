@@ -10,7 +10,8 @@ use super::{assert_no_offenders, read};
 const ALLOWED: &[(&str, &str)] = &[
     ("controller/crates/protobuf-build", ""),
     ("protocol-codec", ""),
-    ("storage/crates/fs", ""),
+    ("broker/crates/rng", ""),
+    ("storage/crates/fs", "rng"),
     ("storage/crates/types", "protocol-codec"),
     ("storage", "storage-fs storage-types"),
     ("broker/crates/common", "protocol-codec storage-fs"),

@@ -1,26 +1,7 @@
-//! Seed handling and random numbers for the deterministic simulations of this crate.
+//! The selection of seeds for randomized tests.
 
 /// The factor by which `BARNABAS_LONG` multiplies the number of seeds.
 const LONG: u64 = 200;
-
-/// A seeded SplitMix64 generator.
-#[derive(Debug)]
-pub struct Random(u64);
-
-impl Random {
-    pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
-    pub fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ z >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ z >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        ((z ^ z >> 31) % bound.max(1) as u64) as usize
-    }
-}
 
 /// Runs `seeds` seeds and returns the first failure. `BARNABAS_SEED` sets the first seed.
 pub fn first_failure(seeds: u64, run: impl Fn(u64) -> Result<(), String>) -> Option<String> {

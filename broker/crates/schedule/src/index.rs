@@ -202,19 +202,19 @@ impl Index {
 
 #[cfg(test)]
 mod tests {
-    use broker_common::simulation::Random;
+    use broker_rng::SeededRng;
 
     use super::*;
 
     /// A key, and the delivery time unless the record is a tombstone.
     type Record = (Option<Vec<u8>>, Option<i64>);
 
-    fn random_log(random: &mut Random) -> Vec<Record> {
-        let record = |offset: usize| match random.below(8) {
-            0 => (Some(offset_key(Offset(random.below(offset + 1) as i64)).to_vec()), None),
-            1 | 2 => (Some(vec![random.below(20) as u8]), None),
-            3 => (None, Some(random.below(30) as i64)),
-            _ => (Some(vec![random.below(20) as u8]), Some(random.below(30) as i64)),
+    fn random_log(random: &mut SeededRng) -> Vec<Record> {
+        let record = |offset: usize| match random.index(8) {
+            0 => (Some(offset_key(Offset(random.index(offset + 1) as i64)).to_vec()), None),
+            1 | 2 => (Some(vec![random.index(20) as u8]), None),
+            3 => (None, Some(random.index(30) as i64)),
+            _ => (Some(vec![random.index(20) as u8]), Some(random.index(30) as i64)),
         };
         (0..100).map(record).collect()
     }
@@ -233,11 +233,11 @@ mod tests {
     #[test]
     fn any_capacity_yields_the_latest_record_of_each_key_in_order() {
         for seed in 0..300 {
-            let mut random = Random::new(seed);
+            let mut random = SeededRng::new(seed);
             let log = random_log(&mut random);
             let (mut index, mut delivered) = (Index::new(Offset::ZERO), Vec::new());
             loop {
-                index.set_capacity(random.below(12));
+                index.set_capacity(random.index(12));
                 for (offset, (key, due_ms)) in
                     (0..).map(Offset).zip(&log).skip(index.end.0 as usize)
                 {

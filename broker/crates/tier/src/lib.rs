@@ -33,9 +33,9 @@ use std::sync::Arc;
 
 use broker_bucket::Bucket;
 use broker_common::prometheus::exposition::Exposition;
-use broker_common::simulation::Random;
 use broker_component::Component;
 use broker_config::{BrokerConfig, LiveConfig, TierConfig};
+use broker_rng::SeededRng;
 use controller::{BoxFuture, ControllerHandle, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset, Uuid};
@@ -80,7 +80,7 @@ pub struct Tier {
     config: Arc<LiveConfig>,
     initial_config: TierConfig,
     wall_clock: WallClock,
-    random: Mutex<Random>,
+    random: Mutex<SeededRng>,
     stop: CancellationToken,
     led: Mutex<leadership::LedPartitions>,
     manifests: ManifestCache,
@@ -123,7 +123,7 @@ impl Tier {
             config: parts.config,
             initial_config: parts.tier_config,
             wall_clock: parts.wall_clock,
-            random: Mutex::new(Random::new(parts.seed)),
+            random: Mutex::new(SeededRng::new(parts.seed)),
             stop: CancellationToken::new(),
             led: Mutex::default(),
             manifests,

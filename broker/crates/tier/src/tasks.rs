@@ -79,7 +79,7 @@ impl Tier {
 
     /// Returns the next number of the seeded generator.
     pub fn random(&self) -> u64 {
-        self.random.lock().below(usize::MAX) as u64
+        self.random.lock().next_u64()
     }
 
     /// Returns an ID from the seeded generator.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use broker_rng::SeededRng;
 use parking_lot::Mutex;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use protocol_codec::{BrokerId, Uuid};
@@ -29,29 +30,6 @@ const STEPS_PER_TICK: u64 = 4;
 /// A snapshot leaves only this many entries in the log, so that snapshots are sent often.
 const ENTRIES_KEPT: u64 = 3;
 
-/// A splitmix64 random number generator.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct SplitMix64(pub(super) u64);
-
-impl SplitMix64 {
-    pub(super) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    }
-
-    pub(super) fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    /// Returns true with a probability of `1 / times`.
-    pub(super) fn one_in(&mut self, times: u64) -> bool {
-        self.below(times) == 0
-    }
-}
-
 pub(super) struct SimulatedNode {
     pub(super) voter: Voter,
     store: MemStore,
@@ -62,7 +40,7 @@ pub(super) struct SimulatedNode {
 }
 
 pub(super) struct QuorumSimulation {
-    pub(super) rng: SplitMix64,
+    pub(super) rng: SeededRng,
     /// The nodes that stopped with an error.
     pub(super) failed: BTreeMap<i32, RaftNodeError>,
     pub(super) now: u64,
@@ -92,7 +70,7 @@ pub(super) struct QuorumSimulation {
 impl QuorumSimulation {
     pub(super) fn new(seed: u64) -> Self {
         QuorumSimulation {
-            rng: SplitMix64(seed),
+            rng: SeededRng::new(seed),
             failed: BTreeMap::new(),
             now: 0,
             machines: BTreeMap::new(),
@@ -259,8 +237,7 @@ impl QuorumSimulation {
         }
         if self.now.is_multiple_of(STEPS_PER_TICK) {
             for node_id in self.running() {
-                let timeout =
-                    10 + SplitMix64(self.rng.0 ^ (self.now / 97) ^ (node_id as u64)).below(10);
+                let timeout = 10 + self.rng.fork((self.now / 97) ^ (node_id as u64)).below(10);
                 let node = self.node(node_id);
                 // Raft draws the timeout from the system's randomness, but here it must depend only on the seed.
                 node.raw.raft.set_randomized_election_timeout(timeout as usize);
@@ -327,7 +304,7 @@ impl QuorumSimulation {
         }
         let arrival = self.now + 1 + self.rng.below(self.delay_max);
         // Messages with the same arrival time are delivered in random order.
-        let tie_breaker = self.rng.next();
+        let tie_breaker = self.rng.next_u64();
         self.in_flight.insert((arrival, tie_breaker), (from, to, message));
     }
 

@@ -1,5 +1,6 @@
 //! Generates random messages with a small encoder that shares only the schema files with the codec under test.
 
+use broker_rng::SeededRng;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::model::{Field, Kind, Schema, Struct, Versions};
@@ -7,7 +8,8 @@ use super::model::{Field, Kind, Schema, Struct, Versions};
 /// Generates a message of this version. The same seed gives the same message.
 pub(super) fn message(schema: &Schema, message: &Struct, version: i16, seed: u64) -> Bytes {
     let flexible = message.first_flexible.is_some_and(|from| version >= from);
-    let mut generator = Generator { schema, version, flexible, state: seed + 1, depth: 0 };
+    let mut generator =
+        Generator { schema, version, flexible, rng: SeededRng::new(seed + 1), depth: 0 };
     let mut out = BytesMut::new();
     generator.put_struct(&mut out, message);
     out.freeze()
@@ -17,24 +19,11 @@ struct Generator<'a> {
     schema: &'a Schema,
     version: i16,
     flexible: bool,
-    state: u64,
+    rng: SeededRng,
     depth: u32,
 }
 
 impl Generator<'_> {
-    /// Splitmix64.
-    fn random(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.state;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn one_in(&mut self, n: u64) -> bool {
-        self.random().is_multiple_of(n)
-    }
-
     fn has(&self, versions: Versions) -> bool {
         (versions.min..=versions.max).contains(&self.version)
     }
@@ -54,7 +43,7 @@ impl Generator<'_> {
             .filter(|field| field.tag.is_some() && self.has(field.versions))
             .collect();
         tagged.sort_by_key(|field| field.tag);
-        tagged.retain(|_| !self.one_in(3));
+        tagged.retain(|_| !self.rng.one_in(3));
         let mut fields = BytesMut::new();
         let mut count = 0;
         for field in tagged {
@@ -86,7 +75,7 @@ impl Generator<'_> {
 
     fn put_field(&mut self, out: &mut BytesMut, field: &Field) {
         let nullable = field.nullable.is_some_and(|versions| self.has(versions));
-        if nullable && self.one_in(4) {
+        if nullable && self.rng.one_in(4) {
             match &field.kind {
                 Kind::Struct(_) => out.put_i8(-1),
                 _ if self.flexible => put_varint(out, 0),
@@ -103,15 +92,15 @@ impl Generator<'_> {
 
     fn put(&mut self, out: &mut BytesMut, kind: &Kind) {
         match kind {
-            Kind::Bool => out.put_u8(u8::from(self.one_in(2))),
-            Kind::Int8 => out.put_u8(self.random() as u8 | 4),
-            Kind::Int16 | Kind::Uint16 => out.put_u16(self.random() as u16 | 4),
-            Kind::Int32 | Kind::Uint32 => out.put_u32(self.random() as u32 & !1 | 4),
-            Kind::Int64 => out.put_u64(self.random() & !1 | 4),
-            Kind::Float64 => out.put_f64(self.random() as f64),
+            Kind::Bool => out.put_u8(u8::from(self.rng.one_in(2))),
+            Kind::Int8 => out.put_u8(self.rng.next_u64() as u8 | 4),
+            Kind::Int16 | Kind::Uint16 => out.put_u16(self.rng.next_u64() as u16 | 4),
+            Kind::Int32 | Kind::Uint32 => out.put_u32(self.rng.next_u64() as u32 & !1 | 4),
+            Kind::Int64 => out.put_u64(self.rng.next_u64() & !1 | 4),
+            Kind::Float64 => out.put_f64(self.rng.next_u64() as f64),
             Kind::Uuid => {
-                out.put_u64(self.random());
-                out.put_u64(self.random());
+                out.put_u64(self.rng.next_u64());
+                out.put_u64(self.rng.next_u64());
             }
             Kind::String => {
                 let text = self.text();
@@ -133,7 +122,7 @@ impl Generator<'_> {
             }
             Kind::Array(element) => {
                 // Deeper arrays are shorter, so that messages stay small.
-                let count = self.random() % u64::from(5 - self.depth.min(3));
+                let count = self.rng.next_u64() % u64::from(5 - self.depth.min(3));
                 self.put_length(out, count as usize);
                 self.depth += 1;
                 for _ in 0..count {
@@ -153,8 +142,10 @@ impl Generator<'_> {
     }
 
     fn text(&mut self) -> String {
-        let length = if self.one_in(20) { 200 } else { self.random() % 12 };
-        (0..length).map(|_| ['a', 'Z', '7', '.', 'ß', '日'][self.random() as usize % 6]).collect()
+        let length = if self.rng.one_in(20) { 200 } else { self.rng.next_u64() % 12 };
+        (0..length)
+            .map(|_| ['a', 'Z', '7', '.', 'ß', '日'][self.rng.next_u64() as usize % 6])
+            .collect()
     }
 }
 

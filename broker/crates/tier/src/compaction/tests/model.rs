@@ -7,7 +7,8 @@ use std::panic::catch_unwind;
 use std::time::Duration;
 
 use broker_bucket::testing::{Fault, Request};
-use broker_common::simulation::{Random, first_failure, short_or_long};
+use broker_common::simulation::{first_failure, short_or_long};
+use broker_rng::SeededRng;
 use protocol_codec::records::Compression;
 use storage::RemoteRange;
 
@@ -24,19 +25,19 @@ const TIERED_STEPS: usize = 160;
 
 struct History {
     replicas: Replicas,
-    random: Random,
+    random: SeededRng,
     values: u64,
     /// A deliberate defect: replicas still read their own copy of the records from before tiering was enabled.
     keeps_local_copies: bool,
 }
 
-fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
-    choices[random.below(choices.len())]
+fn pick<T: Copy>(random: &mut SeededRng, choices: &[T]) -> T {
+    choices[random.index(choices.len())]
 }
 
 impl History {
     async fn start(seed: u64, keeps_local_copies: bool) -> Self {
-        let mut random = Random::new(seed);
+        let mut random = SeededRng::new(seed);
         // The smaller offset map holds eight keys, so a run ends inside a segment or a batch.
         let map =
             ["log.cleaner.io.buffer.load.factor=0.0002", "log.cleaner.io.buffer.load.factor=0.9"];
@@ -50,13 +51,13 @@ impl History {
         ];
         let configs = ["log.cleaner.dedupe.buffer.size=1048577", pick(&mut random, &map)];
         let replicas = Replicas::start(&configs, &topic).await;
-        let mut faults = Random::new(!seed);
-        replicas.broker.store.set_hook(move |_: &Request| match faults.below(100) {
+        let mut faults = SeededRng::new(!seed);
+        replicas.broker.store.set_hook(move |_: &Request| match faults.index(100) {
             0..8 => Fault::Fail,
             8..11 => Fault::LoseResponse,
             11..13 => Fault::ApplyLate(Duration::from_secs(5)),
-            13..60 => Fault::Slow(Duration::from_millis(faults.below(300) as u64)),
-            60 if faults.below(4) == 0 => Fault::Hang,
+            13..60 => Fault::Slow(Duration::from_millis(faults.below(300))),
+            60 if faults.index(4) == 0 => Fault::Hang,
             _ => Fault::None,
         });
         Self { replicas, random, values: 0, keeps_local_copies }
@@ -64,24 +65,24 @@ impl History {
 
     fn write(&mut self) {
         let random = &mut self.random;
-        let producer = (random.below(3) == 0).then(|| random.below(PRODUCERS as usize) as i64);
+        let producer = (random.index(3) == 0).then(|| random.index(PRODUCERS as usize) as i64);
         let codec = pick(random, &[Compression::None, Compression::None, Compression::Lz4]);
-        let records = (0..=random.below(4)).map(|_| {
+        let records = (0..=random.index(4)).map(|_| {
             self.values += 1;
-            let value = (random.below(3) > 0).then(|| self.values.to_string());
-            (format!("key {}", random.below(KEYS)), value)
+            let value = (random.index(3) > 0).then(|| self.values.to_string());
+            (format!("key {}", random.index(KEYS)), value)
         });
         self.replicas.write(producer, codec, records.collect());
     }
 
     async fn step(&mut self) {
-        let (node, now_ms) = (self.random.below(2), self.replicas.broker.tier.wall_ms());
+        let (node, now_ms) = (self.random.index(2), self.replicas.broker.tier.wall_ms());
         let (replicas, random) = (&mut self.replicas, &mut self.random);
-        match random.below(100) {
+        match random.index(100) {
             0..38 => self.write(),
             38..52 => {
-                let producer = random.below(PRODUCERS as usize) as i64;
-                replicas.end_transaction(producer, random.below(2) == 0);
+                let producer = random.index(PRODUCERS as usize) as i64;
+                replicas.end_transaction(producer, random.index(2) == 0);
             }
             52..62 => replicas.roll(node),
             62..68 => replicas.compact_locally(node),
@@ -95,7 +96,7 @@ impl History {
                 let policy = pick(random, &["compact", "compact,delete", "delete"]);
                 replicas.broker.configure(&[("cleanup.policy", policy)]);
             }
-            _ => replicas.advance(random.below(3_000) as u64).await,
+            _ => replicas.advance(random.below(3_000)).await,
         }
     }
 
@@ -168,7 +169,7 @@ fn run(seed: u64, keeps_local_copies: bool) -> Result<(), String> {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         builder.enable_time().start_paused(true).build().unwrap().block_on(async {
             let mut history = History::start(seed, keeps_local_copies).await;
-            for _ in 0..=history.random.below(2) {
+            for _ in 0..=history.random.index(2) {
                 history.run_phase(false, LOCAL_STEPS).await;
                 history.run_phase(true, TIERED_STEPS).await;
             }

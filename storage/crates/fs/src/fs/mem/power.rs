@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker_rng::SeededRng;
 use parking_lot::Mutex;
 
 use super::MemFs;
@@ -41,25 +42,6 @@ impl PowerFailure {
     pub const ALL: [Self; 3] = [Self::NothingUnsynced, Self::InOrder, Self::AnyOrder];
 }
 
-/// A seeded pseudorandom number generator (SplitMix64).
-#[derive(Clone, Debug)]
-struct SplitMix64(u64);
-
-impl SplitMix64 {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// Returns a number in `0..=max`.
-    fn up_to(&mut self, max: u64) -> u64 {
-        self.next() % (max + 1)
-    }
-}
-
 impl MemFs {
     /// Simulates a power failure of this kind. The result is deterministic for a given seed.
     pub fn cut_power(&self, kind: PowerFailure, seed: u64) {
@@ -75,7 +57,7 @@ impl MemFs {
     }
 
     fn surviving_root(&self, root: &MemDir, kind: PowerFailure, seed: u64) -> MemDir {
-        let mut rng = SplitMix64(seed);
+        let mut rng = SeededRng::new(seed);
         let keeping =
             |survivors: &mut Survivors<'_>| root.after_power_failure(Path::new("/"), survivors);
         match kind {
@@ -83,8 +65,8 @@ impl MemFs {
             PowerFailure::InOrder => {
                 // Prefer recent points, because older changes are usually synced.
                 let now = self.clock.now();
-                let reach = 1 << rng.up_to(8);
-                let until = now - rng.up_to(now.min(reach));
+                let reach = 1 << rng.below(9);
+                let until = now - rng.below(now.min(reach) + 1);
                 keeping(&mut |_, times| in_order(times, until, &mut rng))
             }
             PowerFailure::AnyOrder => {
@@ -95,10 +77,10 @@ impl MemFs {
     }
 }
 
-fn in_order(times: &[u64], until: u64, rng: &mut SplitMix64) -> usize {
+fn in_order(times: &[u64], until: u64, rng: &mut SeededRng) -> usize {
     let done = times.partition_point(|time| *time < until);
     let is_torn = times.get(done) == Some(&until);
-    done + usize::from(is_torn && rng.up_to(1) == 1)
+    done + usize::from(is_torn && rng.below(2) == 1)
 }
 
 /// Gives each file its own survival probability, because some are written back early and others late.
@@ -106,18 +88,18 @@ fn any_order(
     unsynced: Unsynced<'_>,
     times: &[u64],
     shares: &mut HashMap<PathBuf, u64>,
-    rng: &mut SplitMix64,
+    rng: &mut SeededRng,
 ) -> usize {
     let owner = match unsynced {
         Unsynced::Sector { file: owner, .. }
         | Unsynced::Length { file: owner }
         | Unsynced::Names { dir: owner } => owner,
     };
-    let share = *shares.entry(owner.to_owned()).or_insert_with(|| rng.up_to(4));
-    if rng.up_to(3) < share {
+    let share = *shares.entry(owner.to_owned()).or_insert_with(|| rng.below(5));
+    if rng.below(4) < share {
         return times.len();
     }
-    rng.up_to(times.len() as u64 - 1) as usize
+    rng.index(times.len())
 }
 
 #[cfg(test)]
