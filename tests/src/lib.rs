@@ -35,7 +35,6 @@ pub mod process;
 pub mod proxy;
 pub mod reassignment;
 pub mod replica;
-pub mod rng;
 pub mod runbook;
 pub mod schedule;
 pub mod secured;

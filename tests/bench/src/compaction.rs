@@ -9,6 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use broker_rng::SeededRng;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::{CleanupPolicy, LogConfig, Placement, RequiredAcks, TopicPartition};
@@ -33,25 +34,10 @@ pub const ORDERS: [(&str, KeyOrder); 2] = [
     ("all keys, then all again", |keys| (0..keys).chain(0..keys).collect()),
     ("each key twice, shuffled", |keys| {
         let mut order: Vec<u32> = (0..keys).chain(0..keys).collect();
-        let mut numbers = Xorshift(1);
-        for left in (1..order.len()).rev() {
-            order.swap(left, (numbers.next() % (left as u64 + 1)) as usize);
-        }
+        SeededRng::new(1).shuffle(&mut order);
         order
     }),
 ];
-
-/// A deterministic pseudo-random number generator.
-struct Xorshift(u64);
-
-impl Xorshift {
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16
-    }
-}
 
 fn config() -> LogConfig {
     LogConfig {
@@ -74,8 +60,8 @@ pub fn write_log(dir: &Path, keys: &[u32]) {
     let log = logs.get_or_create(&partition(), Uuid::ONE, config(), Placement::Any);
     let log = log.expect("a log");
     lead_alone(&log, 0);
-    let mut numbers = Xorshift(2);
-    let mut value: Vec<u8> = (0..VALUE_BYTES).map(|_| numbers.next() as u8).collect();
+    let mut numbers = SeededRng::new(2);
+    let mut value: Vec<u8> = (0..VALUE_BYTES).map(|_| numbers.next_u64() as u8).collect();
     let append = |records: &mut dyn Iterator<Item = (u32, Vec<u8>)>| {
         let mut builder = BatchBuilder::new();
         for (key, value) in records {
@@ -89,7 +75,7 @@ pub fn write_log(dir: &Path, keys: &[u32]) {
     };
     for keys in keys.chunks(BATCH_RECORDS) {
         append(&mut keys.iter().map(|key| {
-            let at = numbers.next() as usize % VALUE_BYTES;
+            let at = numbers.index(VALUE_BYTES);
             value[at] = value[at].wrapping_add(1);
             (*key, value.clone())
         }));

@@ -1,9 +1,9 @@
 //! The record batches that the loads send.
 
+use broker_rng::SeededRng;
 use bytes::Bytes;
 use protocol_codec::records::{BatchBuilder, Compression};
 
-use crate::rng::SeededRng;
 use crate::schedule::now_ms;
 
 /// Returns an uncompressed batch of `records` records without keys, whose values have `record_size` bytes.

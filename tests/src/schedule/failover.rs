@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
+use broker_rng::SeededRng;
 use protocol_codec::messages::create_topics::{
     self, CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
@@ -12,7 +13,6 @@ use protocol_codec::messages::create_topics::{
 use super::{Delivered, PartitionClient, Record, SCHEDULE, TARGET, Topics, now_ms};
 use crate::client::Client;
 use crate::cluster::{Cluster, wait_until};
-use crate::rng::SeededRng;
 use crate::topics::create_topic_on;
 
 /// Short timeouts make a failover fast, and the log cleaner runs all the time.

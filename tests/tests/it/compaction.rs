@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker_rng::SeededRng;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, Compression, ValidatedBatch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
@@ -17,7 +18,6 @@ use storage::{
 };
 use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::environment::rounds;
-use tests::rng::SeededRng;
 
 const DAY_MS: i64 = 86_400_000;
 /// The timestamp of the first record.

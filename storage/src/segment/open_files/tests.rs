@@ -3,6 +3,8 @@
 use std::sync::Barrier;
 use std::sync::atomic::AtomicU32;
 
+use broker_rng::SeededRng;
+
 use super::*;
 
 /// The on-disk state of a fake file.
@@ -270,10 +272,9 @@ fn concurrent_use_loses_no_write() {
             let (dir, locks, start) = (&dir, &locks, &start);
             scope.spawn(move || {
                 start.wait();
-                let mut random = thread as u64 + 1;
+                let mut random = SeededRng::new(thread as u64);
                 for _ in 0..ROUNDS {
-                    random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                    let (at, action) = ((random >> 33) as usize % 8, (random >> 40) % 4);
+                    let (at, action) = (random.index(8), random.below(4));
                     match action {
                         0 => drop(dir.open(at)),
                         1 | 2 => {

@@ -9,11 +9,11 @@
 
 use std::time::{Duration, Instant};
 
+use broker_rng::SeededRng;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::load::measure::{cpu_seconds, median, peak_resident_mb, quantile, resident_mb};
-use tests::rng::SeededRng;
 use tests::schedule::{Delivered, PartitionClient, Record, SCHEDULE, TARGET, Topics};
 use tests::schedule::{create_topics, delete_target, failover, now_ms};
 use tests::topics::{create_topic, create_topic_on};

@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use broker_rng::SeededRng;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
@@ -11,7 +12,6 @@ use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 use tests::cluster::wait_until;
 use tests::load::measure::quantile;
 use tests::process::TEST_TIMEOUT;
-use tests::rng::SeededRng;
 
 use super::{Clients, Produced, VALUE_BYTES};
 

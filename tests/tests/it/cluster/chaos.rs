@@ -11,13 +11,13 @@ mod faults;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, Instant};
 
+use broker_rng::SeededRng;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
 use tests::disk::LoopDisk;
 use tests::environment::rounds;
 use tests::history::clients::Clients;
 use tests::network::Network;
-use tests::rng::SeededRng;
 use tests::stalls::DefaultClients;
 use tests::topics::create_topic;
 use tests::transactions::ABORT_GRACE_KEY;
@@ -124,7 +124,8 @@ fn start_cluster(network: Network, disks: &[LoopDisk], numbers: &mut SeededRng) 
 }
 
 fn choose_round(numbers: &mut SeededRng) -> Round {
-    let mut nodes = shuffled(NODES.to_vec(), numbers);
+    let mut nodes = NODES.to_vec();
+    numbers.shuffle(&mut nodes);
     nodes.truncate(1 + numbers.index(NODES.len()));
     let mut allowed = Fault::CHOICES.to_vec();
     let choose = |id| {
@@ -154,7 +155,8 @@ fn run_round(
         }
         active.push(injected);
     }
-    for (healed, injected) in shuffled(active, numbers).into_iter().enumerate() {
+    numbers.shuffle(&mut active);
+    for (healed, injected) in active.into_iter().enumerate() {
         if healed > 0 {
             pause(numbers);
         }
@@ -167,11 +169,4 @@ fn run_round(
 fn pause(numbers: &mut SeededRng) {
     let ms = numbers.below(2 * PAUSE_MAX_MS).saturating_sub(PAUSE_MAX_MS);
     std::thread::sleep(Duration::from_millis(ms));
-}
-
-fn shuffled<T>(mut items: Vec<T>, numbers: &mut SeededRng) -> Vec<T> {
-    for last in (1..items.len()).rev() {
-        items.swap(last, numbers.index(last + 1));
-    }
-    items
 }

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use broker_rng::SeededRng;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, Request};
 use tests::barnabas::Node;
@@ -10,7 +11,6 @@ use tests::client::Client;
 use tests::cluster::{Cluster, NODES, configured};
 use tests::ports::free_port;
 use tests::process::TEST_TIMEOUT;
-use tests::rng::SeededRng;
 
 /// Returns a node with its own disk and addresses that reuses a member's node ID, as with a copied config.
 fn node_with_taken_id(cluster: &Cluster, id: i32) -> Node {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use broker_rng::SeededRng;
 use bytes::{BufMut, Bytes};
 use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::{compress, decompress};
@@ -13,7 +14,6 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchHeader, Compression, Header, ProduceRules, ReadError,
     RecordError, RecordView, TimestampType, validate_produce,
 };
-use tests::rng::SeededRng;
 
 use super::{java, text};
 

@@ -1,5 +1,6 @@
 //! Delivery on a single node: times, cancellation, transactions, large backlogs, compaction and invalid records.
 
+use broker_rng::SeededRng;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
 use protocol_codec::records::{BatchBuilder, Compression};
@@ -8,7 +9,6 @@ use tests::cluster::wait_until;
 use tests::configs::{self, TOPIC};
 use tests::coordinator::retry_transient;
 use tests::reassignment::replica_size;
-use tests::rng::SeededRng;
 use tests::schedule::{PartitionClient, Record, SCHEDULE, TARGET};
 use tests::schedule::{delete_target, now_ms, produce_request};
 use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};

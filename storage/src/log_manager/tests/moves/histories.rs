@@ -5,27 +5,13 @@
 
 use std::env;
 
+use broker_rng::SeededRng;
+
 use super::*;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::fs::PowerFailure;
 
 const STEPS: usize = 70;
-
-/// A xorshift generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 16) % bound
-    }
-
-    fn dir(&mut self) -> usize {
-        A + self.below(3) as usize
-    }
-}
 
 /// The guarantees that hold between two steps.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +27,7 @@ struct Expected {
 }
 
 struct History {
-    random: Random,
+    random: SeededRng,
     machine: Machine,
     manager: Arc<LogManager>,
     log: Arc<Log>,
@@ -63,7 +49,7 @@ impl History {
         match self.random.below(24) {
             0..=5 => self.append(),
             6 | 7 => {
-                let to = self.random.dir();
+                let to = A + self.random.index(3);
                 manager.move_log(&partition(0), Path::new(DIRS[to])).unwrap();
             }
             // The log never becomes empty, so its checkpointed recovery point is not dropped for that reason.
@@ -114,7 +100,7 @@ impl History {
     fn advance_moves(&mut self) {
         let (before, from) = (records(&self.log), self.current_dir());
         if self.manager.move_status().moves == 0 {
-            let to = A + (from + self.random.below(2) as usize) % 3;
+            let to = A + (from + self.random.index(2)) % 3;
             self.manager.move_log(&partition(0), Path::new(DIRS[to])).unwrap();
         }
         self.tasks.extend((A..=C).filter_map(|to| self.manager.next_move((from, to))));
@@ -153,7 +139,7 @@ fn check_log(manager: &LogManager, expected: &Expected) -> Result<Option<()>, St
     }
 }
 
-fn check_image(image: MemFs, expected: &Expected, random: &mut Random) -> Result<(), String> {
+fn check_image(image: MemFs, expected: &Expected, random: &mut SeededRng) -> Result<(), String> {
     let machine = machine_with(image);
     let count_logs = || copies(&machine).iter().filter(|name| DIRS.contains(&&***name)).count();
     // An older build knows only the plain name. Without it, the checkpoint must keep the partition offline.
@@ -165,7 +151,7 @@ fn check_image(image: MemFs, expected: &Expected, random: &mut Random) -> Result
         return Err(format!("an older build would misread {:?}", copies(&machine)));
     }
 
-    let path_contains = format!("{}/", DIRS[random.dir()]);
+    let path_contains = format!("{}/", DIRS[A + random.index(3)]);
     machine.faulty.add(FaultRule { path_contains, ..FaultRule::next(Op::Open, 1, Fault::Io) });
     let (manager, report) = machine.start();
     assert_eq!(report.offline.len(), 1);
@@ -188,18 +174,18 @@ fn run(seed: u64) -> (usize, usize) {
     let (machine, manager, log) = started_with_records();
     let images: Arc<Mutex<Vec<MemFs>>> = Arc::default();
     let (mem, taken) = (machine.mem.clone(), Arc::clone(&images));
-    let failure_random = Mutex::new(Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1));
+    let failure_random = Mutex::new(SeededRng::new(!seed));
     let take_image = move || {
         let mut random = failure_random.lock();
         // The fourth kind is `kill -9`, which loses nothing.
-        let kind = PowerFailure::ALL.get(random.below(4) as usize);
+        let kind = PowerFailure::ALL.get(random.index(4));
         let fail = |kind: &PowerFailure| mem.after_power_failure(*kind, random.below(1 << 30));
         taken.lock().push(kind.map_or_else(|| mem.copy(), fail));
     };
     machine.faulty.on_each_sync(take_image);
     let expected =
         Expected { required: records(&log), allowed: records(&log), start_offset: 0, assigned: A };
-    let random = Random(seed.wrapping_mul(0xbf58_476d_1ce4_e5b9) | 1);
+    let random = SeededRng::new(seed);
     let mut history = History {
         random,
         machine,

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use broker_common::principal::Principal;
 use broker_config::AuthorizerConfig;
+use broker_rng::SeededRng;
 use broker_security::standard;
 use broker_security::standard::{AclIndex, Requester};
 use broker_security::{Decision, Operation, ResourceType};
@@ -14,7 +15,6 @@ use controller::acl::{
 use controller::image::security::AclsImage;
 use tests::environment::{kafka_libs, rounds};
 use tests::java::java;
-use tests::rng::SeededRng;
 use tests::tool::output_of;
 
 /// Only the wildcard starts with an asterisk, because Kafka misses wildcard ACLs for other such names.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_config::share_group::SharePartitionConfig;
+use broker_rng::SeededRng;
 
 use super::super::acknowledge::{Ack, AckType};
 use super::super::{ArchivedRange, SharePartition};
@@ -14,7 +15,7 @@ const RECORDS: i64 = 120;
 const MEMBERS: [&str; 10] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
 
 struct World {
-    draw: u64,
+    rng: SeededRng,
     now_ms: i64,
     partition: SharePartition,
     /// The state at the share coordinator.
@@ -38,7 +39,7 @@ impl World {
     fn new(seed: u64, config: SharePartitionConfig) -> Self {
         let persisted = PersistedState::default();
         Self {
-            draw: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
+            rng: SeededRng::new(seed),
             now_ms: 0,
             partition: SharePartition::new(config, &persisted),
             persisted,
@@ -53,21 +54,14 @@ impl World {
         }
     }
 
-    fn draw(&mut self, below: u64) -> u64 {
-        self.draw ^= self.draw << 13;
-        self.draw ^= self.draw >> 7;
-        self.draw ^= self.draw << 17;
-        (self.draw >> 11) % below
-    }
-
     fn step(&mut self) {
-        match self.draw(12) {
+        match self.rng.below(12) {
             0..=3 => self.fetch(),
             4..=6 => self.acknowledge(),
             7 | 8 => self.write(),
             9 => self.advance(),
             10 => self.leave(),
-            _ if self.draw(8) == 0 => self.load(),
+            _ if self.rng.below(8) == 0 => self.load(),
             _ => self.write_dlq(),
         }
         self.collect_archived();
@@ -95,11 +89,11 @@ impl World {
     fn fetch(&mut self) {
         let next = self.partition.next_offset(self.now_ms);
         let Some(from) = next.filter(|from| *from < RECORDS) else { return };
-        let member = self.draw(MEMBERS.len() as u64) as usize;
+        let member = self.rng.index(MEMBERS.len());
         let batch = |at| records(at * 8, at * 8 + 7);
         let read: Vec<_> = (from / 8..RECORDS / 8).take(3).map(batch).collect();
-        let mut request = request_of(MEMBERS[member], 1 + self.draw(12) as i64);
-        request.is_strict = self.draw(2) == 0;
+        let mut request = request_of(MEMBERS[member], 1 + self.rng.below(12) as i64);
+        request.is_strict = self.rng.below(2) == 0;
         let until_ms = self.now_ms + self.config.lock_ms;
         for got in self.partition.acquire(self.now_ms, &request, from, &read) {
             for offset in got.first..=got.last {
@@ -120,17 +114,17 @@ impl World {
     }
 
     fn acknowledge(&mut self) {
-        let at = self.draw(self.locks.len().max(1) as u64) as usize;
+        let at = self.rng.index(self.locks.len());
         let Some((first, member)) = self.locks.iter().nth(at).map(|(at, lock)| (*at, lock.0))
         else {
             return;
         };
-        let many = self.draw(6) as i64;
+        let many = self.rng.below(6) as i64;
         let is_held = |offset: &i64| self.locks.get(offset).is_some_and(|lock| lock.0 == member);
         let last = (first..=first + many).take_while(is_held).last().unwrap_or(first);
         let kinds =
             [AckType::Accept, AckType::Accept, AckType::Release, AckType::Reject, AckType::Renew];
-        let kind = kinds[self.draw(5) as usize];
+        let kind = kinds[self.rng.index(5)];
         let acks = [Ack { first, last, kind }];
         let write = self.partition.acknowledge(self.now_ms, MEMBERS[member], &acks).unwrap();
         for offset in first..=last {
@@ -152,7 +146,7 @@ impl World {
             return;
         };
         // A write that is reported as failed may still have been applied.
-        let (is_written, is_confirmed) = (self.draw(5) > 0, self.draw(5) > 0);
+        let (is_written, is_confirmed) = (self.rng.below(5) > 0, self.rng.below(5) > 0);
         if is_written {
             self.persisted = merged(&self.persisted, &write);
         }
@@ -170,14 +164,14 @@ impl World {
     }
 
     fn advance(&mut self) {
-        self.now_ms += self.draw(700) as i64;
+        self.now_ms += self.rng.below(700) as i64;
         self.partition.on_time(self.now_ms);
         let now_ms = self.now_ms;
         self.locks.retain(|_, (_, until_ms)| *until_ms > now_ms);
     }
 
     fn leave(&mut self) {
-        let member = self.draw(MEMBERS.len() as u64) as usize;
+        let member = self.rng.index(MEMBERS.len());
         self.partition.release(MEMBERS[member]);
         self.locks.retain(|_, (holder, _)| *holder != member);
     }
@@ -185,7 +179,7 @@ impl World {
     /// Moves leadership to another broker.
     fn load(&mut self) {
         if let Some(write) = self.writing.take()
-            && self.draw(2) == 0
+            && self.rng.below(2) == 0
         {
             self.persisted = merged(&self.persisted, &write);
         }
