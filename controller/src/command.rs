@@ -116,7 +116,7 @@ pub enum Command {
     AlterPartitionReassignments(AlterPartitionReassignments),
     /// Runs periodic partition maintenance: elects leaders for partitions without a live one, and adds missing replicas
     /// to internal topics.
-    TendPartitions {
+    MaintainPartitions {
         /// Whether to also run preferred leader elections (`auto.leader.rebalance.enable`).
         prefer: bool,
     },
@@ -196,7 +196,7 @@ pub enum CommandOutcome {
     ElectLeaders(Vec<PartitionResult>),
     AlterPartitionReassignments(Vec<PartitionResult>),
     /// The number of partitions that changed.
-    TendPartitions(usize),
+    MaintainPartitions(usize),
     /// The number of partitions that changed.
     BypassLinks(usize),
     CreateTopics(Vec<CreateTopicResult>),
@@ -417,7 +417,7 @@ impl Command {
                 | Command::BrokerHeartbeat { .. }
                 | Command::ReportLogs(_)
                 | Command::ElectLeaders { .. }
-                | Command::TendPartitions { .. }
+                | Command::MaintainPartitions { .. }
                 | Command::BypassLinks(_)
                 | Command::Balance(_)
         )

@@ -162,7 +162,7 @@ pub fn decide(
                 let results = reassignments::decide(image, request, context, out);
                 CommandOutcome::AlterPartitionReassignments(results)
             }
-            Command::TendPartitions { prefer } => CommandOutcome::TendPartitions(
+            Command::MaintainPartitions { prefer } => CommandOutcome::MaintainPartitions(
                 elections::maintain_partitions(image, prefer, context, out),
             ),
             Command::BypassLinks(ref bypass) => {

@@ -81,7 +81,7 @@ impl RaftNode {
             // The preferred leader may be a broker that its followers cannot reach.
             let prefer = prefer && self.sessions.as_ref().is_some_and(|all| all.links.is_empty());
             // A failure is retried at the next interval.
-            self.submit(now_ms, 0, Command::TendPartitions { prefer }, Box::new(|_| {}));
+            self.submit(now_ms, 0, Command::MaintainPartitions { prefer }, Box::new(|_| {}));
         }
     }
 

@@ -58,7 +58,7 @@ fn step() -> impl Strategy<Value = ClusterAction> {
         2 => broker.clone().prop_map(|id| format!("register {id} DISKS")),
         1 => broker.clone().prop_map(|id| format!("unregister {id}")),
         1 => Just("elect preferred".to_owned()),
-        1 => Just("tend prefer".to_owned()),
+        1 => Just("maintain prefer".to_owned()),
         2 => moved,
         1 => partition.clone().prop_map(|p| format!("reassign {}=cancel", PARTITIONS[p])),
         1 => (1..=3).prop_map(|min| format!("alter topic:a min.insync.replicas={min}")),

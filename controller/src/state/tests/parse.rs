@@ -38,7 +38,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         "reassign" => reassign(&words),
         "balance" => super::balancer::command(&words, image),
         "bypass" => bypass(&words),
-        "tend" => Command::TendPartitions { prefer: words == ["prefer"] },
+        "maintain" => Command::MaintainPartitions { prefer: words == ["prefer"] },
         "assign-dir" => assign_directory(&words, image),
         "create" => Command::CreateTopics(create(&words)),
         "delete" => Command::DeleteTopics {

@@ -64,7 +64,7 @@ pub(super) fn outcome(outcome: &CommandOutcome) -> String {
                 |acls: &Vec<AclBinding>| acls.iter().map(acl).collect::<Vec<_>>().join("; ");
             results.iter().for_each(|result| line(&mut out, "filter", result, removed));
         }
-        CommandOutcome::TendPartitions(count) | CommandOutcome::BypassLinks(count) => {
+        CommandOutcome::MaintainPartitions(count) | CommandOutcome::BypassLinks(count) => {
             writeln!(out, "partitions: {count}").unwrap()
         }
         CommandOutcome::CreateTopics(results) => {
