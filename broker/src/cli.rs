@@ -23,7 +23,6 @@ mod doctor;
 mod failure;
 mod feature;
 mod group;
-mod habits;
 mod health;
 mod kafka_tools;
 mod listener;
@@ -49,6 +48,7 @@ mod style;
 mod table;
 mod token;
 mod topic;
+mod translation;
 mod txn;
 mod unreachable;
 mod user;
@@ -247,12 +247,12 @@ fn parse_or_translate(words: &[std::ffi::OsString]) -> Cli {
         words.iter().skip(1).map(|word| word.to_str().map(str::to_owned)).collect();
     let arguments = arguments.unwrap_or_default();
     let parsed = Cli::try_parse_from(words);
-    let may_be_foreign =
-        parsed.as_ref().is_err_and(clap::Error::use_stderr) || habits::has_kcat_format(&arguments);
-    match may_be_foreign.then(|| habits::translate(&Cli::command(), &arguments)).flatten() {
+    let may_be_foreign = parsed.as_ref().is_err_and(clap::Error::use_stderr)
+        || translation::has_kcat_format(&arguments);
+    match may_be_foreign.then(|| translation::translate(&Cli::command(), &arguments)).flatten() {
         None => parsed.unwrap_or_else(|error| error.exit()),
         Some(Ok(translated)) => {
-            habits::announce(&translated);
+            translation::announce(&translated);
             Cli::parse_from(["barnabas".to_owned()].into_iter().chain(translated))
         }
         Some(Err(advice)) => {

@@ -168,7 +168,7 @@ fn check_colour(address: &str) {
 fn sources_have_no_camel_case_json_names() {
     /// These files print or read Kafka's and OAuth's own names, or list kcat's option letters.
     const EXEMPT: [&str; 5] =
-        ["habits/kcat.rs", "kafka_tools", "log/dump", "access/token.rs", "tests.rs"];
+        ["translation/kcat.rs", "kafka_tools", "log/dump", "access/token.rs", "tests.rs"];
     fn check(path: &Path, offenders: &mut Vec<String>) {
         if EXEMPT.iter().any(|exempt| path.ends_with(exempt)) {
             return;

@@ -1,6 +1,6 @@
 //! Translates the values of rpk's flags: offsets, times and formats.
 
-use crate::cli::habits::{Translation, kcat, words};
+use crate::cli::translation::{Translation, kcat, words};
 
 /// rpk reads a number with this many digits as seconds since the Unix epoch, and one with 13 as milliseconds.
 const SECONDS_DIGITS: usize = 10;

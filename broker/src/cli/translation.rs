@@ -41,7 +41,7 @@ const SECRET_FLAGS: [&str; 4] = ["-X", "--password", "--sasl-password", "--regis
 /// The arguments of the equivalent command without the program name, or advice for the user.
 pub(super) type Translation = Result<Vec<String>, String>;
 
-/// Translates arguments for the commands of `root`. Returns `None` if no habit of another tool is recognized.
+/// Translates arguments for the commands of `root`. Returns `None` if no syntax of another tool is recognized.
 pub(super) fn translate(root: &Command, arguments: &[String]) -> Option<Translation> {
     let (connection, rest) = split_connection(arguments)?;
     let translation = match rest.first()?.starts_with('-') {
