@@ -37,7 +37,7 @@ mod lazy_box;
 pub mod log;
 pub mod log_manager;
 #[cfg(test)]
-mod proofs;
+mod property_tests;
 pub mod random_id;
 pub mod remote;
 mod segment;

@@ -37,19 +37,19 @@ pub(super) fn seed() -> u64 {
 }
 
 /// Panics with the smallest case found for which `property` panics.
-pub(super) fn prove<S: Strategy>(
+pub(super) fn check_property<S: Strategy>(
     name: &str,
     cases: Cases,
     strategy: impl Fn() -> S + Sync,
     property: impl Fn(S::Value) + Sync,
 ) {
-    if let Err(failure) = try_to_prove(name, cases, strategy, property) {
+    if let Err(failure) = try_property(name, cases, strategy, property) {
         panic!("{failure}");
     }
 }
 
-/// Like [`prove`], but returns the failure.
-pub(super) fn try_to_prove<S: Strategy>(
+/// Like [`check_property`], but returns the failure.
+pub(super) fn try_property<S: Strategy>(
     name: &str,
     cases: Cases,
     strategy: impl Fn() -> S + Sync,

@@ -18,7 +18,7 @@
 //!
 //! | file | provides |
 //! |---|---|
-//! | `prover.rs` | a parallel, seeded test runner with shrinking |
+//! | `runner.rs` | a parallel, seeded test runner with shrinking |
 //! | `steps.rs` | the steps and their generators |
 //! | `world.rs`, `model.rs` | the simulation and the reference model |
 //! | `cleaning.rs`, `compaction_model.rs` | compaction in the simulation, and the records that it may remove |
@@ -43,6 +43,6 @@ mod mutants;
 mod pauses;
 mod power;
 mod power_cuts;
-mod prover;
+mod runner;
 mod steps;
 mod world;

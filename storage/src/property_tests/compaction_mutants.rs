@@ -14,7 +14,7 @@ use super::model::{IDEMPOTENT_PRODUCER, LogModel, ModelBatch, TRANSACTIONAL_PROD
 use super::mutants::{FsMutation, MutantFs};
 use super::power::Power;
 use super::power_cuts::{Outage, survive};
-use super::prover::{Cases, try_to_prove};
+use super::runner::{Cases, try_property};
 use super::steps::{LogStep, ProducerKind};
 use crate::AbortedTxn;
 use crate::cleaner::filter::{BatchFilter, FilterRules, Retained};
@@ -28,7 +28,7 @@ fn assert_caught(mutation: FsMutation) {
     let property = move |outage: Outage| {
         survive_cleaning(&|inner| std::sync::Arc::new(MutantFs { inner, mutation }), &outage);
     };
-    let proven = try_to_prove(
+    let proven = try_property(
         &format!("{mutation:?} during compaction"),
         CASES,
         outage_of_cleaning,
@@ -61,7 +61,7 @@ fn catches_missing_delete_horizon() {
         survive(&mut world, &outage);
     };
     let outages = || super::power_cuts::outage(COMPACTING, 200);
-    assert!(try_to_prove("no tombstone horizon", CASES, outages, property).is_err());
+    assert!(try_property("no tombstone horizon", CASES, outages, property).is_err());
 }
 
 /// The inputs of the cleaner's filter.

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::histories::power_cut;
 use super::power::Power;
-use super::prover::{Cases, example, is_long, prove, report, seed};
+use super::runner::{Cases, check_property, example, is_long, report, seed};
 use super::steps::{LogStep, Weights, steps};
 use super::world::{Survivors, World};
 use crate::fs::{Fault, FaultRule, Op, PowerFailure};
@@ -69,7 +69,7 @@ fn failure() -> impl Strategy<Value = Failure> {
 fn fail_at(op: Op) {
     let cases = Cases { short: 250, long: 10_000 };
     let name = format!("failed {op:?}");
-    prove(&name, cases, failure, |(history, at, (kind, seed))| {
+    check_property(&name, cases, failure, |(history, at, (kind, seed))| {
         let mut world = world(op, at, 1, Fault::Io);
         history.iter().for_each(|step| world.run(step));
         world.heal();

@@ -15,7 +15,7 @@ use super::compaction::compacted;
 use super::machine::Machine;
 use super::model::LogModel;
 use super::power::Power;
-use super::prover::{Cases, example, is_long, prove, report, seed};
+use super::runner::{Cases, check_property, example, is_long, report, seed};
 use super::steps::{LogStep, ProducerKind, Weights, steps};
 use super::world::{Partition, World};
 use crate::files::checkpoint::offsets::LOG_START_CHECKPOINT;
@@ -248,7 +248,7 @@ fn flipped_bit_never_returns_wrong_record() {
     let cases = Cases { short: 2_500, long: 100_000 };
     let counts: Mutex<BTreeMap<(String, FlipOutcome), u32>> = Mutex::default();
     let strategy = || (0..IMAGES.len(), any::<prop::sample::Index>(), any::<u64>());
-    prove("bit flips", cases, strategy, |(image, file, bit_index)| {
+    check_property("bit flips", cases, strategy, |(image, file, bit_index)| {
         let image = &IMAGES[image];
         let path = file.get(&image.files);
         let outcome = catch_unwind(AssertUnwindSafe(|| outcome(image, path, bit_index)));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::power::{Power, PowerTrigger};
 use super::power_cuts::{Outage, outage, survive};
-use super::prover::{Cases, try_to_prove};
+use super::runner::{Cases, try_property};
 use super::steps::Weights;
 use super::world::World;
 use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
@@ -184,7 +184,7 @@ fn assert_caught(mutation: FsMutation) {
     };
     let cases = Cases { short: 20_000, long: 20_000 };
     let proven =
-        try_to_prove(&format!("{mutation:?}"), cases, || outage(Weights::EVEN, 300), property);
+        try_property(&format!("{mutation:?}"), cases, || outage(Weights::EVEN, 300), property);
     assert!(proven.is_err(), "{mutation:?} was not detected");
 }
 

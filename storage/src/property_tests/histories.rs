@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 
-use super::prover::{Cases, prove};
+use super::runner::{Cases, check_property};
 use super::steps::{LogStep, Weights, steps};
 use super::world::World;
 use crate::fs::PowerFailure;
@@ -40,5 +40,5 @@ pub(super) fn power_cut() -> impl Strategy<Value = PowerFailure> {
 fn logs_match_model() {
     let cases = Cases { short: 2_500, long: 100_000 };
     let phases = || history_phases(Weights { truncate: 1, ..Weights::EVEN }, 30);
-    prove("histories", cases, phases, |phases| run_phases(&mut World::new(), phases));
+    check_property("histories", cases, phases, |phases| run_phases(&mut World::new(), phases));
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::histories::power_cut;
 use super::power::{Power, PowerTrigger};
-use super::prover::{Cases, prove};
+use super::runner::{Cases, check_property};
 use super::steps::{LogStep, Weights, steps};
 use super::world::World;
 use crate::fs::PowerFailure;
@@ -56,9 +56,9 @@ pub(super) fn world(outage: &Outage, paths: &'static [&'static str]) -> World {
     World::with(&["/a"], &|fs| fs, power)
 }
 
-fn prove_for(name: &str, weights: Weights, changes: u64, paths: &'static [&'static str]) {
+fn check_for(name: &str, weights: Weights, changes: u64, paths: &'static [&'static str]) {
     let cases = Cases { short: 300, long: 20_000 };
-    prove(
+    check_property(
         name,
         cases,
         || outage(Weights { truncate: 1, ..weights }, changes),
@@ -70,22 +70,22 @@ fn prove_for(name: &str, weights: Weights, changes: u64, paths: &'static [&'stat
 
 #[test]
 fn survives_power_failure_at_any_change() {
-    prove_for("power cuts anywhere", Weights::EVEN, 300, &[]);
+    check_for("power cuts anywhere", Weights::EVEN, 300, &[]);
 }
 
 #[test]
 fn survives_power_failure_at_partition_change() {
-    prove_for("power cuts of partitions", Weights::EVEN, 200, &["/topic"]);
+    check_for("power cuts of partitions", Weights::EVEN, 200, &["/topic"]);
 }
 
 #[test]
 fn survives_power_failure_at_checkpoint_or_marker_change() {
     let weights = Weights { checkpoint: 12, restart: 4, delete_prefix: 2, ..Weights::EVEN };
-    prove_for("power cuts of checkpoints", weights, 60, &["checkpoint", "cleanshutdown"]);
+    check_for("power cuts of checkpoints", weights, 60, &["checkpoint", "cleanshutdown"]);
 }
 
 #[test]
 fn survives_power_failure_at_journal_change() {
     let weights = Weights { checkpoint: 1, restart: 2, delete_prefix: 2, ..Weights::EVEN };
-    prove_for("power cuts of the journal", weights, 40, &["journal"]);
+    check_for("power cuts of the journal", weights, 40, &["journal"]);
 }

@@ -13,7 +13,7 @@ use super::machine::{Layer, Machine};
 use super::mutants::{FsMutation, MutantFs};
 use super::pauses::take_turns;
 use super::power::{Power, PowerTrigger};
-use super::prover::{Cases, prove, try_to_prove};
+use super::runner::{Cases, check_property, try_property};
 use super::steps::{
     ConcurrentStep, LogStep, PARTITIONS, ProducerKind, Weights, concurrent_steps, steps,
 };
@@ -60,7 +60,7 @@ fn run(world: &mut World, rounds: Vec<Round>) {
 fn operations_during_compaction_match_model() {
     let cases = Cases { short: 400, long: 4_000 };
     let histories = || (rounds(), files());
-    prove("operations during compaction", cases, histories, |(rounds, files)| {
+    check_property("operations during compaction", cases, histories, |(rounds, files)| {
         let mut world = world(&|fs| fs, Power::default(), files);
         run(&mut world, rounds);
         world.assert_writable();
@@ -73,16 +73,21 @@ fn survives_power_failure_during_concurrent_compaction() {
     let cases = Cases { short: 400, long: 4_000 };
     let cut = || (0..300_u64, any::<bool>(), power_cut(), any::<u64>());
     let outages = || (rounds(), files(), cut());
-    prove("power failures during concurrent compaction", cases, outages, |(rounds, files, cut)| {
-        let (at, is_done, kind, seed) = cut;
-        let power = Power::until_cleaning(PowerTrigger { at, paths: &[], is_done });
-        let mut world = world(&|fs| fs, power, files);
-        run(&mut world, rounds);
-        world.cut_power(kind, seed);
-        world.check();
-        world.assert_writable();
-        world.assert_compactable();
-    });
+    check_property(
+        "power failures during concurrent compaction",
+        cases,
+        outages,
+        |(rounds, files, cut)| {
+            let (at, is_done, kind, seed) = cut;
+            let power = Power::until_cleaning(PowerTrigger { at, paths: &[], is_done });
+            let mut world = world(&|fs| fs, power, files);
+            run(&mut world, rounds);
+            world.cut_power(kind, seed);
+            world.check();
+            world.assert_writable();
+            world.assert_compactable();
+        },
+    );
 }
 
 /// A read operation.
@@ -170,7 +175,7 @@ fn read_during_compaction(layer: Layer<'_>, reading: ReadCase) {
 #[test]
 fn reader_sees_log_before_or_after_compaction() {
     let cases = Cases { short: 800, long: 8_000 };
-    prove("reads during compaction", cases, read_case, |reading| {
+    check_property("reads during compaction", cases, read_case, |reading| {
         read_during_compaction(&|fs| fs, reading);
     });
 }
@@ -179,7 +184,7 @@ fn reader_sees_log_before_or_after_compaction() {
 fn detects_replaced_segments_that_are_not_kept_open() {
     let cases = Cases { short: 800, long: 800 };
     let lie = FsMutation::ReadByName;
-    let proven = try_to_prove("readers by name", cases, read_case, move |reading| {
+    let proven = try_property("readers by name", cases, read_case, move |reading| {
         read_during_compaction(
             &|inner| std::sync::Arc::new(MutantFs { inner, mutation: lie }),
             reading,

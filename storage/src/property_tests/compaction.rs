@@ -6,7 +6,7 @@ use super::histories::{history_phases, power_cut, run_phases};
 use super::machine::{Layer, Machine};
 use super::power::{Power, PowerTrigger};
 use super::power_cuts::{Outage, outage, survive};
-use super::prover::{Cases, prove};
+use super::runner::{Cases, check_property};
 use super::steps::{LogStep, ProducerKind, Weights, steps};
 use super::world::{Survivors, World};
 use crate::files::names::DELETED_SUFFIX;
@@ -24,7 +24,7 @@ pub(super) fn compacted(dirs: &'static [&'static str], layer: Layer<'_>, power: 
 fn compacted_logs_match_model() {
     let cases = Cases { short: 1_000, long: 20_000 };
     let phases = || history_phases(Weights { truncate: 1, ..COMPACTING }, 60);
-    prove("compacted histories", cases, phases, |phases| {
+    check_property("compacted histories", cases, phases, |phases| {
         let mut world = compacted(&["/a"], &|fs| fs, Power::default());
         run_phases(&mut world, phases);
         world.assert_compactable();
@@ -156,7 +156,7 @@ pub(super) fn survive_cleaning(layer: Layer<'_>, outage: &Outage) {
 #[test]
 fn survives_power_failure_during_compaction() {
     let cases = Cases { short: 300, long: 20_000 };
-    prove("power failures during compaction", cases, outage_of_cleaning, |outage| {
+    check_property("power failures during compaction", cases, outage_of_cleaning, |outage| {
         survive_cleaning(&|fs| fs, &outage);
     });
 }
@@ -200,7 +200,7 @@ fn fail_at(name: &str, rules: &(dyn Fn(usize) -> Vec<FaultRule> + Sync)) {
     let cases = Cases { short: 100, long: 5_000 };
     let cut = || (power_cut(), any::<u64>());
     let failures = || (failure(), cut());
-    prove(name, cases, failures, |((history, skip), (kind, seed))| {
+    check_property(name, cases, failures, |((history, skip), (kind, seed))| {
         let mut world = fail_while_cleaning(&history, rules(skip));
         world.power().turn_off();
         world.machine.mem.cut_power(kind, seed);
@@ -235,7 +235,7 @@ fn survives_failed_cleanup_of_aborted_compaction() {
 fn survives_failed_removal_of_replaced_segments() {
     let cases = Cases { short: 100, long: 5_000 };
     let history = || steps(Weights { restart: 0, ..COMPACTING }, 60);
-    prove("failed removals after compaction", cases, history, |history| {
+    check_property("failed removals after compaction", cases, history, |history| {
         let mut world = compacted(&["/a"], &|fs| fs, Power::default());
         let rule = FaultRule::next(Op::Remove, usize::MAX, Fault::Io);
         world.machine.faulty.add(FaultRule { path_contains: DELETED_SUFFIX.to_owned(), ..rule });
@@ -269,7 +269,7 @@ fn survives_failed_removal_at_startup_after_compaction() {
     let cases = Cases { short: 100, long: 5_000 };
     let cut = || (0..150_u64, any::<bool>(), power_cut(), any::<u64>());
     let history = || (steps(COMPACTING, 80), 0..8_usize, cut());
-    prove("failed removals after power cuts", cases, history, |(history, skip, cut)| {
+    check_property("failed removals after power cuts", cases, history, |(history, skip, cut)| {
         let (at, is_done, kind, seed) = cut;
         let cut = Power::until_cleaning(PowerTrigger { at, paths: &[], is_done });
         let mut world = compacted(DIRS, &|fs| fs, cut);
@@ -289,7 +289,7 @@ fn survives_failed_removal_at_startup_after_compaction() {
 #[test]
 fn survives_full_disk_during_compaction() {
     let cases = Cases { short: 200, long: 10_000 };
-    prove("full disk during compaction", cases, failure, |(history, skip)| {
+    check_property("full disk during compaction", cases, failure, |(history, skip)| {
         let rule = FaultRule { skip, ..FaultRule::next(Op::Write, usize::MAX - 1, Fault::NoSpace) };
         let mut world = fail_while_cleaning(&history, [rule]);
         for partition in &world.partitions {
