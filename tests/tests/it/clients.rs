@@ -5,7 +5,7 @@ mod kcat;
 #[path = "../../clients/rdkafka/conversation.rs"]
 mod rdkafka;
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use std::process::Command;
 use tests::environment::workspace;
 use tests::tool::output_of;

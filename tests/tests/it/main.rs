@@ -1,15 +1,15 @@
 //! All end-to-end tests, in one binary.
 //!
-//! `against.rs` runs a scenario against Barnabas and Apache Kafka and compares the results. The other modules contain
+//! `differential.rs` runs a scenario on Barnabas and Apache Kafka and compares the results. The other modules contain
 //! the scenarios.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "tests")]
 
-mod against;
 mod api;
 mod clients;
 mod clock_errors;
 mod cluster;
+mod codec_cross_check;
 mod commands;
 mod compaction;
 mod compose_files;
@@ -17,6 +17,7 @@ mod crash;
 mod decoding;
 mod descriptors;
 mod dev;
+mod differential;
 mod directories;
 mod directory_moves;
 mod ecosystem;
@@ -33,7 +34,6 @@ mod records;
 mod recovery;
 mod rewriting;
 mod schedule;
-mod second_oracle;
 mod security;
 mod share_groups;
 mod startup;

@@ -6,7 +6,7 @@ use protocol_codec::records::{BatchBuilder, Compression, split_batches};
 use protocol_codec::wire::Records;
 use tests::topics::create_topic;
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 
 /// A fixed past timestamp.
 const TIME: i64 = 1_700_000_000_000;

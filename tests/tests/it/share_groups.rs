@@ -1,7 +1,7 @@
 //! Share groups with the Java share consumer: a comparison with Apache Kafka, and a stress test with failing consumers
 //! and brokers.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic};
 use tests::barnabas::Node;

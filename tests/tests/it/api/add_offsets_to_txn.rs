@@ -1,6 +1,6 @@
 //! AddOffsetsToTxn with a producer ID that does not own the transactional ID.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::add_offsets_to_txn::Request;
 use tests::transactions::Producer;
 

@@ -1,6 +1,6 @@
 //! AddPartitionsToTxn: unknown topics, and the batched versions that brokers send.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, Request,
 };

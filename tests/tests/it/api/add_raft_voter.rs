@@ -1,6 +1,6 @@
 //! AddRaftVoter: invalid requests. `cluster/voters.rs` covers successful ones.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::add_raft_voter::{Listener, Request};
 

@@ -1,6 +1,6 @@
 //! AlterClientQuotas (KIP-546): setting, removing and rejecting quotas, checked with DescribeClientQuotas.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::alter_client_quotas::{
     EntityData, OpData, Request, RequestEntryData,
 };

@@ -1,6 +1,6 @@
 //! AlterConfigs, the non-incremental API, which resets all keys that the request omits.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::alter_configs::{AlterConfigsResource, AlterableConfig, Request};
 use protocol_codec::messages::describe_configs;
 

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments on a single node, where only no-op and invalid reassignments are possible.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic, Request,
 };

@@ -1,6 +1,6 @@
 //! AlterReplicaLogDirs on a broker with one log directory. `directory_moves.rs` tests the moves themselves.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, Request,
 };

@@ -5,7 +5,7 @@ use protocol_codec::messages::alter_user_scram_credentials::{
 };
 
 use super::describe_user_scram_credentials::describe;
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 
 pub(crate) fn set(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpsertion {
     ScramCredentialUpsertion {

@@ -1,6 +1,6 @@
 //! ApiVersions: advertised version ranges and request validation.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::api_versions::Request;
 use protocol_codec::{ApiKey, ErrorCode};
 use tests::barnabas::Node;

@@ -11,7 +11,7 @@ use tests::topics::create_topic;
 use super::consumer_group_heartbeat::{create_known_topic, reconcile};
 use super::describe_groups::wait_for_group;
 use super::join_group::{join, request as join_request};
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 
 #[test]
 fn describes_current_and_target_assignments() {

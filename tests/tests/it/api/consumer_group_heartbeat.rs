@@ -14,7 +14,7 @@ use tests::topics::create_topic;
 use super::create_acls::creation;
 use super::join_group::request as join_request;
 use super::sync_group::consume_alone;
-use crate::against::{ACL_CONFIGS, Session, compare_responses};
+use crate::differential::{ACL_CONFIGS, Session, compare_responses};
 
 /// Sends heartbeats until all members have the same epoch and the given partition counts.
 pub(super) fn reconcile(client: &mut Client, members: &mut [&mut Member], counts: &[usize]) {

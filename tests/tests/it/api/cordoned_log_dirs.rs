@@ -11,7 +11,7 @@ use tests::cluster::wait_until;
 use tests::configs::BROKER;
 use tests::kafka::Kafka;
 
-use crate::against::assert_matches_kafka;
+use crate::differential::assert_matches_kafka;
 
 const KEY: &str = "cordoned.log.dirs";
 

@@ -1,6 +1,6 @@
 //! CreateAcls: each entry is validated separately.
 
-use crate::against::{compare_acl_responses, compare_responses};
+use crate::differential::{compare_acl_responses, compare_responses};
 use protocol_codec::messages::create_acls::{AclCreation, Request};
 
 /// Returns an ACL that allows Alice to read `topic`.

@@ -1,6 +1,6 @@
 //! CreatePartitions: adding partitions, and all validation errors.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsTopic, Request,
 };

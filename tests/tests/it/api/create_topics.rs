@@ -1,6 +1,6 @@
 //! CreateTopics: defaults, assignments, configs, `validate_only` and all validation errors.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, Request, Response,

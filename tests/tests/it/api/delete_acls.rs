@@ -1,7 +1,7 @@
 //! DeleteAcls: each filter deletes the ACLs that it matches.
 
 use super::create_acls::creation;
-use crate::against::{compare_acl_responses, compare_responses};
+use crate::differential::{compare_acl_responses, compare_responses};
 use protocol_codec::messages::create_acls;
 use protocol_codec::messages::delete_acls::{DeleteAclsFilter, Request};
 

@@ -2,7 +2,7 @@
 
 use super::join_group::{join, request as join_request};
 use super::offset_commit::request as commit;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::delete_groups::Request;
 
 #[test]

@@ -1,6 +1,6 @@
 //! DeleteRecords (KIP-107): the log start offset advances, but never moves back or past the end.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsTopic, Request,
 };

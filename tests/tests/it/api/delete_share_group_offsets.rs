@@ -1,7 +1,7 @@
 //! DeleteShareGroupOffsets without an existing share group. `describe_share_group_offsets.rs` covers existing ones.
 
 use super::consumer_group_heartbeat::create_known_topic;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::delete_share_group_offsets::Request;
 
 #[test]

@@ -1,7 +1,7 @@
 //! DeleteShareGroupState for uninitialized state. `initialize_share_group_state.rs` covers initialized state.
 
 use super::consumer_group_heartbeat::create_known_topic;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::delete_share_group_state::{DeleteStateData, PartitionData, Request};
 use tests::coordinator::{SHARE_KEY_TYPE, retry_transient, wait_for_coordinator};
 

@@ -1,6 +1,6 @@
 //! DeleteTopics by name and by ID, including unknown topics.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::delete_topics::{DeleteTopicState, Request};
 

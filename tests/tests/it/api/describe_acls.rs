@@ -1,7 +1,7 @@
 //! DescribeAcls: filtering ACLs by each field.
 
 use super::create_acls::creation;
-use crate::against::{compare_acl_responses, compare_responses};
+use crate::differential::{compare_acl_responses, compare_responses};
 use protocol_codec::messages::create_acls;
 use protocol_codec::messages::describe_acls::Request;
 

@@ -1,6 +1,6 @@
 //! DescribeClientQuotas (KIP-546): all match types, strict mode and invalid filters.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::alter_client_quotas::{self, EntityData, OpData, RequestEntryData};
 use protocol_codec::messages::describe_client_quotas::{ComponentData, Request};
 

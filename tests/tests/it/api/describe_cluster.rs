@@ -1,6 +1,6 @@
 //! DescribeCluster: brokers and the controller.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_cluster::Request;
 
 #[test]

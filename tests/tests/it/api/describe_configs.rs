@@ -1,6 +1,6 @@
 //! DescribeConfigs: values, sources, synonyms and unknown resources.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_configs::{DescribeConfigsResource, Request, Response};
 
 const TOPIC: i8 = 2;

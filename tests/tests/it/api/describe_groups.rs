@@ -2,7 +2,7 @@
 
 use super::join_group::{join, request as join_request};
 use super::sync_group::sync;
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::describe_groups::Request;
 use protocol_codec::messages::{heartbeat, join_group, leave_group};
 use tests::coordinator::eventually;

@@ -1,6 +1,6 @@
 //! DescribeLogDirs: the directory and size of each partition.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_log_dirs::{DescribableLogDirTopic, Request, Response};
 
 /// Masks paths and disk sizes. Partition sizes must still match.

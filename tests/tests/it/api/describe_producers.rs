@@ -1,6 +1,6 @@
 //! DescribeProducers (KIP-664): the active producers of a partition and their sequence numbers.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_producers::{Request, TopicRequest};
 
 #[test]

@@ -1,6 +1,6 @@
 //! DescribeQuorum: the leader and voters of the metadata quorum.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_quorum::{
     Request, RequestPartitionData, RequestTopicData, Response,
 };

@@ -2,8 +2,8 @@
 
 use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
-use crate::against::compare_responses;
 use crate::commands::record_cli;
+use crate::differential::compare_responses;
 use protocol_codec::messages::share_group_heartbeat::Request as Heartbeat;
 use protocol_codec::messages::{
     alter_share_group_offsets as alter, delete_share_group_offsets as delete,

@@ -1,6 +1,6 @@
 //! DescribeTopicPartitions (KIP-966): pagination.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_topic_partitions::{Cursor, Request, TopicRequest};
 
 #[test]

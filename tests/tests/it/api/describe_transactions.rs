@@ -1,6 +1,6 @@
 //! DescribeTransactions with unknown and empty transactional IDs.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::describe_transactions::Request;
 use tests::transactions::Producer;
 

@@ -3,7 +3,7 @@
 use protocol_codec::messages::describe_user_scram_credentials::{Request, Response, UserName};
 
 use super::alter_user_scram_credentials::{alter, set};
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 
 /// Describes `users` and records the response, sorted because Kafka's order is unspecified.
 pub(crate) fn describe(session: &mut Session, users: &[&str]) {

@@ -1,7 +1,7 @@
 //! Requests with duplicate entries, which each API handles as Kafka does. Where duplicates would amplify the response,
 //! Barnabas removes them and Kafka does not, so only distinct entries are compared.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     create_partitions, delete_groups, delete_records, delete_topics, describe_configs,

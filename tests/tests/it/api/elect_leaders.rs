@@ -1,6 +1,6 @@
 //! ElectLeaders on a single node, where no election is ever needed.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::elect_leaders::{Request, TopicPartitions};
 
 fn request(election_type: i8, topics: &[(&str, &[i32])]) -> Request {

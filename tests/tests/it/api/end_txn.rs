@@ -1,6 +1,6 @@
 //! EndTxn with a wrong producer ID. `transactions/orderings.rs` covers the other cases.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::end_txn;
 use tests::transactions::Producer;
 

@@ -1,6 +1,6 @@
 //! Fetch: every version, sizes, offsets out of range, epochs, and incremental sessions.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::Uuid;
 use protocol_codec::messages::delete_topics;
 use protocol_codec::messages::fetch::{

@@ -1,6 +1,6 @@
 //! FindCoordinator for groups and transactional IDs, in every version.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::find_coordinator::Request;
 use tests::coordinator::{TRANSACTION_KEY_TYPE, wait_for_coordinator};
 

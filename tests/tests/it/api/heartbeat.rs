@@ -2,7 +2,7 @@
 
 use super::join_group::{join, request as join_request};
 use super::sync_group::sync;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::heartbeat::Request;
 
 #[test]

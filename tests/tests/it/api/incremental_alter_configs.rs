@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs (KIP-339): set, delete, append, subtract and validation errors.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::describe_configs;
 use protocol_codec::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, Request,

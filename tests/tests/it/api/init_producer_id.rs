@@ -1,6 +1,6 @@
 //! InitProducerId for idempotent producers: each producer ID is allocated only once.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::init_producer_id::{Request, Response};
 use tests::coordinator::eventually;

@@ -1,7 +1,7 @@
 //! The share coordinator's inter-broker APIs over the life of a share partition: initialize, read, write and delete.
 
 use super::consumer_group_heartbeat::create_known_topic;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,

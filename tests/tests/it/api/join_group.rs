@@ -1,6 +1,6 @@
 //! JoinGroup: all versions, member IDs, protocols and validation errors.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use bytes::Bytes;
 use protocol_codec::messages::join_group::{JoinGroupRequestProtocol, Request, Response};
 

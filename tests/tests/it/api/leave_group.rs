@@ -1,7 +1,7 @@
 //! LeaveGroup: one member, several members, static members.
 
 use super::join_group::{join, request as join_request};
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::join_group;
 use protocol_codec::messages::leave_group::{MemberIdentity, Request};
 

@@ -3,7 +3,7 @@
 
 use super::join_group::request as join;
 use super::{offset_commit, offset_fetch};
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     Request, api_versions, create_topics, describe_groups, fetch, find_coordinator,

@@ -1,6 +1,6 @@
 //! ListConfigResources (KIP-1142).
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::list_config_resources::Request;
 
 #[test]

@@ -3,7 +3,7 @@
 use super::describe_groups::wait_for_group;
 use super::join_group::{join, request as join_request};
 use super::offset_commit::request as commit;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::list_groups::Request;
 
 #[test]

@@ -1,6 +1,6 @@
 //! ListOffsets: special timestamps, real ones, epochs and errors.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use bytes::Bytes;
 use protocol_codec::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic, Request};
 use protocol_codec::messages::produce;

@@ -1,6 +1,6 @@
 //! ListPartitionReassignments without ongoing reassignments.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::list_partition_reassignments::{
     ListPartitionReassignmentsTopics, Request,
 };

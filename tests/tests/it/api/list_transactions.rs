@@ -1,6 +1,6 @@
 //! ListTransactions: every filter, with transactions in every stable state.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::list_transactions;
 use tests::barnabas::Node;
 use tests::client::Client;

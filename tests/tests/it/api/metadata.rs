@@ -1,6 +1,6 @@
 //! Metadata: all topics, topics by name or ID, invalid names and auto-creation.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::metadata::{MetadataRequestTopic, Request, Response};
 use tests::coordinator::eventually;

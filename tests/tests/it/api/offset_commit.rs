@@ -1,7 +1,7 @@
 //! OffsetCommit: commits without membership, commits by members and validation errors.
 
 use super::join_group::{join, request as join_request};
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,

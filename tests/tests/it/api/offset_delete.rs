@@ -1,7 +1,7 @@
 //! OffsetDelete (KIP-496): deleting committed offsets, and errors for unknown groups and partitions.
 
 use super::offset_commit::request as commit;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::offset_delete::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, Request,
 };

@@ -1,7 +1,7 @@
 //! OffsetFetch for one or several groups, by topic name or ID.
 
 use super::offset_commit::request as commit;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, Request,

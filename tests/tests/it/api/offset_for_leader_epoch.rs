@@ -1,6 +1,6 @@
 //! OffsetForLeaderEpoch (KIP-320): the end offset of each leader epoch.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::offset_for_leader_epoch::{
     OffsetForLeaderPartition, OffsetForLeaderTopic, Request,
 };

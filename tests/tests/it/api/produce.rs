@@ -1,6 +1,6 @@
 //! Produce: all versions, all `acks` values and validation errors.
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use bytes::Bytes;
 use protocol_codec::Uuid;
 use protocol_codec::messages::produce::{PartitionProduceData, Request, TopicProduceData};

@@ -1,7 +1,7 @@
 //! ReadShareGroupStateSummary for uninitialized state. `initialize_share_group_state.rs` covers initialized state.
 
 use super::consumer_group_heartbeat::create_known_topic;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::read_share_group_state_summary::{
     PartitionData, ReadStateSummaryData, Request,
 };

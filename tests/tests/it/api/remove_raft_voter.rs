@@ -1,6 +1,6 @@
 //! RemoveRaftVoter: invalid requests. `cluster/voters.rs` covers successful ones.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::remove_raft_voter::Request;
 

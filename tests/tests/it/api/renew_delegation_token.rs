@@ -2,7 +2,7 @@
 
 use protocol_codec::messages::renew_delegation_token::Request;
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 
 #[test]
 fn rejects_unauthenticated_client() {

@@ -1,6 +1,6 @@
 //! SaslAuthenticate on a listener without SASL. `security/sasl.rs` covers SASL listeners.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::sasl_authenticate::Request;
 
 #[test]

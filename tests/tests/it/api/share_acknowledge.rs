@@ -3,7 +3,7 @@
 use super::consumer_group_heartbeat::create_known_topic;
 use super::share_fetch::{fetch, fetch_until_acquired};
 use super::share_group_heartbeat::join;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, Request,
 };

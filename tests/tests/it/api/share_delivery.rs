@@ -3,7 +3,7 @@
 use super::consumer_group_heartbeat::create_known_topic;
 use super::share_fetch::{fetch, fetch_until_acquired};
 use super::share_group_heartbeat::join;
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::{share_acknowledge as acknowledge, share_fetch};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tests::configs::{self, GROUP};

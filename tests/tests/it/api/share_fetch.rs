@@ -2,7 +2,7 @@
 
 use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
 };

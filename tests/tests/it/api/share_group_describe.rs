@@ -2,7 +2,7 @@
 
 use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::share_group_describe::Request;
 use protocol_codec::messages::{
     consumer_group_describe, delete_share_group_offsets, offset_delete,

@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat: validation errors, and members that share partitions.
 
 use super::consumer_group_heartbeat::create_known_topic;
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{StrBytes, Uuid};
 use tests::coordinator::eventually;

@@ -6,7 +6,7 @@ use super::consumer_group_heartbeat::create_known_topic;
 use super::describe_groups::wait_for_group;
 use super::join_group::{join, request as join_request};
 use super::streams_group_heartbeat::{join_until_assigned, streams_join_request};
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 
 #[test]
 fn describes_streams_groups_and_rejects_others() {

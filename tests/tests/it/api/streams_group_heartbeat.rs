@@ -11,7 +11,7 @@ use tests::coordinator::{GROUP_KEY_TYPE, eventually, wait_for_coordinator};
 use tests::topics::create_topic;
 
 use super::consumer_group_heartbeat::create_known_topic;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 
 fn topic(name: &str, partitions: i32) -> TopicInfo {
     TopicInfo { name: name.into(), partitions, ..TopicInfo::default() }

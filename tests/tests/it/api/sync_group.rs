@@ -1,7 +1,7 @@
 //! SyncGroup: distributing the leader's assignments.
 
 use super::join_group::{join, request as join_request};
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use bytes::Bytes;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 use protocol_codec::data::{

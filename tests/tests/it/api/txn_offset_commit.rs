@@ -3,7 +3,7 @@
 use super::consumer_group_heartbeat::{create_known_topic, reconcile};
 use super::join_group::{join, request as join_request};
 use super::offset_commit::request as plain_commit;
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 use protocol_codec::messages::txn_offset_commit::Request;
 use protocol_codec::messages::{
     delete_groups, describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit,

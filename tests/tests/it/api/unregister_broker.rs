@@ -1,6 +1,6 @@
 //! UnregisterBroker for unknown broker IDs.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::unregister_broker::Request;
 
 #[test]

@@ -1,6 +1,6 @@
 //! UnregisterController for the active controller and for unknown IDs. `cluster/voters.rs` covers other controllers.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::unregister_controller::Request;
 
 #[test]

@@ -1,6 +1,6 @@
 //! UpdateFeatures: updates are atomic, and each version reports errors in its own format.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::update_features::{FeatureUpdateKey, Request};
 
 const METADATA: &str = "metadata.version";

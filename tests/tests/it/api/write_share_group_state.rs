@@ -1,6 +1,6 @@
 //! WriteShareGroupState for an unknown partition. `initialize_share_group_state.rs` covers existing ones.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::write_share_group_state::{PartitionData, Request, WriteStateData};
 

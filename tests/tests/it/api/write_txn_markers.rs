@@ -1,6 +1,6 @@
 //! WriteTxnMarkers for an unknown topic or an invalid producer.
 
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 use protocol_codec::messages::write_txn_markers::{
     Request, WritableTxnMarker, WritableTxnMarkerTopic,
 };

@@ -1,6 +1,6 @@
 //! kcat, the librdkafka command-line client, against Barnabas and Kafka.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::kcat;
 
 #[test]

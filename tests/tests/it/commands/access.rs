@@ -7,7 +7,7 @@ use tests::environment::barnabas_binary;
 use tests::tool::output_of;
 
 use super::{record_cli, run_cli, run_cli_until};
-use crate::against::compare_with_acls;
+use crate::differential::compare_with_acls;
 
 /// Keeps only the lines that contain `name` and normalizes their whitespace.
 fn lines_of(text: &str, name: &str) -> String {

@@ -4,7 +4,7 @@ use tests::client::Client;
 use tests::transactions::Producer;
 
 use super::{record_cli, run_cli, run_cli_until};
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 
 #[test]
 fn finds_and_aborts_an_open_transaction() {

@@ -7,7 +7,7 @@ use tests::environment::barnabas_binary;
 use tests::tool::{ToolOutput, output_of};
 
 use super::{record_cli, run_cli, run_cli_until};
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 
 #[test]
 fn configs_are_set_shown_and_compared() {

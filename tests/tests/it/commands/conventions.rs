@@ -10,7 +10,7 @@ use tests::environment::{barnabas_binary, workspace};
 use tests::tool::{ToolOutput, output_of};
 
 use super::{run_cli, run_cli_until};
-use crate::against::ACL_CONFIGS;
+use crate::differential::ACL_CONFIGS;
 
 /// The fields whose values are maps with Kafka's identifiers as keys, such as config keys.
 const IDENTIFIER_MAPS: [&str; 3] = ["configs", "entity", "features"];

@@ -8,7 +8,7 @@ use tests::process::Process;
 use tests::tool::{kcat, kcat_command};
 
 use super::{record_cli, run_cli, run_cli_until};
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 
 #[test]
 #[ignore = "needs kcat; run ./test full"]

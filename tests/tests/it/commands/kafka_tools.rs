@@ -8,7 +8,7 @@ use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::tool::{ToolOutput, output_of, run_each};
 
-use crate::against::assert_matches_kafka;
+use crate::differential::assert_matches_kafka;
 
 /// The calls, run in order on a new node. `@B` is its address, `@F` is its config file, and stdin follows `<<<`.
 ///

@@ -11,7 +11,7 @@ use tests::process::Process;
 use tests::secured::Secured;
 use tests::tool::{self, ToolOutput, kcat, output_of};
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 
 fn run(bootstrap: &str, args: &[&str], input: &str) -> ToolOutput {
     output_of(Command::new(barnabas_binary()).args(args).args(["-b", bootstrap]), input)

@@ -7,7 +7,7 @@ use tests::environment::barnabas_binary;
 use tests::tool::output_of;
 
 use super::run_cli;
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 
 /// Runs a benchmark and returns its results. Only the counts are deterministic.
 fn bench(bootstrap: &str, args: &str) -> Value {

@@ -3,7 +3,7 @@
 use tests::tool::kcat;
 
 use super::{record_cli, run_cli, run_cli_until};
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 
 #[test]
 fn creates_alters_and_deletes_topics() {

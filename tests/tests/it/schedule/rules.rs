@@ -9,8 +9,8 @@ use tests::configs::TOPIC;
 use tests::secured::Secured;
 use tests::topics::{create_topic, try_create_topic};
 
-use crate::against::ACL_CONFIGS;
 use crate::commands::run_cli;
+use crate::differential::ACL_CONFIGS;
 
 const DELIVER_TO: &str = "barnabas.deliver.to";
 const FEATURE: &str = "barnabas.deliver.version";

@@ -12,7 +12,7 @@ use tests::client::Client;
 use tests::environment::barnabas_binary;
 use tests::tool::{kcat, output_of, run, run_with_input};
 
-use crate::against::{ACL_CONFIGS, compare_with_acls};
+use crate::differential::{ACL_CONFIGS, compare_with_acls};
 
 fn sorted(text: &str) -> String {
     let mut lines: Vec<&str> =

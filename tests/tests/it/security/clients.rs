@@ -12,7 +12,7 @@ use tests::secured::{Access, Secured, password};
 use tests::tool::{kcat, kcat_command, output_of, run_kcat};
 
 use super::certificates::served_certificate;
-use crate::against::assert_matches_kafka;
+use crate::differential::assert_matches_kafka;
 
 const CLIENTS: [&str; 5] = ["confluent-kafka", "franz-go", "java", "kafka-python", "sarama"];
 

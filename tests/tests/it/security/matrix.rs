@@ -13,7 +13,7 @@ mod rules;
 use self::caller::{Caller, Observation};
 use self::rows::ApiRow;
 use self::rules::{Rights, all_identities};
-use crate::against::{ACL_CONFIGS, assert_matches_kafka, assert_same};
+use crate::differential::{ACL_CONFIGS, assert_matches_kafka, assert_same};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
 use std::collections::BTreeSet;

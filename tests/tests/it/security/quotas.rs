@@ -17,7 +17,7 @@ use tests::tool::run;
 use tests::topics::create_topic;
 use tests::transactions::produce_request;
 
-use crate::against::{compare_responses, compare_with_kafka};
+use crate::differential::{compare_responses, compare_with_kafka};
 
 /// Sets the quotas of a client ID. A value of 0 removes the quota.
 fn set_quotas(client: &mut Client, client_id: &str, quotas: &[(&str, f64)]) {

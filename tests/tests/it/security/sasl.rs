@@ -10,7 +10,7 @@ use tests::client::Client;
 use tests::secured::{Secured, password};
 use tests::tool::{kcat, run_kcat};
 
-use crate::against::assert_matches_kafka;
+use crate::differential::assert_matches_kafka;
 
 /// One client action.
 #[derive(Clone, Copy, Debug)]

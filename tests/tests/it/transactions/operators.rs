@@ -17,7 +17,7 @@ use tests::topics::create_topic;
 use tests::transactions::{Producer, TIMEOUT_MS};
 
 use super::request as fetch_request;
-use crate::against::compare_responses;
+use crate::differential::compare_responses;
 
 /// A past timestamp, so that a transaction with this record counts as late.
 const LONG_AGO: i64 = 1_700_000_000_000;

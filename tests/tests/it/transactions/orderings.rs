@@ -6,7 +6,7 @@ use tests::client::Client;
 use tests::coordinator::{TRANSACTION_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::transactions::{Producer, describe};
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "orders";

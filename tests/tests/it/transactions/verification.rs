@@ -10,7 +10,7 @@ use tests::coordinator::{eventually, is_transient, retry_transient};
 use tests::topics::create_topic;
 use tests::transactions::{Producer, describe, produce_request};
 
-use crate::against::{Session, compare_responses};
+use crate::differential::{Session, compare_responses};
 
 const TOPIC: &str = "verification";
 

@@ -12,7 +12,7 @@ use tests::kafka::CLUSTER_ID;
 use tests::tool::output_of;
 
 use super::{DIRECTORY_IDS, SERVERS, Server, VOTERS, servers};
-use crate::against::{assert_matches_kafka, assert_same};
+use crate::differential::{assert_matches_kafka, assert_same};
 
 /// Values of the two quorum keys for node 1, which listens on `a:1`.
 const QUORUMS: [(&str, &str); 9] = [

@@ -1,6 +1,6 @@
 //! `kafka-configs`: altering and describing configs, and validation errors.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::{ToolOutput, run};
 
 fn configs(bootstrap: &str, arguments: &str) -> ToolOutput {

@@ -1,6 +1,6 @@
 //! `kafka-console-producer` and `kafka-console-consumer`.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::{run, run_with_input};
 
 /// Produces `input` and consumes `count` records with their keys, headers and offsets.

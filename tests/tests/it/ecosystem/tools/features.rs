@@ -1,6 +1,6 @@
 //! `kafka-features`: finalized levels, and rejected or no-op updates.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::run;
 
 #[test]

@@ -1,6 +1,6 @@
 //! `kafka-consumer-groups` and `kafka-groups`: list, describe, reset, delete.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::{ToolOutput, run, run_with_input};
 
 fn groups(bootstrap: &str, arguments: &str) -> ToolOutput {

@@ -1,6 +1,6 @@
 //! `kafka-get-offsets`, `kafka-delete-records` and `kafka-log-dirs`.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::{run, run_with_input};
 
 fn produced_topic(bootstrap: &str, topic: &str) {

@@ -1,6 +1,6 @@
 //! `kafka-reassign-partitions` and `kafka-leader-election` on a single node.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::run;
 
 #[test]

@@ -1,6 +1,6 @@
 //! `kafka-topics`: create, list, describe, alter, delete and common errors.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::{ToolOutput, run};
 
 fn topics(bootstrap: &str, arguments: &str) -> ToolOutput {

@@ -1,6 +1,6 @@
 //! Kafka's verifiable clients and performance tools account for every record.
 
-use crate::against::compare_with_kafka;
+use crate::differential::compare_with_kafka;
 use tests::tool::run;
 
 #[test]

@@ -9,7 +9,7 @@ use tests::coordinator::eventually;
 use tests::secured::Secured;
 
 use super::KEY;
-use crate::against::assert_matches_kafka;
+use crate::differential::assert_matches_kafka;
 
 /// Kafka's codes for resource types and ACL operations.
 const DELEGATION_TOKEN: i8 = 6;
