@@ -11,7 +11,6 @@ mod ignored;
 mod lexer;
 mod line_endings;
 mod modules;
-mod names;
 mod project_files;
 
 use std::path::{Path, PathBuf};
