@@ -547,7 +547,8 @@ pub struct MutatingClient {
     pub user: Arc<str>,
     pub client_id: Arc<str>,
     /// Whether the client supports `THROTTLING_QUOTA_EXCEEDED`. Requests of older clients succeed and are throttled.
-    pub understands_refusal: bool,
+    #[serde(rename = "understands_refusal")]
+    pub understands_rejection: bool,
 }
 
 impl MutatingClient {

@@ -103,7 +103,7 @@ impl MutationBuckets {
             let elapsed_ms = (now_ms - bucket.updated_ms).max(0);
             (bucket.tokens + limit.amount * elapsed_ms as f64 / 1000.0).min(capacity)
         });
-        let is_strict = client.understands_refusal;
+        let is_strict = client.understands_rejection;
         let limit = BudgetLimit { tokens, per_second: limit.amount, is_strict };
         (MutationBudget { limit: Some(limit), throttle_ms: 0 }, scope)
     }
@@ -145,8 +145,8 @@ mod tests {
         apply(&MetadataImage::default(), LogPosition::default(), &[record]).unwrap().client_quotas
     }
 
-    fn client(user: &str, understands_refusal: bool) -> MutatingClient {
-        MutatingClient { user: user.into(), client_id: "a".into(), understands_refusal }
+    fn client(user: &str, understands_rejection: bool) -> MutatingClient {
+        MutatingClient { user: user.into(), client_id: "a".into(), understands_rejection }
     }
 
     /// Creates topics with these partition counts in one request. Returns which were rejected, and the throttle time.

@@ -39,6 +39,6 @@ pub use lookup::{PlainRecords, TimestampAndOffset};
 pub use record::{Header, Headers, MalformedRecord, RecordIter, RecordView};
 pub use stream::ReadError;
 pub use validate::{
-    CompressedCheck, ProduceRules, RecordError, RefusedReason, RefusedRecord, validate_produce,
+    CompressedCheck, ProduceRules, RecordError, RejectedRecord, RejectionReason, validate_produce,
 };
 pub use validated::ValidatedBatch;

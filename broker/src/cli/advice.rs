@@ -45,34 +45,34 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         }
         ClusterError::Unsupported { .. } => "the broker is too old for this command",
         // The producer state limit uses this error code too, and the broker's message already states the fix.
-        ClusterError::Refused { code: ErrorCode::NotEnoughReplicas, message: Some(message) }
+        ClusterError::Rejected { code: ErrorCode::NotEnoughReplicas, message: Some(message) }
             if message.contains("barnabas.state.max.bytes") =>
         {
             return None;
         }
         // The message for a record that a schedule topic rejects also states the fix.
-        ClusterError::Refused {
+        ClusterError::Rejected {
             code: ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge,
             message: Some(message),
         } if message.contains("The schedule topic") => return None,
-        ClusterError::Refused { code: ErrorCode::InvalidConfig, message: Some(message) }
+        ClusterError::Rejected { code: ErrorCode::InvalidConfig, message: Some(message) }
             if message.contains("Tiered Storage functionality is disabled") =>
         {
             "set barnabas.tier.url on all brokers, and do not set remote.log.storage.system.enable=false"
         }
         // No value would be valid, and the message states the fix.
-        ClusterError::Refused { code: ErrorCode::InvalidConfig, message: Some(message) }
+        ClusterError::Rejected { code: ErrorCode::InvalidConfig, message: Some(message) }
             if message.contains("when a topic is created") =>
         {
             return None;
         }
         // The cluster waits for a restore, and the message states the fix.
-        ClusterError::Refused { code: ErrorCode::PolicyViolation, message: Some(message) }
+        ClusterError::Rejected { code: ErrorCode::PolicyViolation, message: Some(message) }
             if message.contains("serves no applications") =>
         {
             return None;
         }
-        ClusterError::Refused { code, .. } => return advice_for_code(*code),
+        ClusterError::Rejected { code, .. } => return advice_for_code(*code),
         _ => return None,
     })
 }
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn suggests_the_intended_key() {
         let hint = |of: &str, key: &str| {
-            unknown_key_hint(&ClusterError::Refused {
+            unknown_key_hint(&ClusterError::Rejected {
                 code: ErrorCode::InvalidConfig,
                 message: Some(format!("Unknown {of} config name: {key}")),
             })

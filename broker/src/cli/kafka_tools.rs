@@ -177,9 +177,9 @@ fn print(text: &str) -> Result<(), Failure> {
 /// Strips the `subject: ` prefix from an error message, to match the output of Kafka's tools.
 fn without_subject(error: ClusterError, subject: &str) -> ClusterError {
     match error {
-        ClusterError::Refused { code, message: Some(message) } => {
+        ClusterError::Rejected { code, message: Some(message) } => {
             let rest = message.strip_prefix(subject).and_then(|rest| rest.strip_prefix(": "));
-            ClusterError::Refused { code, message: Some(rest.unwrap_or(&message).to_owned()) }
+            ClusterError::Rejected { code, message: Some(rest.unwrap_or(&message).to_owned()) }
         }
         other => other,
     }

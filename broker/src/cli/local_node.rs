@@ -469,8 +469,8 @@ mod tests {
     fn reports_missing_invalid_and_ambiguous_nodes() {
         let nothing = address_of("cat barnabas", "", "").unwrap_err();
         assert_eq!(nothing, NO_LOCAL_SERVER);
-        let refused = address_of("barnabas server f", "", "listeners=x").unwrap_err();
-        assert!(refused.contains("listeners=x"), "{refused}");
+        let rejected = address_of("barnabas server f", "", "listeners=x").unwrap_err();
+        assert!(rejected.contains("listeners=x"), "{rejected}");
         let proc = tempfile::tempdir().unwrap();
         process(proc.path(), "1", "barnabas", "");
         process(proc.path(), "2", "barnabas server", "");

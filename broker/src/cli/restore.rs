@@ -96,7 +96,7 @@ fn failure(error: ClusterError) -> Failure {
             "the broker at {broker} cannot restore a cluster, because it runs Apache Kafka or \
              an older build of Barnabas; upgrade it"
         )),
-        ClusterError::Refused { code: ErrorCode::InvalidRequest, message: Some(message) } => {
+        ClusterError::Rejected { code: ErrorCode::InvalidRequest, message: Some(message) } => {
             Failure::new(message)
         }
         ClusterError::Call(error) => Failure::new(format!(

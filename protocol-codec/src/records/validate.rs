@@ -91,16 +91,16 @@ impl Default for ProduceRules {
 
 /// A rejected record (KIP-467).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusedRecord {
+pub struct RejectedRecord {
     /// Index of the record in its batch.
     pub batch_index: i32,
     /// The reason for the rejection.
-    pub reason: RefusedReason,
+    pub reason: RejectionReason,
 }
 
 /// The reason why a record was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusedReason {
+pub enum RejectionReason {
     /// It has no key, and the topic is compacted.
     NoKey,
     /// Its timestamp is too far from the broker's time.
@@ -116,22 +116,22 @@ pub enum RefusedReason {
     AppendTime,
 }
 
-impl RefusedRecord {
+impl RejectedRecord {
     /// Returns Kafka's error message for this record.
     #[must_use]
     pub fn message(&self, partition: &dyn Display) -> String {
         let index = self.batch_index;
         match self.reason {
-            RefusedReason::NoKey => {
+            RejectionReason::NoKey => {
                 format!(
                     "Compacted topic cannot accept message without key in topic partition {partition}"
                 )
             }
-            RefusedReason::Timestamp { timestamp, earliest, latest } => format!(
+            RejectionReason::Timestamp { timestamp, earliest, latest } => format!(
                 "Timestamp {timestamp} of message with offset {index} is out of range. \
                  The timestamp should be within [{earliest}, {latest}]"
             ),
-            RefusedReason::AppendTime => "Invalid timestamp type in message. \
+            RejectionReason::AppendTime => "Invalid timestamp type in message. \
                  Producer should not set timestamp type to LogAppendTime."
                 .to_owned(),
         }
@@ -206,13 +206,13 @@ pub enum RecordError {
     Recompress(String),
     /// Individual records were rejected, which rejects the whole batch.
     #[error("{total} records were rejected")]
-    Refused {
+    Rejected {
         /// Whether any record had an invalid timestamp, which determines the error code.
         timestamp: bool,
         /// Number of rejected records.
         total: usize,
         /// The first rejected records, up to a limit.
-        records: Vec<RefusedRecord>,
+        records: Vec<RejectedRecord>,
     },
 }
 
@@ -227,7 +227,7 @@ impl RecordError {
                 ErrorCode::MessageTooLarge
             }
             Self::Compression(_) => ErrorCode::UnsupportedCompressionType,
-            Self::Refused { timestamp: true, .. } => ErrorCode::InvalidTimestamp,
+            Self::Rejected { timestamp: true, .. } => ErrorCode::InvalidTimestamp,
             _ => ErrorCode::InvalidRecord,
         }
     }
@@ -237,10 +237,10 @@ impl RecordError {
     #[must_use]
     pub fn message(&self, partition: &dyn Display) -> Option<String> {
         match self {
-            Self::Refused { timestamp: true, .. } => {
+            Self::Rejected { timestamp: true, .. } => {
                 Some("One or more records have been rejected due to invalid timestamp".to_owned())
             }
-            Self::Refused { total, records, .. } => {
+            Self::Rejected { total, records, .. } => {
                 let named = records.iter().take(3).map(|record| {
                     let (index, message) = (record.batch_index, record.message(partition));
                     format!("RecordError(batchIndex={index}, message='{message}')")
@@ -267,9 +267,9 @@ impl RecordError {
 
     /// Returns the rejected records to list in the response.
     #[must_use]
-    pub fn refused_records(&self) -> &[RefusedRecord] {
+    pub fn rejected_records(&self) -> &[RejectedRecord] {
         match self {
-            Self::Refused { records, .. } => records,
+            Self::Rejected { records, .. } => records,
             _ => &[],
         }
     }

@@ -182,7 +182,7 @@ impl LogDir {
         &self.io
     }
 
-    /// Returns whether I/O calls in this directory have stopped completing. Appends are refused meanwhile.
+    /// Returns whether I/O calls in this directory have stopped completing. Appends are rejected meanwhile.
     pub fn is_hung(&self) -> bool {
         self.io.is_hung()
     }
@@ -192,8 +192,8 @@ impl LogDir {
         self.io.stall_ms() >= 1_000 && !self.is_hung()
     }
 
-    /// Returns whether the directory is full or hung, and so temporarily refuses appends.
-    pub fn refuses_appends(&self) -> bool {
+    /// Returns whether the directory is full or hung, and so temporarily rejects appends.
+    pub fn rejects_appends(&self) -> bool {
         self.is_full() || self.is_hung()
     }
 

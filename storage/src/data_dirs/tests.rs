@@ -124,12 +124,12 @@ fn reserved_directory_id_survives_crash_and_formatting() {
     let again = LockedDirs::lock(&config(&[A]), MetadataLocation::Local, &fs).unwrap();
     assert_eq!(again.cluster_id(), Some("formed"));
     assert_eq!(again.metadata_directory_id(&fs).unwrap(), reserved_id);
-    let refused = again.format(Some("another".to_owned()), &fs);
-    assert!(matches!(refused, Err(DataDirsError::ForeignCluster { .. })));
+    let rejected = again.format(Some("another".to_owned()), &fs);
+    assert!(matches!(rejected, Err(DataDirsError::ForeignCluster { .. })));
 }
 
 #[test]
-fn a_directory_of_another_node_or_cluster_is_refused() {
+fn a_directory_of_another_node_or_cluster_is_rejected() {
     let (fs, _) = used(&[A]);
     let other_node = DataDirsConfig { node_id: BrokerId(2), ..config(&[A]) };
     assert_eq!(
@@ -148,7 +148,7 @@ fn a_directory_of_another_node_or_cluster_is_refused() {
 }
 
 #[test]
-fn a_copied_directory_is_refused() {
+fn a_copied_directory_is_rejected() {
     let (fs, first) = used(&[A]);
     make_dir(&fs, B);
     let copy = MetaProperties {
@@ -293,7 +293,7 @@ fn reports_path_that_is_not_a_directory() {
 }
 
 #[test]
-fn a_directory_in_use_is_refused() {
+fn a_directory_in_use_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let config = DataDirsConfig { log_dirs: vec![dir.path().to_owned()], ..config(&[]) };
     let held = DataDirs::open(&config, &RealFs).unwrap();

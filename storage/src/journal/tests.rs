@@ -216,7 +216,7 @@ fn rejects_corrupt_frame_but_ignores_torn_tail() {
 }
 
 #[test]
-fn a_newer_format_is_refused() {
+fn a_newer_format_is_rejected() {
     let mut fixture = JournalFixture::new();
     let mut a = fixture.partition(1, 0);
     fixture.append(&mut a, 1);

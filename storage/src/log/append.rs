@@ -397,8 +397,8 @@ impl Log {
 }
 
 impl From<AdmissionError> for AppendError {
-    fn from(refused: AdmissionError) -> Self {
-        match refused {
+    fn from(rejected: AdmissionError) -> Self {
+        match rejected {
             AdmissionError::Producer(error) => Self::Producer(error),
             AdmissionError::Unverified(guard) => Self::Unverified(guard),
             AdmissionError::NewProducer(message) => Self::NewProducer(message),

@@ -279,7 +279,7 @@ impl LogManager {
                 let candidate = |(index, dir): (usize, &ManagedDir)| Candidate {
                     index,
                     is_cordoned: dir.log_dir().is_cordoned(),
-                    rejects_appends: dir.log_dir().refuses_appends(),
+                    rejects_appends: dir.log_dir().rejects_appends(),
                     is_preferred: preferred == Some(index),
                     usable_bytes: dir.last_space.lock().map_or(0, |space| space.usable),
                     logs: logs.counts.get(index).map_or(0, |count| *count as u64),

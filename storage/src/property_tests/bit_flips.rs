@@ -32,7 +32,7 @@ enum FlipOutcome {
     /// Nothing changed.
     Harmless,
     /// Startup rejected the log or its directory.
-    Refused,
+    Rejected,
     /// A reader got an error, or a batch with a wrong checksum.
     SeenByReaders,
     SeenByVerify,
@@ -187,10 +187,10 @@ fn outcome(image: &DiskImage, path: &Path, bit_index: u64) -> FlipOutcome {
         .is_ok_and(|report| !report.is_ok());
     let machine = Machine::from_disk(mem, &[DIR], &|fs| fs);
     let Ok((process, report)) = machine.start(Power::default(), 0) else {
-        return FlipOutcome::Refused;
+        return FlipOutcome::Rejected;
     };
     if !report.failed.is_empty() || !report.offline.is_empty() {
-        return FlipOutcome::Refused;
+        return FlipOutcome::Rejected;
     }
     let tolerated = if path.ends_with(LOG_START_CHECKPOINT) {
         Some(FlipOutcome::StartMoved)

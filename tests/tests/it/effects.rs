@@ -144,8 +144,8 @@ fn topic_related_configs_take_effect() {
         timeout_ms: 30_000,
         ..Default::default()
     };
-    let refused = client.call(5, &request).responses.remove(0);
-    assert_eq!(refused.error_code, ErrorCode::TopicDeletionDisabled.code());
+    let rejected = client.call(5, &request).responses.remove(0);
+    assert_eq!(rejected.error_code, ErrorCode::TopicDeletionDisabled.code());
     broker.stop();
 }
 
@@ -213,8 +213,8 @@ fn group_limits_take_effect() {
     assert_eq!(commit(&mut client, "12345"), ErrorCode::OffsetMetadataTooLarge.code());
 
     for session_timeout_ms in [6_999, 20_001] {
-        let refused = client.call(3, &join(session_timeout_ms));
-        assert_eq!(refused.error_code, ErrorCode::InvalidSessionTimeout.code());
+        let rejected = client.call(3, &join(session_timeout_ms));
+        assert_eq!(rejected.error_code, ErrorCode::InvalidSessionTimeout.code());
     }
     for (session_timeout_ms, code) in
         [(7_000, ErrorCode::None), (20_000, ErrorCode::GroupMaxSizeReached)]

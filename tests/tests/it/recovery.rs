@@ -92,9 +92,9 @@ fn corruption_of_durable_records_needs_manual_repair() {
     std::fs::write(log(&node), damaged).expect("the log is writable");
 
     let broker = node.start();
-    let refused = repair(&node, &[]);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(text(&refused.stderr).contains("Stop it first"), "{}", text(&refused.stderr));
+    let rejected = repair(&node, &[]);
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(text(&rejected.stderr).contains("Stop it first"), "{}", text(&rejected.stderr));
     // The partition is offline, so the broker must not modify its files.
     broker.stop();
     assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);

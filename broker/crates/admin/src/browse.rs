@@ -129,7 +129,7 @@ pub async fn page(
         cursor;
     if positions.len() > PARTITIONS_MAX {
         let message = format!("{topic} has {} partitions; choose one of them", positions.len());
-        return Err(ClusterError::Refused {
+        return Err(ClusterError::Rejected {
             code: ErrorCode::InvalidRequest,
             message: Some(message),
         });
@@ -226,7 +226,7 @@ async fn leaderless_partitions(
     }
     let existing = topics::partitions(cluster, &[topic]).await?;
     if let Some(unknown) = missing.iter().find(|entry| !existing.contains(entry)) {
-        return Err(ClusterError::Refused {
+        return Err(ClusterError::Rejected {
             code: ErrorCode::UnknownTopicOrPartition,
             message: Some(format!("partition {unknown} does not exist")),
         });

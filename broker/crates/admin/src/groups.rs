@@ -191,7 +191,7 @@ pub async fn describe_consumers(
     let message = format!(
         "group {group} is a {kind} group; use barnabas group or Kafka's kafka-{kind}-groups.sh"
     );
-    Err(ClusterError::Refused { code: ErrorCode::GroupIdNotFound, message: Some(message) })
+    Err(ClusterError::Rejected { code: ErrorCode::GroupIdNotFound, message: Some(message) })
 }
 
 /// Describes a group that uses the consumer protocol (KIP-848).

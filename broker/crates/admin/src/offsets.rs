@@ -107,7 +107,7 @@ impl Position {
             Self::Offset(offset) => {
                 if let Some(reason) = past_end_message(offset, &ends) {
                     let code = ErrorCode::OffsetOutOfRange;
-                    return Err(ClusterError::Refused { code, message: Some(reason) });
+                    return Err(ClusterError::Rejected { code, message: Some(reason) });
                 }
                 ends.keys().map(|entry| (entry.clone(), offset)).collect_btree()
             }
@@ -139,7 +139,7 @@ fn past_end_message(offset: i64, ends: &Offsets) -> Option<String> {
 /// Returns the error for a partition without a leader.
 pub(super) fn no_leader_error(partition: &TopicPartition) -> ClusterError {
     let message = Some(format!("{partition}: the partition has no leader"));
-    ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message }
+    ClusterError::Rejected { code: ErrorCode::LeaderNotAvailable, message }
 }
 
 /// Deletes all records before these offsets and returns the new log start offsets.

@@ -87,7 +87,7 @@ pub async fn available_brokers(
             "broker {offline} is offline; start it first, or list the target brokers explicitly to \
              copy its replicas to them"
         ));
-        return Err(ClusterError::Refused { code: ErrorCode::InvalidReplicaAssignment, message });
+        return Err(ClusterError::Rejected { code: ErrorCode::InvalidReplicaAssignment, message });
     }
     Ok(current.brokers.iter().copied().filter(|id| !is_draining(*id)).collect_btree())
 }
@@ -110,7 +110,7 @@ pub fn list_reassignments(
         // Any broker can respond, except before Kafka 4, where the request must go to the controller.
         let attempt = || async {
             match send_to(SendTo::Any).await {
-                Err(ClusterError::Refused { code: ErrorCode::NotController, .. }) => {
+                Err(ClusterError::Rejected { code: ErrorCode::NotController, .. }) => {
                     send_to(SendTo::Controller).await
                 }
                 result => result,

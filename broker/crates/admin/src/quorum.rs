@@ -69,7 +69,7 @@ pub fn read(mut response: describe_quorum::Response) -> Result<Quorum, ClusterEr
     check(response.error_code, response.error_message.as_deref())?;
     let partition = response.topics.pop().and_then(|mut topic| topic.partitions.pop());
     let empty_response =
-        ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
+        ClusterError::Rejected { code: ErrorCode::UnknownServerError, message: None };
     let partition = partition.ok_or(empty_response)?;
     check(partition.error_code, partition.error_message.as_deref())?;
     // The active controller reports the current time as its own last fetch time.

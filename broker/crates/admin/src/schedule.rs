@@ -209,5 +209,5 @@ async fn call_brokers<T: DeserializeOwned + Send + 'static>(
 }
 
 fn invalid(message: String) -> ClusterError {
-    ClusterError::Refused { code: ErrorCode::InvalidRequest, message: Some(message) }
+    ClusterError::Rejected { code: ErrorCode::InvalidRequest, message: Some(message) }
 }

@@ -204,9 +204,9 @@ pub async fn with_suggestion(
     let missing = names.iter().find(|name| known().all(|known| known != **name));
     let suggestion = missing.and_then(|name| Some((name, nearest(name, known())?)));
     Ok(match (suggestion, error) {
-        (Some((name, near)), ClusterError::Refused { code, .. }) => {
+        (Some((name, near)), ClusterError::Rejected { code, .. }) => {
             let message = Some(format!("topic {name} does not exist; did you mean {near}?"));
-            ClusterError::Refused { code, message }
+            ClusterError::Rejected { code, message }
         }
         (_, error) => error,
     })

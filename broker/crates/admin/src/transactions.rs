@@ -95,7 +95,7 @@ pub fn describe<'a>(cluster: &'a Cluster, id: &'a str) -> ClusterFuture<'a, Tran
             let to = SendTo::Coordinator(CoordinatorKeyType::TransactionalId, id);
             let response = cluster.send(to, &request).await?.transaction_states.pop();
             let empty_response =
-                ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
+                ClusterError::Rejected { code: ErrorCode::UnknownServerError, message: None };
             let entry = response.ok_or(empty_response)?;
             check(entry.error_code, None)
                 .map_err(|error| error.with_context(&format!("transactional id {id}")))?;
@@ -302,7 +302,7 @@ pub async fn abort_hanging(cluster: &Cluster, open: &OpenTransaction) -> Result<
     let attempt = || async {
         let leaders = by_leader(cluster, std::slice::from_ref(&partition)).await?;
         let no_leader =
-            ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message: None };
+            ClusterError::Rejected { code: ErrorCode::LeaderNotAvailable, message: None };
         let leader = *leaders.keys().next().ok_or(no_leader)?;
         let response = cluster.send(SendTo::Broker(leader), &request).await?;
         let topics = response.markers.iter().flat_map(|marker| &marker.topics);

@@ -139,7 +139,7 @@ pub fn encode_body(value: &impl Serialize) -> Result<Bytes, ApiError> {
 }
 
 fn invalid_json(error: serde_json::Error) -> ClusterError {
-    ClusterError::Refused {
+    ClusterError::Rejected {
         code: ErrorCode::UnknownServerError,
         message: Some(format!("invalid JSON in a request or response: {error}")),
     }

@@ -161,7 +161,7 @@ async fn failed_handshake_rejects_the_peer() {
     let accepted = connect_expecting(0);
     accepted.call(0, &api_versions::Request::default()).await.unwrap();
     let other = connect_expecting(7);
-    let refused = other.call(0, &api_versions::Request::default()).await;
-    let error = refused.unwrap_err().to_string();
+    let rejected = other.call(0, &api_versions::Request::default()).await;
+    let error = rejected.unwrap_err().to_string();
     assert!(error.ends_with("it has 0 APIs"), "{error}");
 }

@@ -100,14 +100,14 @@ impl Topic {
     /// # Errors
     /// `LeaderNotAvailable` if it has no leader, or `InvalidPartitions` if it does not exist.
     pub fn leader(&self, partition: i32) -> Result<i32, ClusterError> {
-        let refused = |code: ErrorCode, message: String| {
-            Err(ClusterError::Refused { code, message: Some(message) })
+        let rejected = |code: ErrorCode, message: String| {
+            Err(ClusterError::Rejected { code, message: Some(message) })
         };
         match self.leaders.get(&partition) {
             Some(Some(leader)) => Ok(*leader),
             Some(None) => {
                 let message = format!("partition {partition} of {} has no leader", self.name);
-                refused(ErrorCode::LeaderNotAvailable, message)
+                rejected(ErrorCode::LeaderNotAvailable, message)
             }
             None => {
                 let existing = match self.leaders.last_key_value() {
@@ -117,7 +117,7 @@ impl Topic {
                 let message =
                     format!("{} has no partition {partition}; it has {existing}", self.name);
                 // Not `UnknownTopicOrPartition`, because callers may retry that.
-                refused(ErrorCode::InvalidPartitions, message)
+                rejected(ErrorCode::InvalidPartitions, message)
             }
         }
     }

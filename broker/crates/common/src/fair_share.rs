@@ -98,7 +98,7 @@ impl<K: Ord + Clone> FairShare<K> {
         Ok(())
     }
 
-    /// Charges `bytes` to `owner` even if they do not fit, for state that must not be refused, such as replayed records.
+    /// Charges `bytes` to `owner` even if they do not fit, for state that must not be rejected, like replayed records.
     pub fn charge(&mut self, owner: &K, bytes: usize) {
         self.total += bytes;
         if let Some(held) = self.held.get_mut(owner) {

@@ -311,15 +311,15 @@ mod tests {
     #[test]
     fn errors_match_kafka() {
         let levels = LogLevels::detached("info");
-        let refusal =
+        let rejection =
             |logger, level| levels.alter(&[(logger, level)], false).unwrap_err().to_string();
-        assert_eq!(refusal("kafka.server", Some("INFO")), "Logger kafka.server does not exist!");
+        assert_eq!(rejection("kafka.server", Some("INFO")), "Logger kafka.server does not exist!");
         assert_eq!(
-            refusal("root", None),
+            rejection("root", None),
             "Removing the log level of the root logger is not allowed"
         );
         assert_eq!(
-            refusal("broker", Some("LOUD")),
+            rejection("broker", Some("LOUD")),
             "Cannot set the log level of broker to LOUD as it is not a supported log level. \
              Valid log levels are DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
         );

@@ -51,7 +51,7 @@ pub(super) fn translate(settings: &mut Settings) -> Result<(), ConfigError> {
             "{ENCRYPTION}=true: Barnabas does not encrypt objects itself; enable the bucket's \
              server-side encryption and remove this config"
         );
-        return Err(ConfigError::Refused { at: settings.get(ENCRYPTION).into(), message });
+        return Err(ConfigError::Rejected { at: settings.get(ENCRYPTION).into(), message });
     }
     for (theirs, ours) in KEYS.into_iter().filter(|(_, ours)| bucket::applies_to(ours, &url)) {
         let Some(setting) = settings.remove(&format!("{STORAGE}{theirs}")) else { continue };

@@ -55,12 +55,12 @@ pub(super) fn build(
         let reason = format!(
             "Kafka 4 removed this authorizer along with ZooKeeper; use {CLASS_NAME}, which reads the same ACLs"
         );
-        return Err(ConfigError::refused(AUTHORIZER, given, reason));
+        return Err(ConfigError::rejected(AUTHORIZER, given, reason));
     }
     if class != CLASS_NAME {
         let reason =
             format!("Java classes cannot be loaded; the only supported authorizer is {CLASS_NAME}");
-        return Err(ConfigError::refused(AUTHORIZER, given, reason));
+        return Err(ConfigError::rejected(AUTHORIZER, given, reason));
     }
     let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
     let everyone = layers.get(EVERYONE);
@@ -79,7 +79,7 @@ fn super_users(
         let reason = format!(
             "{text:?} is not a valid principal; use the form User:alice and separate principals with semicolons"
         );
-        ConfigError::refused(SUPER_USERS, setting, reason)
+        ConfigError::rejected(SUPER_USERS, setting, reason)
     };
     let listed = setting.map_or("", |setting| &setting.value);
     let users = listed_principals(listed).map(|principal| principal.map_err(invalid));
@@ -115,7 +115,7 @@ fn check_early_listeners(layers: &Layers, listeners: &Listeners) -> Result<(), C
         Some(name) => {
             let reason =
                 format!("listener {name} is not in listeners or controller.listener.names");
-            Err(ConfigError::refused(EARLY, Some(setting), reason))
+            Err(ConfigError::rejected(EARLY, Some(setting), reason))
         }
     }
 }

@@ -125,17 +125,17 @@ impl BucketConfig {
     pub(crate) fn read(reader: &Reader<'_>) -> Result<Option<Self>, ConfigError> {
         let url = reader.given(URL);
         let config =
-            url.map(Self::new).transpose().map_err(|reason| reader.refused(URL, reason))?;
+            url.map(Self::new).transpose().map_err(|reason| reader.rejected(URL, reason))?;
         for (keys, schemes) in SCHEMES {
             let applies = url.is_some_and(|url| schemes.iter().any(|it| url.starts_with(it)));
             if let Some(key) = keys.iter().find(|key| !applies && reader.given(key).is_some()) {
                 let reason = format!("it needs a {URL} that starts with {}", schemes.join(" or "));
-                return Err(reader.refused(key, reason));
+                return Err(reader.rejected(key, reason));
             }
         }
         let Some(mut config) = config else { return Ok(None) };
         let endpoint = reader.given(ENDPOINT).map(parse_endpoint).transpose();
-        config.endpoint = endpoint.map_err(|reason| reader.refused(ENDPOINT, reason))?;
+        config.endpoint = endpoint.map_err(|reason| reader.rejected(ENDPOINT, reason))?;
         config.ca_file = reader.given(CA_FILE).map(PathBuf::from);
         config.timeout = reader.millis("barnabas.tier.timeout.ms");
         config.store.read(reader)?;
@@ -150,12 +150,12 @@ impl Store {
         for (key, needed) in [(S3_KEY_ID, S3_SECRET), (S3_SECRET, S3_KEY_ID), (S3_TOKEN, S3_KEY_ID)]
         {
             if text(key).is_some() && text(needed).is_none() {
-                return Err(reader.refused(key, format!("{needed} must be set too")));
+                return Err(reader.rejected(key, format!("{needed} must be set too")));
             }
         }
         for (key, other) in [(AZURE_KEY, AZURE_SAS), (GCS_FILE, GCS_JSON)] {
             if text(key).is_some() && text(other).is_some() {
-                return Err(reader.refused(key, format!("{other} is set too; remove one of them")));
+                return Err(reader.rejected(key, format!("{other} is set too; remove one of them")));
             }
         }
         match self {

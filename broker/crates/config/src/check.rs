@@ -50,7 +50,7 @@ fn reject_unsupported_protection(
         return Ok(());
     }
     let reason = "this security feature is not implemented yet; remove the config to start the broker without it";
-    Err(ConfigError::refused(name, Some(setting), reason))
+    Err(ConfigError::rejected(name, Some(setting), reason))
 }
 
 impl BrokerConfig {
@@ -139,13 +139,13 @@ pub(super) fn validate_constraints(layers: &Layers) -> Result<(), ConfigError> {
     for key in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
         if number(layers, key)? == Some(0) {
             let reason = "must be unlimited (-1) or, greater than or equal to 1";
-            return Err(ConfigError::refused(key, layers.get(key), reason));
+            return Err(ConfigError::rejected(key, layers.get(key), reason));
         }
     }
     for (key, min) in [("log.roll.ms", 1), ("log.roll.jitter.ms", 0)] {
         if number(layers, key)?.is_some_and(|ms| ms < min) {
             let reason = format!("must be greater than or equal to {min}");
-            return Err(ConfigError::refused(key, layers.get(key), reason));
+            return Err(ConfigError::rejected(key, layers.get(key), reason));
         }
     }
     cordoned(layers)?;
@@ -165,7 +165,7 @@ fn cordoned(layers: &Layers) -> Result<(), ConfigError> {
         return Ok(());
     }
     cordoned_dirs(layers, &setting.value)
-        .map_err(|message| ConfigError::Refused { at: OriginPrefix::from(Some(setting)), message })
+        .map_err(|message| ConfigError::Rejected { at: OriginPrefix::from(Some(setting)), message })
 }
 
 /// Checks that `value` is `*` or lists only log directories of this node.
@@ -199,7 +199,7 @@ fn dedupe_buffer(layers: &Layers) -> Result<(), ConfigError> {
     if per_thread.is_some_and(|bytes| bytes <= 1 << 20) {
         // Kafka's message, including the prefix that Scala's `require` adds.
         let message = format!("requirement failed: {key} must be at least 1MB per cleaner thread.");
-        return Err(ConfigError::Refused { at: OriginPrefix::from(layers.get(key)), message });
+        return Err(ConfigError::Rejected { at: OriginPrefix::from(layers.get(key)), message });
     }
     Ok(())
 }
@@ -219,7 +219,7 @@ fn at_most(layers: &Layers, min: &str, max: &str) -> Result<(), ConfigError> {
     {
         let given = layers.get(min).or(layers.get(max));
         let message = format!("{min}={low} must not be greater than {max}={high}");
-        return Err(ConfigError::Refused { at: OriginPrefix::from(given), message });
+        return Err(ConfigError::Rejected { at: OriginPrefix::from(given), message });
     }
     Ok(())
 }
@@ -230,7 +230,7 @@ fn queued_bytes(layers: &Layers) -> Result<(), ConfigError> {
     let largest = number(layers, "socket.request.max.bytes")?.unwrap_or(0);
     if queued > 0 && queued < largest {
         let reason = format!("must be larger or equal to socket.request.max.bytes={largest}");
-        return Err(ConfigError::refused(KEY, layers.get(KEY), reason));
+        return Err(ConfigError::rejected(KEY, layers.get(KEY), reason));
     }
     Ok(())
 }
@@ -240,7 +240,7 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
     let setting = layers.get(KEY);
     let overrides = per_ip_overrides(setting.map_or("", |setting| &setting.value));
     let Some(overrides) = overrides else {
-        return Err(ConfigError::refused(
+        return Err(ConfigError::rejected(
             KEY,
             setting,
             "expected the format host:limit,host:limit",
@@ -249,7 +249,7 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
     if number(layers, "max.connections.per.ip")? == Some(0) && overrides.is_empty() {
         let reason = format!("can be set to zero only if {KEY} is set");
         let key = "max.connections.per.ip";
-        return Err(ConfigError::refused(key, layers.get(key), reason));
+        return Err(ConfigError::rejected(key, layers.get(key), reason));
     }
     Ok(())
 }
@@ -262,12 +262,12 @@ pub(super) fn node_id(layers: &Layers) -> Result<BrokerId, ConfigError> {
     let id = match (new_given.and(new), old_given.and(old)) {
         (Some(new), Some(old)) if new != old => {
             let reason = format!("You must set node.id to the same value as broker.id ({old})");
-            return Err(ConfigError::refused("node.id", new_given, reason));
+            return Err(ConfigError::rejected("node.id", new_given, reason));
         }
         (Some(id), _) | (None, Some(id)) => id,
         (None, None) => 1,
     };
     i32::try_from(id).ok().and_then(BrokerId::from_wire).ok_or_else(|| {
-        ConfigError::refused("broker.id", old_given, "expected an integer from 0 to 2147483647")
+        ConfigError::rejected("broker.id", old_given, "expected an integer from 0 to 2147483647")
     })
 }

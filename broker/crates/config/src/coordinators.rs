@@ -48,7 +48,7 @@ impl CoordinatorsConfig {
             let codec = u8::try_from(read.number(key)).ok().and_then(Compression::from_id);
             let reason =
                 "the codec is unknown; use 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)";
-            codec.ok_or_else(|| read.refused(key, reason))
+            codec.ok_or_else(|| read.rejected(key, reason))
         };
         let log = |compression, buffer_key: &str| {
             let bytes = read.explicit(buffer_key).and_then(|bytes| usize::try_from(bytes).ok());

@@ -23,7 +23,7 @@ pub enum ConfigError {
     Value { at: OriginPrefix, name: String, shown: String, allowed: String },
     /// Configs that conflict with each other or that this release does not support.
     #[error("{at}{message}")]
-    Refused { at: OriginPrefix, message: String },
+    Rejected { at: OriginPrefix, message: String },
 }
 
 /// The prefix of an error message that locates a config, such as `server.properties:12: `. Empty if there is no origin.
@@ -52,12 +52,12 @@ impl ConfigError {
     }
 
     /// Creates an error with the message `name=value: reason`.
-    pub(super) fn refused(
+    pub(super) fn rejected(
         name: &str,
         setting: Option<&Setting>,
         reason: impl fmt::Display,
     ) -> Self {
         let value = setting.map_or(String::new(), |setting| redacted(name, &setting.value));
-        Self::Refused { at: setting.into(), message: format!("{name}={value}: {reason}") }
+        Self::Rejected { at: setting.into(), message: format!("{name}={value}: {reason}") }
     }
 }

@@ -43,14 +43,14 @@ impl GroupProtocols {
                 let reason = format!(
                     "the assignor {other} is not built in, and Barnabas cannot load Java classes; use {name}"
                 );
-                return Err(read.refused(key, reason));
+                return Err(read.rejected(key, reason));
             }
         }
         let protocols = read.list(PROTOCOLS).unwrap_or_default();
         let has = |name: &str| protocols.iter().any(|protocol| protocol == name);
         if !has("classic") {
             let reason = "the classic protocol cannot be disabled; add classic to the list";
-            return Err(read.refused(PROTOCOLS, reason));
+            return Err(read.rejected(PROTOCOLS, reason));
         }
         Ok(Self { consumer: has("consumer"), streams: has("streams") })
     }

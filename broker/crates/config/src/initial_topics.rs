@@ -20,7 +20,7 @@ pub(super) fn read(layers: &Layers) -> Result<Vec<NewTopic>, ConfigError> {
     let setting = layers.get(KEY);
     let mut topics: Vec<NewTopic> = Vec::new();
     for entry in entries(setting.map_or("", |setting| &setting.value)) {
-        let invalid = |reason: String| ConfigError::Refused {
+        let invalid = |reason: String| ConfigError::Rejected {
             at: setting.into(),
             message: format!(
                 "{KEY} has the invalid entry {entry:?}: {reason}; expected a comma-separated list of \

@@ -45,9 +45,9 @@ impl<'a> ListenerKeys<'a> {
         self.given(key).map_or(key.to_owned(), |(name, _)| name)
     }
 
-    pub(super) fn refused(&self, key: &str, reason: impl Display) -> ConfigError {
+    pub(super) fn rejected(&self, key: &str, reason: impl Display) -> ConfigError {
         let setting = self.given(key).map(|(_, setting)| setting);
-        ConfigError::refused(&self.name_of(key), setting, reason)
+        ConfigError::rejected(&self.name_of(key), setting, reason)
     }
 
     /// Returns the configured value or the default.

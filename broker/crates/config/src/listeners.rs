@@ -191,7 +191,7 @@ pub(super) fn build(
         require_protocol(layers, key, name, &protocols)?;
     }
     validate_roles(roles, has_quorum, &bound, &controller)
-        .map_err(|reason| ConfigError::refused("listeners", layers.get("listeners"), reason))?;
+        .map_err(|reason| ConfigError::rejected("listeners", layers.get("listeners"), reason))?;
     let advertised_controller =
         advertised_controller(layers, &controller, &controller_names, host_name)?;
     let to_controllers = controller_names.first().cloned();
@@ -248,7 +248,7 @@ fn endpoints(layers: &Layers, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
     let text = setting.map_or("PLAINTEXT://:9092", |setting| setting.value.as_str());
     let parse = |text: &String| Endpoint::parse(text);
     let parsed: Result<Vec<_>, _> = split_list(text).iter().map(parse).collect();
-    parsed.map_err(|reason| ConfigError::refused(key, setting, reason))
+    parsed.map_err(|reason| ConfigError::rejected(key, setting, reason))
 }
 
 /// Checks that listener names and ports are unique, as Kafka requires.
@@ -265,7 +265,7 @@ fn validate_unique(layers: &Layers, listeners: &[Endpoint]) -> Result<(), Config
             } else {
                 continue;
             };
-            return Err(ConfigError::refused("listeners", layers.get("listeners"), reason));
+            return Err(ConfigError::rejected("listeners", layers.get("listeners"), reason));
         }
     }
     Ok(())
@@ -289,7 +289,7 @@ fn protocol_map(
     };
     let invalid = |reason: String| {
         let reason = format!("{reason}; expected NAME:PROTOCOL,NAME:PROTOCOL");
-        ConfigError::refused(KEY, setting, reason)
+        ConfigError::rejected(KEY, setting, reason)
     };
     let entry = |text: &String| {
         let (name, protocol) =
@@ -349,7 +349,7 @@ fn require_protocol(
         "listener.security.protocol.map has no entry for listener {name}; add {name}:PLAINTEXT, \
          {name}:SSL, {name}:SASL_PLAINTEXT or {name}:SASL_SSL"
     );
-    Err(ConfigError::refused(key, layers.get(key), reason))
+    Err(ConfigError::rejected(key, layers.get(key), reason))
 }
 
 fn advertised(
@@ -366,18 +366,18 @@ fn advertised(
     let setting = layers.get(key);
     let mut advertised = endpoints(layers, key)?;
     advertised.retain(|endpoint| !controller_names.contains(&endpoint.name));
-    let refuse = |reason: String| Err(ConfigError::refused(key, setting, reason));
+    let reject = |reason: String| Err(ConfigError::rejected(key, setting, reason));
     for endpoint in &mut advertised {
         if !bound.iter().any(|bound| bound.name == endpoint.name) {
             let names = names_of(bound);
-            return refuse(format!("listener {} is not in listeners ({names})", endpoint.name));
+            return reject(format!("listener {} is not in listeners ({names})", endpoint.name));
         }
         if endpoint.host.is_empty() {
             host_name.clone_into(&mut endpoint.host);
         }
         if matches!(endpoint.host.as_str(), "0.0.0.0" | "::") {
             let fix = Endpoint { host: host_name.to_owned(), ..endpoint.clone() };
-            return refuse(format!(
+            return reject(format!(
                 "advertised.listeners cannot use the nonroutable meta-address {}; set the address \
                  that clients connect to, for example advertised.listeners={fix}",
                 endpoint.host
@@ -385,7 +385,7 @@ fn advertised(
         }
     }
     if advertised.is_empty() {
-        return refuse("no client listener is configured".to_owned());
+        return reject("no client listener is configured".to_owned());
     }
     Ok(advertised)
 }
@@ -429,7 +429,7 @@ fn inter_broker(layers: &Layers, advertised: &[Endpoint]) -> Result<String, Conf
             let message = "Only one of inter.broker.listener.name and \
                             security.inter.broker.protocol should be set"
                 .to_owned();
-            return Err(ConfigError::Refused { at: OriginPrefix::from(by_name), message });
+            return Err(ConfigError::Rejected { at: OriginPrefix::from(by_name), message });
         }
         (Some(_), None) => ("inter.broker.listener.name", by_name),
         (None, _) => ("security.inter.broker.protocol", by_protocol),
@@ -443,8 +443,8 @@ fn inter_broker(layers: &Layers, advertised: &[Endpoint]) -> Result<String, Conf
     }
     let reason = format!("must name one of the advertised listeners: {}", names_of(advertised));
     Err(match setting {
-        Some(_) => ConfigError::refused(key, setting, reason),
-        None => ConfigError::Refused {
+        Some(_) => ConfigError::rejected(key, setting, reason),
+        None => ConfigError::Rejected {
             at: OriginPrefix::default(),
             message: format!("inter.broker.listener.name {reason}"),
         },

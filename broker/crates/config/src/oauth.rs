@@ -88,7 +88,7 @@ impl OauthConfig {
                 let reason = "Java classes cannot be loaded; \
                      org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler \
                      is built in";
-                return Err(keys.refused(CLASS, reason));
+                return Err(keys.rejected(CLASS, reason));
             }
             None => keys.text(URL)?.is_none() && jaas.option_names().any(UnsecuredRules::is_option),
         };
@@ -96,13 +96,13 @@ impl OauthConfig {
             let rules = UnsecuredRules::new(|name| jaas.option(name));
             return rules
                 .map(Self::Unsecured)
-                .map_err(|reason| keys.refused("sasl.jaas.config", reason));
+                .map_err(|reason| keys.rejected("sasl.jaas.config", reason));
         }
         let Some(url) = keys.text(URL)? else {
             let reason = "OAUTHBEARER needs the JWKS of the identity provider as an https:// or file:// \
                  URL; for development, the option unsecuredLoginStringClaim_sub in \
                  sasl.jaas.config enables unsigned tokens";
-            return Err(keys.refused(URL, reason));
+            return Err(keys.rejected(URL, reason));
         };
         let source = if let Some(path) = url.strip_prefix("file:") {
             // Java also accepts `file:/keys.json`.
@@ -110,7 +110,7 @@ impl OauthConfig {
         } else if url.starts_with("https://") || url.starts_with("http://") {
             KeySource::Url { url, truststore: truststore(jaas) }
         } else {
-            return Err(keys.refused(URL, "expected an https://, http:// or file:// URL"));
+            return Err(keys.rejected(URL, "expected an https://, http:// or file:// URL"));
         };
         let milliseconds = |key| keys.number(key).map(Duration::from_millis);
         Ok(Self::Signed {
@@ -151,7 +151,7 @@ impl ListenerKeys<'_> {
         let expected_audience = self.list(AUDIENCE)?;
         let expected_issuer = self.text(ISSUER)?;
         if expected_audience.is_empty() && !self.flag(ANY_AUDIENCE)? {
-            return Err(self.refused(
+            return Err(self.rejected(
                 AUDIENCE,
                 not_verified(
                     AUDIENCE,
@@ -163,7 +163,7 @@ impl ListenerKeys<'_> {
             ));
         }
         if expected_issuer.is_none() && !self.flag(ANY_ISSUER)? {
-            return Err(self.refused(
+            return Err(self.rejected(
                 ISSUER,
                 not_verified(
                     ISSUER,

@@ -68,10 +68,10 @@ pub(super) fn resolve(
             // The message omits the provider's name, which may be part of a password.
             let reason = "the value has a ${provider:...} reference to a provider that is not in \
                        config.providers; add the provider or remove the reference";
-            return Err(ConfigError::refused(key, Some(setting), reason));
+            return Err(ConfigError::rejected(key, Some(setting), reason));
         }
         if let Some(value) = replace(&setting.value, &providers, environment)
-            .map_err(|reason| ConfigError::refused(key, Some(setting), reason))?
+            .map_err(|reason| ConfigError::rejected(key, Some(setting), reason))?
         {
             setting.value = value;
         }
@@ -82,7 +82,7 @@ pub(super) fn resolve(
 /// Returns an error for the first dynamic config that contains a reference.
 pub(super) fn reject_references(dynamic: &Settings) -> Result<(), ConfigError> {
     match dynamic.iter().find(|(_, setting)| has_reference(&setting.value)) {
-        Some((key, setting)) => Err(ConfigError::refused(key, Some(setting), NOT_DYNAMIC)),
+        Some((key, setting)) => Err(ConfigError::rejected(key, Some(setting), NOT_DYNAMIC)),
         None => Ok(()),
     }
 }
@@ -124,7 +124,7 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
         _ => {
             let reason = "must be Kafka's FileConfigProvider, DirectoryConfigProvider or \
                        EnvVarConfigProvider";
-            return Err(ConfigError::refused(&key, class, reason));
+            return Err(ConfigError::rejected(&key, class, reason));
         }
     };
     // Reject unknown parameters, because a misspelled one would silently restrict nothing.
@@ -134,12 +134,12 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
     });
     if let Some((key, _, setting)) = given.clone().find(|(_, found, _)| *found != parameter) {
         let reason = format!("the only parameter of this provider is {prefix}{parameter}");
-        return Err(ConfigError::refused(key, Some(setting), reason));
+        return Err(ConfigError::rejected(key, Some(setting), reason));
     }
     match given.next() {
         Some((key, _, setting)) => create(&setting.value)
-            .map_err(|reason| ConfigError::refused(key, Some(setting), reason)),
-        None => create("").map_err(|reason| ConfigError::refused(&key, class, reason)),
+            .map_err(|reason| ConfigError::rejected(key, Some(setting), reason)),
+        None => create("").map_err(|reason| ConfigError::rejected(&key, class, reason)),
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
         (true, false) => Ok(ProcessRoles::Broker),
         (false, true) => Ok(ProcessRoles::Controller),
         (false, false) => {
-            Err(ConfigError::refused(KEY, given, "expected broker, controller, or both"))
+            Err(ConfigError::rejected(KEY, given, "expected broker, controller, or both"))
         }
     }
 }
@@ -41,7 +41,7 @@ pub(super) fn listed(
     roles: ProcessRoles,
 ) -> Result<Vec<ConfiguredController>, ConfigError> {
     let values = |key: &str| layers.get(key).map_or(Vec::new(), |s| split_list(&s.value));
-    let reject = |key: &str, reason: &str| ConfigError::refused(key, layers.get(key), reason);
+    let reject = |key: &str, reason: &str| ConfigError::rejected(key, layers.get(key), reason);
     let mut voters = Vec::new();
     for voter in values(VOTERS) {
         let parsed = parse_voter(&voter);

@@ -133,8 +133,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the error that rejects the configured value of `name`.
-    pub(super) fn refused(&self, name: &str, reason: impl Display) -> ConfigError {
-        ConfigError::refused(name, self.layers.get(name), reason)
+    pub(super) fn rejected(&self, name: &str, reason: impl Display) -> ConfigError {
+        ConfigError::rejected(name, self.layers.get(name), reason)
     }
 
     pub(super) fn network(&self) -> NetworkConfig {
@@ -479,7 +479,7 @@ impl<'a> Reader<'a> {
     fn bootstrap_users(&self) -> Result<Vec<BootstrapUser>, ConfigError> {
         let given = self.layers.get(ADD_SCRAM);
         let users = given.map_or(Ok(Vec::new()), |setting| bootstrap_users::parse(&setting.value));
-        users.map_err(|reason| ConfigError::refused(ADD_SCRAM, given, reason))
+        users.map_err(|reason| ConfigError::rejected(ADD_SCRAM, given, reason))
     }
 
     pub(super) fn durability(&self) -> Durability {
@@ -518,7 +518,7 @@ impl<'a> Reader<'a> {
             endpoint.ok_or_else(|| {
                 let reason =
                     format!("{url:?} is not of the form http://host:port or https://host:port");
-                ConfigError::refused(HTTP, self.layers.get(HTTP), reason)
+                ConfigError::rejected(HTTP, self.layers.get(HTTP), reason)
             })
         };
         let addresses: Result<_, _> =
@@ -539,7 +539,7 @@ impl<'a> Reader<'a> {
         let given = self.layers.get(REGISTRY).filter(|setting| !setting.value.is_empty());
         let Some(setting) = given else { return Ok(None) };
         if !setting.value.starts_with("http://") && !setting.value.starts_with("https://") {
-            return Err(ConfigError::refused(
+            return Err(ConfigError::rejected(
                 REGISTRY,
                 given,
                 "the URL must start with http:// or https://",

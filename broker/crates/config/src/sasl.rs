@@ -206,12 +206,12 @@ impl SaslReader<'_> {
         let names = keys.list(ENABLED)?;
         if names.is_empty() {
             let reason = format!("listener {listener} uses SASL but has no mechanism");
-            return Err(keys.refused(ENABLED, reason));
+            return Err(keys.rejected(ENABLED, reason));
         }
         let mut enabled = Vec::new();
         for name in names {
             let mechanism = parse_mechanism(&name).map_err(|reason| {
-                keys.refused(ENABLED, format!("{reason} for listener {listener}"))
+                keys.rejected(ENABLED, format!("{reason} for listener {listener}"))
             })?;
             self.check_callback_handler(listener, mechanism)?;
             let jaas = Arc::new(self.jaas(listener, mechanism)?);
@@ -254,7 +254,7 @@ impl SaslReader<'_> {
                     "Barnabas cannot load Java classes; remove this setting to use the built-in {mechanism} \
                      authentication"
                 );
-                Err(ConfigError::refused(&key, Some(setting), reason))
+                Err(ConfigError::rejected(&key, Some(setting), reason))
             }
             _ => Ok(()),
         }
@@ -272,19 +272,19 @@ impl SaslReader<'_> {
                     "an option for {mechanism} contains a ${{...}} placeholder, which is not expanded in a \
                      JAAS file; write the value itself, or use {key} with a config provider"
                 );
-                return Err(ConfigError::refused(JAAS_FILE, self.layers.get(JAAS_FILE), reason));
+                return Err(ConfigError::rejected(JAAS_FILE, self.layers.get(JAAS_FILE), reason));
             }
             return Ok(section);
         };
         LoginModules::parse(&setting.value)
-            .map_err(|reason| ConfigError::refused(&key, Some(setting), reason))
+            .map_err(|reason| ConfigError::rejected(&key, Some(setting), reason))
     }
 
     /// Returns the credentials with which this node authenticates to `listener` on other nodes.
     fn identity(&self, listener: &str, key: &str) -> Result<SaslIdentity, ConfigError> {
         let given = self.layers.get(key);
         let name = given.map_or("GSSAPI", |setting| setting.value.trim());
-        let reject = |reason: String| ConfigError::refused(key, given, reason);
+        let reject = |reason: String| ConfigError::rejected(key, given, reason);
         let mechanism = parse_mechanism(name).map_err(|reason| {
             reject(format!("{reason} for connections to listener {listener} of other nodes"))
         })?;
@@ -318,7 +318,7 @@ impl SaslReader<'_> {
         let reason = format!(
             "the list must contain {mechanism}, which nodes use to authenticate on listener {listener}"
         );
-        ListenerKeys { layers: self.layers, listener, mechanism: None }.refused(ENABLED, reason)
+        ListenerKeys { layers: self.layers, listener, mechanism: None }.rejected(ENABLED, reason)
     }
 
     fn no_plain_users(&self, listener: &str) -> ConfigError {
@@ -334,7 +334,7 @@ impl SaslReader<'_> {
             "PLAIN on listener {listener} has no users{hint}; add them like this: {module} \
              user_alice=\"PASSWORD\";"
         );
-        ConfigError::refused(&key, self.layers.get(&key), reason)
+        ConfigError::rejected(&key, self.layers.get(&key), reason)
     }
 }
 
@@ -370,7 +370,7 @@ mod tests;
 
 pub(super) fn read_jaas_file(layers: &Layers) -> Result<JaasFile, ConfigError> {
     let Some(setting) = layers.get(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
-    let reject = |reason: String| ConfigError::refused(JAAS_FILE, Some(setting), reason);
+    let reject = |reason: String| ConfigError::rejected(JAAS_FILE, Some(setting), reason);
     let text = std::fs::read_to_string(&setting.value)
         .map_err(|error| reject(format!("cannot read the file: {error}")))?;
     LoginModules::parse_file(&text).map(JaasFile).map_err(|error| reject(error.to_string()))

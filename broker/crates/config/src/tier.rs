@@ -61,7 +61,7 @@ impl TierConfig {
         if bucket.is_none() && is_enabled == Some(true) && roles.is_broker() {
             let reason = "tiered storage needs a bucket, and Barnabas cannot load Java plugins: set \
                           barnabas.tier.url, for example to s3://BUCKET/PREFIX, or remove this config";
-            return Err(read.refused(SYSTEM_ENABLE, reason));
+            return Err(read.rejected(SYSTEM_ENABLE, reason));
         }
         let unsigned = |name| u64::try_from(read.number(name)).unwrap_or(0);
         let uploads = read.number("remote.log.manager.copier.thread.pool.size");

@@ -146,12 +146,12 @@ impl ListenerKeys<'_> {
             (Some(_), None) => {
                 let reason =
                     "the certificate for this key is missing; set ssl.keystore.certificate.chain";
-                return Err(self.refused("ssl.keystore.key", reason));
+                return Err(self.rejected("ssl.keystore.key", reason));
             }
             (None, Some(_)) => {
                 let reason =
                     "the private key for this certificate is missing; set ssl.keystore.key";
-                return Err(self.refused("ssl.keystore.certificate.chain", reason));
+                return Err(self.rejected("ssl.keystore.certificate.chain", reason));
             }
             (None, None) => match self.text("ssl.keystore.location")? {
                 Some(path) => StoreSource::File(path.into()),
@@ -169,7 +169,7 @@ impl ListenerKeys<'_> {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => {
                 let reason = "ssl.truststore.location is also set; set only one of them";
-                return Err(self.refused(TEXT, reason));
+                return Err(self.rejected(TEXT, reason));
             }
         };
         let password = self.secret("ssl.truststore.password")?;

@@ -136,7 +136,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Option<String>, ConfigError
         evidence.join(", "),
         cluster_configs(config, connect).join("\n  "),
     );
-    Err(ConfigError::Refused { at: Some(connect).into(), message })
+    Err(ConfigError::Rejected { at: Some(connect).into(), message })
 }
 
 /// Returns the `KEY=value` lines that make this broker a member of a metadata quorum.

@@ -39,7 +39,7 @@ impl From<ClusterError> for ApiError {
             ClusterError::NoSuchBroker(_) => StatusCode::NOT_FOUND,
             ClusterError::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
             ClusterError::NoBrokerReachable(_) | ClusterError::Call(_) => StatusCode::BAD_GATEWAY,
-            ClusterError::Refused { code, .. } => status_for(*code),
+            ClusterError::Rejected { code, .. } => status_for(*code),
         };
         Self::new(status, error.to_string())
     }

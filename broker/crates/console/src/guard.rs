@@ -26,8 +26,8 @@ pub(super) async fn guard(
     request: Request,
     next: Next,
 ) -> Response {
-    let refused = refusal(request.headers(), &broker.config());
-    let mut response = match refused {
+    let rejected = rejection(request.headers(), &broker.config());
+    let mut response = match rejected {
         Some(reason) => ApiError::new(StatusCode::FORBIDDEN, reason).into_response(),
         None => next.run(request).await,
     };
@@ -54,7 +54,7 @@ pub(super) async fn guard_default_listener(
 }
 
 /// Returns the reason to reject a request, if there is one.
-fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
+fn rejection(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let host_header = text(header::HOST).unwrap_or_default();
     let host = without_port(host_header);
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
     use broker_config::Sources;
 
-    fn refused(headers: &[(&'static str, &'static str)]) -> Option<String> {
+    fn rejected(headers: &[(&'static str, &'static str)]) -> Option<String> {
         let overrides = [
             "advertised.listeners=PLAINTEXT://kafka-1:9092",
             "barnabas.http.names=kafka.example.com",
@@ -112,7 +112,7 @@ mod tests {
         let headers = headers.iter().map(|(name, value)| {
             (header::HeaderName::from_static(name), header::HeaderValue::from_static(value))
         });
-        refusal(&headers.collect(), &config.config)
+        rejection(&headers.collect(), &config.config)
     }
 
     #[test]
@@ -125,10 +125,10 @@ mod tests {
             "kafka-1:9644",
             "Kafka.Example.com",
         ] {
-            assert_eq!(refused(&[("host", own)]), None, "{own}");
+            assert_eq!(rejected(&[("host", own)]), None, "{own}");
         }
         for foreign in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {
-            let reason = refused(&[("host", foreign)]).unwrap_or_default();
+            let reason = rejected(&[("host", foreign)]).unwrap_or_default();
             assert!(reason.contains("barnabas.http.names"), "{foreign}: {reason}");
         }
     }
@@ -141,7 +141,7 @@ mod tests {
             ("sec-fetch-site", "none"),
             ("origin", "http://localhost:9644"),
         ] {
-            assert_eq!(refused(&[HOST, ours]), None, "{ours:?}");
+            assert_eq!(rejected(&[HOST, ours]), None, "{ours:?}");
         }
         for other in [
             ("sec-fetch-site", "cross-site"),
@@ -150,11 +150,11 @@ mod tests {
             ("origin", "http://localhost:3000"),
             ("origin", "null"),
         ] {
-            assert!(refused(&[HOST, other]).is_some(), "{other:?}");
+            assert!(rejected(&[HOST, other]).is_some(), "{other:?}");
         }
         let link = [HOST, ("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate")];
-        assert_eq!(refused(&link), None);
+        assert_eq!(rejected(&link), None);
         let form = [HOST, link[1], link[2], ("origin", "http://evil.example")];
-        assert!(refused(&form).is_some());
+        assert!(rejected(&form).is_some());
     }
 }

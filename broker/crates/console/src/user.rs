@@ -176,7 +176,7 @@ impl ConsoleUsers {
         password: String,
     ) -> Result<String, ApiError> {
         let permit = self.logins.acquire().await;
-        let refuse_at = tokio::time::Instant::now() + FAILED_LOGIN_DELAY;
+        let reject_at = tokio::time::Instant::now() + FAILED_LOGIN_DELAY;
         let config = self.broker.config().clone();
         let (listener, mechanism) = match AuthMode::of(&config) {
             AuthMode::Login(listener) => {
@@ -232,7 +232,7 @@ impl ConsoleUsers {
                 repeats::for_client(Client { principal: Principal::anonymous(), host }, || {
                     tracing::warn!(peer = %host, "Web console login failed for {user:?}: {error}");
                 });
-                sleep_until(refuse_at).await;
+                sleep_until(reject_at).await;
                 let message =
                     format!("authentication failed for {user}; see this node's log for the reason");
                 Err(ApiError::new(StatusCode::UNAUTHORIZED, message))

@@ -35,7 +35,7 @@ pub enum RateDecision {
     /// Pause the listener for this long, and then serve the connection.
     Wait(Duration),
     /// The address exceeds its quota. Close the connection after this delay.
-    Refuse(Duration),
+    Reject(Duration),
 }
 
 /// Meters and limits the connection creation rate.
@@ -90,7 +90,7 @@ impl ConnectionRates {
         {
             // A rejected connection does not count.
             meter.record(-1.0, now_ms);
-            return RateDecision::Refuse(delay);
+            return RateDecision::Reject(delay);
         }
         let config = self.config.load();
         let meter = self.listener_meter(listener, now_ms);

@@ -273,13 +273,13 @@ impl Authenticator {
     /// Logs the first failed authentication of a source, and later the number of repeats. Existing users are counted
     /// separately, so that made-up names cannot hide an attack on them.
     #[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
-    pub fn log_failure(&self, client: &ConnectionInfo, mechanism: &str, refusal: &AuthFailure) {
+    pub fn log_failure(&self, client: &ConnectionInfo, mechanism: &str, rejection: &AuthFailure) {
         let source = FailureSource {
             address: client.peer.ip(),
             listener: (&*client.listener).into(),
             mechanism: sanitize(mechanism, NAME_CHARS_MAX).into(),
-            user: sanitize(&refusal.user, NAME_CHARS_MAX).into(),
-            user_exists: refusal.user_exists,
+            user: sanitize(&rejection.user, NAME_CHARS_MAX).into(),
+            user_exists: rejection.user_exists,
         };
         match self.failures.record(&source) {
             Recorded::Counted => return,
@@ -297,7 +297,7 @@ impl Authenticator {
             .client_software()
             .map_or_else(unknown, |(name, version)| format!("{name} {version}"));
         let software = sanitize(&software, NAME_CHARS_MAX);
-        let reason = sanitize(&refusal.reason, REASON_CHARS_MAX);
+        let reason = sanitize(&rejection.reason, REASON_CHARS_MAX);
         log_for_source(&source, || {
             if source.user_exists {
                 tracing::warn!("Failed authentication of {source}, {software}: {reason}");

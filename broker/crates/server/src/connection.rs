@@ -146,7 +146,7 @@ pub async fn serve(
         connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
         let _ = connection.output.try_write(&mut connection.transport);
     }
-    if matches!(reason, CloseReason::Request(Fault::Refused(_)))
+    if matches!(reason, CloseReason::Request(Fault::Rejected(_)))
         && broker.connectivity().is_isolated()
     {
         tokio::time::sleep(REDIRECT_CLOSE_DELAY).await;

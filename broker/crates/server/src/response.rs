@@ -119,7 +119,7 @@ impl<R: messages::Response> IntoReply for MaybeLast<R> {
             SaslReply::KeepOpen(response) => response.encode(context),
             SaslReply::Close(response) => {
                 let last = Response::encode(context, &response, Vec::new())?;
-                Err(Fault::Refused(Some(last)))
+                Err(Fault::Rejected(Some(last)))
             }
         }
     }
@@ -261,5 +261,5 @@ pub enum Fault {
     Unexpected(#[from] SaslViolation),
     /// The client failed to authenticate or is being redirected. The response, if any, is sent before closing.
     #[error("the client was rejected")]
-    Refused(Option<Response>),
+    Rejected(Option<Response>),
 }

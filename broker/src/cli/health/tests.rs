@@ -90,7 +90,7 @@ fn ready(controller_id: i32, unfenced: &[i32]) -> Result<(), HealthError> {
 fn controller_is_ready_if_quorum_has_leader() {
     for (leader, is_ready) in [(1, true), (-1, false)] {
         let other = ErrorCode::MismatchedEndpointType.into();
-        let refusal = describe_cluster::Response { error_code: other, ..Default::default() };
+        let rejection = describe_cluster::Response { error_code: other, ..Default::default() };
         let member = DescribeClusterBroker { broker_id: 2, ..Default::default() };
         let quorum = describe_cluster::Response {
             endpoint_type: endpoint::CONTROLLER,
@@ -99,7 +99,7 @@ fn controller_is_ready_if_quorum_has_leader() {
             ..Default::default()
         };
         let mut responses = vec![
-            encode::<describe_cluster::Request>(0, 1, &refusal),
+            encode::<describe_cluster::Request>(0, 1, &rejection),
             encode::<describe_cluster::Request>(1, 2, &quorum),
         ];
         if is_ready {

@@ -108,7 +108,7 @@ async fn partitions(
             let number = number.trim().parse().map_err(|_| {
                 let message =
                     format!("Invalid partition '{number}' specified in topic arg '{text}'");
-                refused(message)
+                rejected(message)
             })?;
             all.push(TopicPartition::new(topic, number));
         }
@@ -116,8 +116,8 @@ async fn partitions(
     Ok(all)
 }
 
-fn refused(message: String) -> ClusterError {
-    ClusterError::Refused { code: ErrorCode::InvalidRequest, message: Some(message) }
+fn rejected(message: String) -> ClusterError {
+    ClusterError::Rejected { code: ErrorCode::InvalidRequest, message: Some(message) }
 }
 
 impl ResetTarget {
@@ -148,7 +148,7 @@ impl ResetTarget {
                 (Some(offset), _) => offset,
                 (_, Some(by)) => {
                     let current = current.ok_or_else(|| {
-                        refused(format!(
+                        rejected(format!(
                             "Cannot shift offset for partition {partition} since there is no current \
                              committed offset"
                         ))

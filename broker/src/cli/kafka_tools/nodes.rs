@@ -106,9 +106,9 @@ async fn connect(seeds: &[Seed], timeout: Duration) -> Result<Cluster, ClusterEr
             Err(ClusterError::NoBrokerReachable(failures)) if Instant::now() < deadline => failures,
             connected => return connected,
         };
-        let is_refused =
+        let is_rejected =
             |(_, error): &(_, ClientError)| matches!(error, ClientError::Unreachable { .. });
-        if is_listening && failures.iter().all(is_refused) {
+        if is_listening && failures.iter().all(is_rejected) {
             // The port is open but the handshake fails, so retrying will not help.
             return Err(ClusterError::NoBrokerReachable(failures));
         }

@@ -1,7 +1,7 @@
 //! Checks the offset delta, key and timestamp of each record in a produced batch.
 
 use super::plain::RecordsSummary;
-use super::{ProduceRules, RecordError, RecordScan, RefusedReason, RefusedRecord};
+use super::{ProduceRules, RecordError, RecordScan, RejectedRecord, RejectionReason};
 use crate::records::header::{BatchHeader, Compression, NO_TIMESTAMP, TimestampType};
 use crate::records::stream::PayloadSizes;
 
@@ -30,7 +30,7 @@ pub(super) struct RecordCheck {
 struct RejectedRecords {
     timestamp: bool,
     total: usize,
-    records: Vec<RefusedRecord>,
+    records: Vec<RejectedRecord>,
 }
 
 impl RecordCheck {
@@ -124,20 +124,21 @@ impl RecordCheck {
             return Ok(RecordScan { max_timestamp, max_timestamp_delta, is_sequential, sizes });
         }
         let RejectedRecords { timestamp, total, records } = self.rejected;
-        Err(RecordError::Refused { timestamp, total, records })
+        Err(RecordError::Rejected { timestamp, total, records })
     }
 
     #[cold]
     fn check_slow(&mut self, index: i32, timestamp: i64, has_key: bool) {
         let (earliest, latest) = (self.earliest, self.latest);
         if self.needs_key && !has_key {
-            self.rejected.add(index, RefusedReason::NoKey);
+            self.rejected.add(index, RejectionReason::NoKey);
         } else if self.create_time && timestamp != NO_TIMESTAMP {
             if !(earliest..=latest).contains(&timestamp) {
-                self.rejected.add(index, RefusedReason::Timestamp { timestamp, earliest, latest });
+                self.rejected
+                    .add(index, RejectionReason::Timestamp { timestamp, earliest, latest });
             }
         } else if self.batch_timestamp.is_some() {
-            self.rejected.add(index, RefusedReason::AppendTime);
+            self.rejected.add(index, RejectionReason::AppendTime);
         }
     }
 }
@@ -150,11 +151,11 @@ fn can_renumber(header: &BatchHeader, rules: &ProduceRules) -> bool {
 }
 
 impl RejectedRecords {
-    fn add(&mut self, batch_index: i32, reason: RefusedReason) {
-        self.timestamp |= reason != RefusedReason::NoKey;
+    fn add(&mut self, batch_index: i32, reason: RejectionReason) {
+        self.timestamp |= reason != RejectionReason::NoKey;
         self.total += 1;
         if self.records.len() < MAX_LISTED {
-            self.records.push(RefusedRecord { batch_index, reason });
+            self.records.push(RejectedRecord { batch_index, reason });
         }
     }
 }

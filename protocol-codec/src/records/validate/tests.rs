@@ -288,9 +288,9 @@ fn lists_records_with_out_of_range_timestamps() {
         }
         let error = validate_produce(&builder.build().unwrap(), &rules, NOW).unwrap_err();
         assert_eq!(error.code(), ErrorCode::InvalidTimestamp);
-        let rejected: Vec<_> = error.refused_records().iter().map(|r| r.batch_index).collect();
+        let rejected: Vec<_> = error.rejected_records().iter().map(|r| r.batch_index).collect();
         assert_eq!(rejected, [2, 4], "{kind:?}");
-        assert!(error.refused_records()[0].message(&"t-0").contains("should be within"));
+        assert!(error.rejected_records()[0].message(&"t-0").contains("should be within"));
     }
 }
 
@@ -323,8 +323,8 @@ fn compacted_topic_needs_keys_even_with_header_check() {
         }
         let error = validate_produce(&builder.build().unwrap(), &rules, NOW).unwrap_err();
         assert_eq!(error.code(), ErrorCode::InvalidRecord);
-        assert!(matches!(&error, RecordError::Refused { total: 1000, timestamp: false, .. }));
-        assert_eq!(error.refused_records()[1].batch_index, 3);
+        assert!(matches!(&error, RecordError::Rejected { total: 1000, timestamp: false, .. }));
+        assert_eq!(error.rejected_records()[1].batch_index, 3);
         assert!(error.message(&"t-0").unwrap().contains("1000 record errors"));
     }
 }

@@ -153,8 +153,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mut holder, reply) = start_child(dir.path());
         assert_eq!(reply, "locked");
-        let refused = DirLock::acquire(&RealFs, dir.path());
-        assert!(matches!(&refused, Err(LockError::Held { dir: d }) if d == dir.path()));
+        let rejected = DirLock::acquire(&RealFs, dir.path());
+        assert!(matches!(&rejected, Err(LockError::Held { dir: d }) if d == dir.path()));
         let held_by = super::holder(&RealFs, dir.path()).unwrap();
         assert_eq!(held_by, i32::try_from(holder.id()).ok());
         // kill -9 releases the lock.

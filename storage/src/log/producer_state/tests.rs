@@ -71,7 +71,7 @@ fn unknown_producer_may_start_at_any_sequence() {
 }
 
 #[test]
-fn the_next_sequence_is_appended_and_a_gap_refused() {
+fn the_next_sequence_is_appended_and_a_gap_rejected() {
     let state = with_sequences(0, 0, 9);
     assert_eq!(check(&state, batch(0, 10, 4)), Ok(AppendDecision::Append));
     assert_eq!(check(&state, batch(0, 11, 1)), out_of_order(11, 9));
@@ -113,7 +113,7 @@ fn a_duplicate_across_the_wrap_is_recognised() {
 }
 
 #[test]
-fn an_older_epoch_is_refused_and_a_newer_one_starts_at_zero() {
+fn an_older_epoch_is_rejected_and_a_newer_one_starts_at_zero() {
     let mut state = with_sequences(4, 0, 3);
     assert_eq!(
         check(&state, batch(3, 4, 1)),

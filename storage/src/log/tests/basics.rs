@@ -173,16 +173,16 @@ fn jitter_is_bounded_and_deterministic() {
 }
 
 #[test]
-fn too_large_batches_are_refused() {
+fn too_large_batches_are_rejected() {
     let size = batch(1, 0).size();
     let log = TestDisk::with(|config| config.max_message_bytes = size as i32 - 1).create();
-    let refused =
+    let rejected =
         log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0).unwrap_err();
-    assert!(matches!(refused, AppendError::BatchTooLarge { .. }));
+    assert!(matches!(rejected, AppendError::BatchTooLarge { .. }));
     let log = TestDisk::with(|config| config.segment_bytes = size as i32 - 1).create();
-    let refused =
+    let rejected =
         log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0).unwrap_err();
-    assert!(matches!(refused, AppendError::BatchLargerThanSegment { .. }));
+    assert!(matches!(rejected, AppendError::BatchLargerThanSegment { .. }));
     assert_eq!(log.log_end_offset(), Offset(0));
 }
 

@@ -213,8 +213,8 @@ fn failed_fsync_is_permanent_and_fails_waiters() {
     assert!(log.flush().is_err());
     assert!(log.close().is_err());
     assert_eq!(disk.faulty.count(Op::SyncData), syncs);
-    let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0);
-    assert!(matches!(refused, Err(AppendError::Unwritable(_))));
+    let rejected = log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0);
+    assert!(matches!(rejected, Err(AppendError::Unwritable(_))));
 }
 
 #[test]

@@ -3,25 +3,25 @@
 use super::*;
 use crate::fs::{Fault, FaultRule, Op};
 
-fn refused(log: &Arc<Log>) -> AppendError {
+fn rejected(log: &Arc<Log>) -> AppendError {
     log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0).unwrap_err()
 }
 
 #[test]
-fn a_full_disk_refuses_appends_until_space_is_back() {
+fn a_full_disk_rejects_appends_until_space_is_back() {
     let disk = TestDisk::new();
     let log = disk.create();
     append_all(&log, &batch(2, 0));
     let rule = FaultRule::next(Op::Write, usize::MAX, Fault::ShortWriteThenNoSpace(30));
     disk.faulty.add(FaultRule { path_contains: ".log".to_owned(), times: usize::MAX - 1, ..rule });
-    assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
+    assert!(matches!(rejected(&log), AppendError::NoSpace { .. }));
     assert!(log.dir().is_full() && !log.dir().is_offline());
     // The partial write has been truncated.
     let len = disk.mem.metadata(&TestDisk::path().join("00000000000000000000.log")).unwrap().len;
     assert_eq!(len, log.size());
     // No write is attempted while the disk is full. Reads and fsyncs continue.
     let writes = disk.faulty.count(Op::Write);
-    assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
+    assert!(matches!(rejected(&log), AppendError::NoSpace { .. }));
     assert_eq!(disk.faulty.count(Op::Write), writes);
     disk.faulty.heal();
     log.flush().unwrap();
@@ -88,7 +88,7 @@ fn a_log_opens_on_a_full_disk() {
     disk.faulty.add(FaultRule::next(Op::Write, usize::MAX, Fault::NoSpace));
     let log = disk.open();
     assert_eq!(batches(&log, 0).len(), 7);
-    assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
+    assert!(matches!(rejected(&log), AppendError::NoSpace { .. }));
     disk.faulty.heal();
     append(&log, &batch(2, 0));
     disk.recovery_point = log.recovery_point();
@@ -101,8 +101,8 @@ fn a_failed_write_takes_the_directory_offline() {
     let log = disk.create();
     append(&log, &batch(2, 0));
     disk.faulty.add(FaultRule::next(Op::Write, 1, Fault::Io));
-    assert!(matches!(refused(&log), AppendError::Write { .. }));
-    assert!(matches!(refused(&log), AppendError::Unwritable(Unwritable::DirOffline { .. })));
+    assert!(matches!(rejected(&log), AppendError::Write { .. }));
+    assert!(matches!(rejected(&log), AppendError::Unwritable(Unwritable::DirOffline { .. })));
     assert!(log.failure().is_some());
     // Existing records remain readable.
     assert_eq!(batches(&log, 0), [0]);
@@ -115,7 +115,7 @@ fn failure_to_undo_partial_write_takes_directory_offline() {
     append(&log, &batch(2, 0));
     disk.faulty.add(FaultRule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(30)));
     disk.faulty.add(FaultRule::next(Op::SetLen, 1, Fault::Io));
-    assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
+    assert!(matches!(rejected(&log), AppendError::NoSpace { .. }));
     assert!(log.dir().is_offline());
     disk.faulty.heal();
     let (log, recovery) = disk.try_open().unwrap();
@@ -175,7 +175,7 @@ fn a_panic_under_the_lock_fails_the_log() {
         panic!("on purpose");
     }));
     assert!(panicked.is_err());
-    assert!(matches!(refused(&log), AppendError::Unwritable(Unwritable::LogFailed { .. })));
+    assert!(matches!(rejected(&log), AppendError::Unwritable(Unwritable::LogFailed { .. })));
     assert_eq!(batches(&log, 0), [0]);
     assert!(!log.dir().is_offline());
 }

@@ -83,8 +83,8 @@ fn rejects_corrupt_and_out_of_order_batches() {
     append(&leader, &batch(2, 0));
     let mut records = fetched(&leader, 0).to_vec();
     *records.last_mut().unwrap() ^= 1;
-    let refused = log.append_as_follower(&records.into(), LeaderEpoch(0), 0);
-    assert!(matches!(refused, Err(FollowerAppendError::Corrupt { offset: Offset(0), .. })));
+    let rejected = log.append_as_follower(&records.into(), LeaderEpoch(0), 0);
+    assert!(matches!(rejected, Err(FollowerAppendError::Corrupt { offset: Offset(0), .. })));
     // Batches whose offsets do not increase.
     append(&leader, &batch(2, 0));
     log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 0).unwrap();
@@ -92,9 +92,9 @@ fn rejects_corrupt_and_out_of_order_batches() {
     append(&leader, &batch(2, 0));
     let (first, later) = (fetched(&leader, 0), fetched(&leader, 4));
     let reordered = [&later[..], &first[..]].concat();
-    let refused = log.append_as_follower(&reordered.into(), LeaderEpoch(0), 0);
+    let rejected = log.append_as_follower(&reordered.into(), LeaderEpoch(0), 0);
     assert!(matches!(
-        refused,
+        rejected,
         Err(FollowerAppendError::OutOfOrder { offset: Offset(0), expected: Offset(6) })
     ));
     assert_eq!(log.log_end_offset(), Offset(2));
@@ -147,11 +147,11 @@ fn fences_operations_of_earlier_leader_epoch() {
     append(&leader, &batch(2, 0));
     let records = fetched(&leader, 0);
     log.become_follower(LeaderEpoch(3));
-    let refused = log.append_as_follower(&records, LeaderEpoch(0), 0);
+    let rejected = log.append_as_follower(&records, LeaderEpoch(0), 0);
     let is_late = |error: &Unwritable| {
         matches!(error, Unwritable::NotFollower { epoch: Some(LeaderEpoch(0)), .. })
     };
-    assert!(matches!(refused, Err(FollowerAppendError::Unwritable(error)) if is_late(&error)));
+    assert!(matches!(rejected, Err(FollowerAppendError::Unwritable(error)) if is_late(&error)));
     log.append_as_follower(&records, LeaderEpoch(3), 0).unwrap();
     for truncated in [
         log.truncate_to(Offset(0), LeaderEpoch(0)).map(drop),
@@ -173,12 +173,12 @@ fn a_leader_appends_in_its_own_epoch_only() {
     let log = TestDisk::new().create();
     log.lead_alone(4);
     for epoch in [3, 5] {
-        let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(epoch), RequiredAcks::All, 0);
-        assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
+        let rejected = log.append_as_leader(&batch(1, 0), LeaderEpoch(epoch), RequiredAcks::All, 0);
+        assert!(matches!(rejected, Err(AppendError::NotLeader { .. })));
     }
     log.become_follower(LeaderEpoch(5));
-    let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::All, 0);
-    assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
+    let rejected = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::All, 0);
+    assert!(matches!(rejected, Err(AppendError::NotLeader { .. })));
     assert_eq!(
         (log.role(), log.log_end_offset()),
         (ReplicaRole::Follower { epoch: Some(LeaderEpoch(5)) }, Offset(0))
@@ -192,8 +192,8 @@ fn resigned_leader_rejects_clients_but_still_commits() {
     log.become_leader(LeaderEpoch(4));
     log.append_as_leader(&batch(2, 0), LeaderEpoch(4), RequiredAcks::Leader, 0).unwrap();
     log.resign();
-    let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::Leader, 0);
-    assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
+    let rejected = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::Leader, 0);
+    assert!(matches!(rejected, Err(AppendError::NotLeader { .. })));
     log.append_as_coordinator(&batch(1, 0), LeaderEpoch(4), RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 3, 4);
     log.set_committed(CommitLimit::UpTo(Offset(3)));

@@ -201,7 +201,7 @@ fn rejects_corrupt_tail_below_durable_end() {
 }
 
 #[test]
-fn a_log_shorter_than_its_recovery_point_is_refused() {
+fn a_log_shorter_than_its_recovery_point_is_rejected() {
     let (mut disk, size) = killed();
     disk.recovery_point = Offset(10);
     let file = disk.mem.open(Path::new(LOG), OpenMode::ReadWrite).unwrap();
@@ -307,7 +307,7 @@ fn truncation_removes_and_saves_later_segments() {
 }
 
 #[test]
-fn leftovers_are_removed_and_an_unfinished_compaction_is_refused() {
+fn leftovers_are_removed_and_an_unfinished_compaction_is_rejected() {
     let (disk, _) = killed();
     for name in [
         "00000000000000000000.log.deleted",

@@ -375,19 +375,19 @@ fn rejects_zombie_markers_and_client_control_batches() {
     let log = disk.create();
     append(&log, &data(1, 0, 1));
     let zombie = EndTransaction { producer_epoch: -1, ..end_of(1, true) };
-    let refused =
+    let rejected =
         log.append_end_transaction(&zombie, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap_err();
-    let AppendError::Producer(ProducerStateError::InvalidProducerEpoch { .. }) = refused else {
-        panic!("{refused}");
+    let AppendError::Producer(ProducerStateError::InvalidProducerEpoch { .. }) = rejected else {
+        panic!("{rejected}");
     };
     commit(&log, 1);
     let marker = EndTransactionMarker { committed: true, coordinator_epoch: 0 };
     let old = EndTransaction { marker, ..end_of(1, true) };
-    let refused =
+    let rejected =
         log.append_end_transaction(&old, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap_err();
-    let AppendError::Producer(ProducerStateError::TransactionCoordinatorFenced { .. }) = refused
+    let AppendError::Producer(ProducerStateError::TransactionCoordinatorFenced { .. }) = rejected
     else {
-        panic!("{refused}");
+        panic!("{rejected}");
     };
     let control = ValidatedBatch::internal(&marker.to_batch(0, 1, 0).unwrap()).unwrap();
     log.append_as_leader(&control, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap_err();

@@ -217,7 +217,7 @@ fn does_not_replay_truncated_or_deleted_logs() {
 
 #[test]
 fn does_not_truncate_corruption_below_durable_end() {
-    for (from_end, is_refused) in [(200, true), (10, false)] {
+    for (from_end, is_rejected) in [(200, true), (10, false)] {
         let machine = machine();
         let (manager, _) = machine.start();
         let log = journaled_logs(&manager, 1).remove(0);
@@ -238,8 +238,8 @@ fn does_not_truncate_corruption_below_durable_end() {
         file.sync_data().unwrap();
         machine.crash(manager);
         let (manager, report) = machine.start();
-        assert_eq!(report.failed.len(), usize::from(is_refused), "{:?}", report.failed);
-        if !is_refused {
+        assert_eq!(report.failed.len(), usize::from(is_rejected), "{:?}", report.failed);
+        if !is_rejected {
             assert_eq!(log_of(&manager, 0).log_end_offset(), Offset(5));
         }
     }

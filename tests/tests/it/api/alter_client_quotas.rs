@@ -81,7 +81,7 @@ fn rejects_invalid_entries_and_applies_valid_ones() {
     compare_responses(|session| {
         let rate = |value| [("producer_byte_rate", Some(value))];
         let connections = |value| [("connection_creation_rate", Some(value))];
-        for refused in [
+        for rejected in [
             entry("", &rate(1.0)),
             entry("host=refused", &rate(1.0)),
             entry("user=", &rate(1.0)),
@@ -99,7 +99,7 @@ fn rejects_invalid_entries_and_applies_valid_ones() {
             entry("user=refused", &[rate(1.0), rate(2.0)].concat()),
         ] {
             let good = entry("client-id=refused", &rate(5.0));
-            alter(session, 1, vec![refused, good], false);
+            alter(session, 1, vec![rejected, good], false);
             describe(session, "refused");
         }
         let twice = vec![entry("user=refused", &rate(1.0)), entry("user=refused", &rate(2.0))];

@@ -43,11 +43,11 @@ fn every_version() {
 fn group_outlives_its_only_member() {
     compare_responses(|session| {
         session.wait_for_coordinator("describe-left");
-        let refused = session.client.call(5, &join_request("describe-left", "", &["range"]));
-        session.mask(refused.member_id.clone(), "MEMBER");
-        session.note("JoinGroup version 5", &refused);
+        let rejected = session.client.call(5, &join_request("describe-left", "", &["range"]));
+        session.mask(rejected.member_id.clone(), "MEMBER");
+        session.note("JoinGroup version 5", &rejected);
         let member =
-            leave_group::MemberIdentity { member_id: refused.member_id, ..Default::default() };
+            leave_group::MemberIdentity { member_id: rejected.member_id, ..Default::default() };
         let leave = leave_group::Request {
             group_id: "describe-left".into(),
             members: vec![member.clone()],

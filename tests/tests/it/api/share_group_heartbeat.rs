@@ -43,7 +43,7 @@ fn rejects_invalid_heartbeats() {
         let (group, member) = ("share-refused", &*Uuid::ONE.to_string());
         let blank =
             Request { rack_id: Some(" ".into()), ..request(group, member, 0, Some(&["t"])) };
-        for refused in [
+        for rejected in [
             request("", member, 0, Some(&["t"])),
             request(group, "", 0, Some(&["t"])),
             request(group, " ", 0, Some(&["t"])),
@@ -55,7 +55,7 @@ fn rejects_invalid_heartbeats() {
             request(group, member, 3, None),
             request(group, member, -1, None),
         ] {
-            let _ = session.call(1, &refused);
+            let _ = session.call(1, &rejected);
         }
     });
 }

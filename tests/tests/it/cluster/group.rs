@@ -126,9 +126,9 @@ fn check_under_min_isr(cluster: &Cluster, members: &[Member; 2]) {
     let coordinator = cluster.coordinator(GROUP, -1);
     let mut client = Client::connect(&cluster.bootstrap_of(coordinator));
     set_min_insync_replicas(&mut client, "3");
-    let refused = ErrorCode::CoordinatorNotAvailable.code();
+    let rejected = ErrorCode::CoordinatorNotAvailable.code();
     wait_until("a rejected commit", || {
-        (commit_as_non_member(&mut client) == refused).then_some(())
+        (commit_as_non_member(&mut client) == rejected).then_some(())
     });
     for member in members {
         let _ = member.poll();

@@ -48,25 +48,25 @@ fn produce_until_rejected(cluster: &mut Cluster, stopped: i32) -> Option<produce
 fn stopping_leader_names_its_successor() {
     let mut cluster = Cluster::start(&[]);
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 1, &[]);
-    let refused_by = |stopped: i32, cluster: &mut Cluster| {
-        let refused = produce_until_rejected(cluster, stopped);
-        if refused.is_none() {
+    let rejected_by = |stopped: i32, cluster: &mut Cluster| {
+        let rejected = produce_until_rejected(cluster, stopped);
+        if rejected.is_none() {
             cluster.launch(stopped);
             cluster.wait_until_serving(stopped);
         }
-        refused
+        rejected
     };
-    let (stopped, refused) = (0..ATTEMPTS_MAX)
+    let (stopped, rejected) = (0..ATTEMPTS_MAX)
         .find_map(|_| {
             cluster.wait_until_healthy();
             let stopped = cluster.leader(TOPIC, 0, -1);
-            Some((stopped, refused_by(stopped, &mut cluster)?))
+            Some((stopped, rejected_by(stopped, &mut cluster)?))
         })
         .expect("a continuous producer receives an error response");
-    let partition = &refused.responses[0].partition_responses[0];
+    let partition = &rejected.responses[0].partition_responses[0];
     assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
     let leader = cluster.leader(TOPIC, 0, stopped);
     assert_eq!(partition.current_leader.leader_id, leader);
-    let endpoints: Vec<i32> = refused.node_endpoints.iter().map(|node| node.node_id).collect();
+    let endpoints: Vec<i32> = rejected.node_endpoints.iter().map(|node| node.node_id).collect();
     assert_eq!(endpoints, [leader]);
 }

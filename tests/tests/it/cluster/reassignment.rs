@@ -51,7 +51,7 @@ fn restarted_broker_deletes_reassigned_replica() {
     let topic = TopicProduceData { name: TOPIC.into(), partition_data: data, ..Default::default() };
     let request = produce::Request { acks: 1, topic_data: vec![topic], ..Default::default() };
     let response = Client::connect(&cluster.bootstrap_of(3)).call(12, &request);
-    let refused = &response.responses[0].partition_responses[0];
-    assert_eq!(refused.error_code, ErrorCode::NotLeaderOrFollower.code());
-    assert_eq!(refused.current_leader.leader_id, cluster.leader(TOPIC, 0, -1));
+    let rejected = &response.responses[0].partition_responses[0];
+    assert_eq!(rejected.error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(rejected.current_leader.leader_id, cluster.leader(TOPIC, 0, -1));
 }

@@ -43,8 +43,8 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
         (!cluster.status("--json").ok().contains("alone")).then_some(())
     });
 
-    let refused = cluster.status("--can-stop 2").failed();
-    assert!(refused.contains("letters-0 (ISR: ") && refused.contains("majority"), "{refused}");
+    let rejected = cluster.status("--can-stop 2").failed();
+    assert!(rejected.contains("letters-0 (ISR: ") && rejected.contains("majority"), "{rejected}");
     // A node that is already down is always safe to stop.
     let _ = cluster.status("--can-stop 3").ok();
     let output = cluster.status("-o json").ok();
@@ -65,9 +65,9 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
     wait_until("node 1 knows no active controller", || {
         cluster.status("").ok().contains("no active controller").then_some(())
     });
-    let refused = cluster.status("--can-stop 2").failed();
-    assert!(refused.contains("there is no active controller"), "{refused}");
+    let rejected = cluster.status("--can-stop 2").failed();
+    assert!(rejected.contains("there is no active controller"), "{rejected}");
     let args = ["topic", "create", "new", "--timeout", "1000", "-b", &cluster.bootstrap_of(1)];
-    let refused = output_of(Command::new(barnabas_binary()).args(args), "").failed();
-    assert!(refused.contains("no active controller") && refused.contains("start"), "{refused}");
+    let rejected = output_of(Command::new(barnabas_binary()).args(args), "").failed();
+    assert!(rejected.contains("no active controller") && rejected.contains("start"), "{rejected}");
 }

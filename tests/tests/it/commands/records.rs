@@ -120,8 +120,8 @@ fn acks_zero_reports_a_lost_connection() {
             run(bootstrap, &["produce", "small", "--acks", "0"], &format!("{input}\n"))
         };
         assert_eq!(produce("one\ntwo").ok(), "");
-        let refused = produce(&"x".repeat(1000)).failed();
-        assert!(refused.contains("rejects a record"), "{refused}");
+        let rejected = produce(&"x".repeat(1000)).failed();
+        assert!(rejected.contains("rejects a record"), "{rejected}");
         run(bootstrap, &["consume", "small"], "").ok()
     });
 }
@@ -215,10 +215,10 @@ fn consume_needs_only_topic_read_permission() {
     let mut consume = Command::new(barnabas_binary());
     consume.args(["consume", "letters", "--profile", "castle"]).env("XDG_CONFIG_HOME", home.path());
     assert_eq!(output_of(&mut consume, "").ok(), "one\n");
-    let refused = as_user("alice", &["consume", "letters", "--group", "g"], "").failed();
-    assert!(refused.contains("barnabas acl check"), "{refused}");
-    let refused = as_user("alice", &["produce", "letters"], "two\n").failed();
-    assert!(refused.contains("barnabas acl check"), "{refused}");
+    let rejected = as_user("alice", &["consume", "letters", "--group", "g"], "").failed();
+    assert!(rejected.contains("barnabas acl check"), "{rejected}");
+    let rejected = as_user("alice", &["produce", "letters"], "two\n").failed();
+    assert!(rejected.contains("barnabas acl check"), "{rejected}");
     broker.stop();
 }
 

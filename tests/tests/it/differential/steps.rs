@@ -97,10 +97,10 @@ impl Session {
                 ..Default::default()
             };
             // A loading coordinator responds to every heartbeat with success.
-            let refused = eventually(|| {
+            let rejected = eventually(|| {
                 (retry_transient(|| self.client.call(4, &probe).error_code) != 0).then_some(())
             });
-            assert!(refused.is_some(), "the coordinator of {group}-{number} never loads");
+            assert!(rejected.is_some(), "the coordinator of {group}-{number} never loads");
         }
     }
 

@@ -12,8 +12,8 @@ fn check_access(secured: &Secured, kafka: &Kafka) {
     let _ = admin.run("kafka-topics", &bootstrap, "--create --topic letters").ok();
     let _ = kcat(&bootstrap, &format!("{} -P -t letters", admin.kcat()), "one\n");
     let read = format!("{} -C -t letters -e -o beginning", secured.access("alice").kcat());
-    let refused = run_kcat(&bootstrap, &read, "").failed();
-    assert!(refused.contains("Topic authorization failed"), "{refused}");
+    let rejected = run_kcat(&bootstrap, &read, "").failed();
+    assert!(rejected.contains("Topic authorization failed"), "{rejected}");
     let metadata = Client::connect_as(&admin, &bootstrap).call(12, &metadata::Request::default());
     assert_eq!(metadata.brokers.len(), 1);
 }
@@ -34,7 +34,7 @@ fn kafka_with_passwords() {
     let kafka = secured.kafka();
     check_access(&secured, &kafka);
     let wrong_password = secured.access("alice").with_password("wrong");
-    let refused =
+    let rejected =
         run_kcat(&kafka.bootstrap(), &format!("{} -L", wrong_password.kcat()), "").failed();
-    assert!(refused.contains("Authentication failed"), "{refused}");
+    assert!(rejected.contains("Authentication failed"), "{rejected}");
 }

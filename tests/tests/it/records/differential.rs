@@ -321,7 +321,7 @@ fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
         ("error", Err(error)) => {
             let code: i16 = words[1].parse().unwrap();
             let ours: i16 = error.code().into();
-            let indexes = error.refused_records().iter().map(|record| record.batch_index);
+            let indexes = error.rejected_records().iter().map(|record| record.batch_index);
             let indexes: String = indexes.map(|index| format!("{index},")).collect();
             let unknown = code == i16::from(ErrorCode::UnknownServerError);
             if code == ours && (words[2] == "-" || words[2] == indexes) {

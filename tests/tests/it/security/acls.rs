@@ -42,9 +42,9 @@ fn deny_acl_applies_until_it_is_removed() {
             text.lines().filter(|line| line.contains("Not authorized")).count()
         };
         acls("--add");
-        let refused = produce();
+        let rejected = produce();
         acls("--remove --force");
-        format!("{refused} {}", produce())
+        format!("{rejected} {}", produce())
     });
 }
 

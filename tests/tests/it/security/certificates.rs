@@ -191,10 +191,10 @@ fn certificates_are_renewed_under_load_without_a_failed_request() {
         admin.run("kafka-configs", &address, &args)
     };
     let before = served_certificate(&address);
-    let refused = alter(Path::new("/not/there")).failed();
+    let rejected = alter(Path::new("/not/there")).failed();
     assert!(
-        refused.contains("SSLFactory failed: listener SSL: cannot read /not/there"),
-        "{refused}"
+        rejected.contains("SSLFactory failed: listener SSL: cannot read /not/there"),
+        "{rejected}"
     );
     assert_eq!(served_certificate(&address), before);
     let _ = alter(&secured.authority().issue("node").pem()).ok();

@@ -101,8 +101,8 @@ fn deleted_user_is_disconnected_immediately() {
     let delete = "--alter --entity-type users --entity-name alice --delete-config SCRAM-SHA-512";
     admin(&secured, &bootstrap, "kafka-configs", delete);
     let _ = reader.wait_for_line("Disconnected");
-    let refused = run_kcat(&bootstrap, &format!("{access} -L"), "").failed();
-    assert!(refused.contains("Authentication failed"), "{refused}");
+    let rejected = run_kcat(&bootstrap, &format!("{access} -L"), "").failed();
+    assert!(rejected.contains("Authentication failed"), "{rejected}");
 }
 
 mod ecosystem {

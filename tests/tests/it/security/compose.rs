@@ -113,6 +113,6 @@ fn secure_compose_cluster_requires_the_admin_password() {
     };
     let output = access(PASSWORD).ok();
     assert_eq!(output.matches("online").count(), 3, "{output}");
-    let refused = access("wrong").failed();
-    assert!(refused.contains("authentication as admin failed"), "{refused}");
+    let rejected = access("wrong").failed();
+    assert!(rejected.contains("authentication as admin failed"), "{rejected}");
 }

@@ -21,8 +21,8 @@ fn authentications_and_decisions_are_counted() {
         value(&scrape(&address), &format!("{name}{{{labels}}}")).unwrap()
     };
     let denied_before = decided("denied");
-    let refused = try_create_topic(&mut Client::connect_as(&alice, &bootstrap), "t", 1, &[]);
-    assert_eq!(refused.error_code, 29);
+    let rejected = try_create_topic(&mut Client::connect_as(&alice, &bootstrap), "t", 1, &[]);
+    assert_eq!(rejected.error_code, 29);
     assert!(decided("denied") > denied_before);
 
     let request = metadata::Request::default();

@@ -284,8 +284,8 @@ fn clients_and_console_authenticate_with_tokens() {
         let head = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length";
         http_request(console, "POST /api/login", &format!("{head}: {length}\r\n\r\n{body}"))
     };
-    let refused = login(&provider.token("alice", -1));
-    assert!(refused.starts_with("HTTP/1.1 401"), "{refused}");
+    let rejected = login(&provider.token("alice", -1));
+    assert!(rejected.starts_with("HTTP/1.1 401"), "{rejected}");
     let accepted = login(&provider.token("alice", 600));
     let cookie = accepted.split("set-cookie: ").nth(1).and_then(|rest| rest.split(';').next());
     let cookie = format!("Host: localhost\r\nCookie: {}", cookie.expect("a cookie"));

@@ -137,9 +137,9 @@ fn session_expires_without_reauthentication() {
     assert_eq!(authenticate(&mut other, "alice").error_code, 0);
     assert!(is_served(&mut other));
     std::thread::sleep(Duration::from_millis(1100));
-    let refused = authenticate(&mut other, "bob");
+    let rejected = authenticate(&mut other, "bob");
     let expected = "Cannot change principals during re-authentication from User.alice: User.bob";
-    assert_eq!(refused.error_message.as_deref(), Some(expected));
+    assert_eq!(rejected.error_message.as_deref(), Some(expected));
     assert!(!is_served(&mut other));
     broker.stop();
 }
@@ -272,8 +272,8 @@ fn inter_broker_user_cannot_be_deleted() {
         node.run("kafka-configs", &cluster.bootstrap(), &args)
     };
     let _ = alter(&format!("--add-config {MECHANISM}=[password=node-secret]")).ok();
-    let refused = alter(&format!("--delete-config {MECHANISM}")).failed();
-    assert!(refused.contains("The nodes authenticate to each other as this user"), "{refused}");
+    let rejected = alter(&format!("--delete-config {MECHANISM}")).failed();
+    assert!(rejected.contains("The nodes authenticate to each other as this user"), "{rejected}");
     cluster.stop_together(&[1, 2, 3]);
 }
 
@@ -288,10 +288,10 @@ fn clients_authenticate_with_scram() {
         let _ = kcat(&broker.bootstrap(), &format!("{} -P -t letters", access.kcat()), "one\n");
         let topics = access.run("kafka-topics", &broker.bootstrap(), "--list");
         assert_eq!(topics.ok().trim(), "letters");
-        let refused = access.with_password("wrong").kcat();
-        let refused = run_kcat(&broker.bootstrap(), &format!("{refused} -L"), "").failed();
+        let rejected = access.with_password("wrong").kcat();
+        let rejected = run_kcat(&broker.bootstrap(), &format!("{rejected} -L"), "").failed();
         let expected = format!("due to invalid credentials with SASL mechanism {mechanism}");
-        assert!(refused.contains(&expected), "{refused}");
+        assert!(rejected.contains(&expected), "{rejected}");
         broker.stop();
     }
 }

@@ -41,9 +41,9 @@ fn creates_the_configured_bootstrap_users() {
     assert!(log.contains("ignored: admin now has a different password"), "{log}");
     broker.stop();
     let node = node.with(KEY, "admin:k-hush");
-    let mut refused = node.launch();
-    assert!(!refused.process().wait_for_end().success());
-    let log = refused.process().output();
+    let mut rejected = node.launch();
+    assert!(!rejected.process().wait_for_end().success());
+    let log = rejected.process().output();
     assert!(log.contains("SCRAM-SHA-512=[name=") && !log.contains("k-hush"), "{log}");
 }
 

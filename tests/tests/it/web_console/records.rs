@@ -21,12 +21,12 @@ fn check_error_dialog(browser: &mut Browser) {
          type(await until(() => document.querySelector('dialog [name=name]')), 'no/name');
          await submit();",
     );
-    let refused = browser.run(
+    let rejected = browser.run(
         "const message = (await having('dialog .error', 'no/name')).textContent;
          document.querySelector('dialog .actions button').click();
          await until(() => !document.querySelector('dialog')); return message;",
     );
-    assert!(refused.as_str().unwrap().len() > 10, "{refused}");
+    assert!(rejected.as_str().unwrap().len() > 10, "{rejected}");
 }
 
 /// Checks that a copied record is identical, although a form field cannot hold a carriage return.

@@ -174,7 +174,7 @@ async fn decompress(
             .thread_name("console")
             .build()
     });
-    let failed = |error: String| ClusterError::Refused {
+    let failed = |error: String| ClusterError::Rejected {
         code: ErrorCode::UnknownServerError,
         message: Some(format!("failed to read records: {error}")),
     };
@@ -228,7 +228,7 @@ async fn fetch(
             return Ok(data);
         }
     }
-    Err(ClusterError::Refused {
+    Err(ClusterError::Rejected {
         code: ErrorCode::KafkaStorageError,
         message: Some(format!(
             "the broker has not returned the records of {partition} at offset {offset}. If they are in tiered \
@@ -283,7 +283,7 @@ fn read(
     scan: &mut PartitionScan,
 ) -> Result<(), ClusterError> {
     let (partition, from) = (scan.partition, scan.span.to);
-    let unreadable = |error: UnreadableRecords| ClusterError::Refused {
+    let unreadable = |error: UnreadableRecords| ClusterError::Rejected {
         code: ErrorCode::InvalidRecord,
         message: Some(format!("partition {partition}, starting at offset {from}: {error}")),
     };

@@ -393,7 +393,7 @@ async fn assign_all(
 async fn partition_count(cluster: &Cluster, topic: &str) -> Result<usize, ClusterError> {
     match cluster.retry(|| Topic::find(cluster, topic)).await {
         Ok(topic) => Ok(topic.leaders.len()),
-        Err(ClusterError::Refused { code, .. }) if !code.is_retriable() => Ok(0),
+        Err(ClusterError::Rejected { code, .. }) if !code.is_retriable() => Ok(0),
         Err(error) if error.is_unknown_topic() => Ok(0),
         Err(error) => Err(error),
     }

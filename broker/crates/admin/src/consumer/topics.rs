@@ -164,7 +164,7 @@ impl KnownTopics {
                     "topic {name} was deleted and recreated: restart the consumer to read the new topic"
                 );
                 let code = ErrorCode::UnknownTopicId;
-                return Err(ClusterError::Refused { code, message: Some(message) });
+                return Err(ClusterError::Rejected { code, message: Some(message) });
             }
             Ok(topic) => {
                 self.topics.insert(name.clone(), topic);

@@ -86,7 +86,7 @@ async fn describe_within(cluster: &Cluster, group: &str, timeout: Duration) -> G
             "the coordinator of group {group} did not respond within {timeout:?}; the broker that \
              leads the group's partition of __consumer_offsets may be offline"
         ));
-        Err(ClusterError::Refused { code: ErrorCode::CoordinatorNotAvailable, message })
+        Err(ClusterError::Rejected { code: ErrorCode::CoordinatorNotAvailable, message })
     })
 }
 

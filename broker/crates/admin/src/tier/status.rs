@@ -43,7 +43,7 @@ pub async fn describe(
             Some(Ok(None) | Err(ClusterError::Unsupported { .. })) => {
                 status.disabled_brokers.push(id);
             }
-            Some(Err(error @ ClusterError::Refused { .. })) => return Err(error),
+            Some(Err(error @ ClusterError::Rejected { .. })) => return Err(error),
             Some(Err(_)) | None => status.unreachable_brokers.push(id),
         }
     }

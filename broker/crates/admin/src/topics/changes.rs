@@ -94,7 +94,7 @@ pub async fn create(
 async fn check_online(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
     let make_retriable = |error: ClusterError| match error.code() {
         Some(ErrorCode::UnknownTopicOrPartition) => {
-            ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message: None }
+            ClusterError::Rejected { code: ErrorCode::LeaderNotAvailable, message: None }
         }
         _ => error,
     };

@@ -23,14 +23,14 @@ pub enum ClusterError {
     Unsupported { api: ApiKey, broker: Address },
     /// The response contains an error code.
     #[error("{}", .message.as_deref().unwrap_or(default_message(.code)))]
-    Refused { code: ErrorCode, message: Option<String> },
+    Rejected { code: ErrorCode, message: Option<String> },
 }
 
 impl ClusterError {
     /// Returns the Kafka error code, if a broker returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Refused { code, .. } => Some(*code),
+            Self::Rejected { code, .. } => Some(*code),
             _ => None,
         }
     }
@@ -39,9 +39,9 @@ impl ClusterError {
     #[must_use]
     pub fn with_context(self, subject: &impl std::fmt::Display) -> Self {
         match self {
-            Self::Refused { code, message } => {
+            Self::Rejected { code, message } => {
                 let message = message.as_deref().unwrap_or(default_message(&code));
-                Self::Refused { code, message: Some(format!("{subject}: {message}")) }
+                Self::Rejected { code, message: Some(format!("{subject}: {message}")) }
             }
             other => other,
         }
@@ -51,8 +51,8 @@ impl ClusterError {
     /// user sees the error immediately.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Refused { code: ErrorCode::UnknownTopicOrPartition, .. } => false,
-            Self::Refused { code, .. } => code.is_retriable(),
+            Self::Rejected { code: ErrorCode::UnknownTopicOrPartition, .. } => false,
+            Self::Rejected { code, .. } => code.is_retriable(),
             Self::Call(ClientError::Encode(_) | ClientError::Decode(_)) => false,
             Self::Call(_) => true,
             Self::NoBrokerReachable(_) | Self::NoSuchBroker(_) | Self::Unsupported { .. } => false,
@@ -82,7 +82,7 @@ impl ClusterError {
 /// Converts the error code and message of a response to a `Result`.
 ///
 /// # Errors
-/// `Refused` for every code except 0.
+/// `Rejected` for every code except 0.
 pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
     let known = ErrorCode::from_code(code);
     if known == Some(ErrorCode::None) {
@@ -92,7 +92,7 @@ pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
     // Some brokers send an empty message instead of null.
     let message = message.filter(|message| !message.is_empty()).map(str::to_owned);
     let message = message.or_else(|| known.is_none().then(unknown));
-    Err(ClusterError::Refused { code: known.unwrap_or(ErrorCode::UnknownServerError), message })
+    Err(ClusterError::Rejected { code: known.unwrap_or(ErrorCode::UnknownServerError), message })
 }
 
 /// Returns a message for common error codes that arrive without one.

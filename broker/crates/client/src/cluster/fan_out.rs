@@ -56,7 +56,7 @@ impl Cluster {
             let response = cluster.exchange(i16::MAX, SendTo::Broker(broker), &*request);
             let result = tokio::time::timeout(timeout, response).await.unwrap_or_else(|_| {
                 let message = Some(format!("no response within {timeout:?}"));
-                Err(ClusterError::Refused { code: ErrorCode::RequestTimedOut, message })
+                Err(ClusterError::Rejected { code: ErrorCode::RequestTimedOut, message })
             });
             (broker, result)
         });

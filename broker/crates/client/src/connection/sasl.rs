@@ -25,7 +25,7 @@ pub(crate) enum SaslError {
     #[error(transparent)]
     Closed(#[from] CloseReason),
     #[error("authentication as {user} failed: {reason}")]
-    Refused { user: String, reason: String },
+    Rejected { user: String, reason: String },
     #[error("failed to authenticate the server: {0}")]
     InvalidServer(String),
     #[error("authentication timed out after {} s", .0.as_secs())]
@@ -68,7 +68,7 @@ impl SaslExchange<'_> {
             return Ok(());
         }
         let enabled: Vec<&str> = response.mechanisms.iter().map(|name| &**name).collect();
-        Err(self.refused(format!(
+        Err(self.rejected(format!(
             "mechanism {mechanism} is not enabled; the broker offers {}",
             enabled.join(", ")
         )))
@@ -103,7 +103,7 @@ impl SaslExchange<'_> {
             return Ok(response.session_lifetime_ms);
         }
         self.send_token(vec![ACKNOWLEDGED]).await?;
-        Err(self.refused(String::from_utf8_lossy(&response.auth_bytes).into_owned()))
+        Err(self.rejected(String::from_utf8_lossy(&response.auth_bytes).into_owned()))
     }
 
     async fn send_token(
@@ -117,7 +117,7 @@ impl SaslExchange<'_> {
         }
         let code = || format!("{:?}", ErrorCode::from_code(response.error_code));
         let reason = response.error_message.as_deref().map_or_else(code, str::to_owned);
-        Err(self.refused(reason))
+        Err(self.rejected(reason))
     }
 
     async fn call<R: Request>(
@@ -131,8 +131,8 @@ impl SaslExchange<'_> {
         decode::<R>(version, response).map_err(|e| invalid(&e))
     }
 
-    fn refused(&self, reason: String) -> SaslError {
+    fn rejected(&self, reason: String) -> SaslError {
         // A console user chooses this name without credentials, and the error is logged.
-        SaslError::Refused { user: self.identity.user.chars().take(256).collect(), reason }
+        SaslError::Rejected { user: self.identity.user.chars().take(256).collect(), reason }
     }
 }

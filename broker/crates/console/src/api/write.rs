@@ -101,13 +101,13 @@ pub(super) async fn write(
         compression_level: None,
         delivery_timeout: PRODUCE_TIMEOUT,
     };
-    let refused = |error: ProduceError| match error {
+    let rejected = |error: ProduceError| match error {
         ProduceError::Cluster(error) | ProduceError::Partition { error, .. } => error.into(),
         ProduceError::Build(error) => ApiError::bad_request(error.to_string()),
     };
     let mut producer = Producer::open(&cluster, &topic, config).await?;
-    producer.send(&record).await.map_err(refused)?;
-    let written = producer.finish().await.map_err(refused)?;
+    producer.send(&record).await.map_err(rejected)?;
+    let written = producer.finish().await.map_err(rejected)?;
     let first = written.first().ok_or_else(|| ApiError::bad_request("no record was written"))?;
     Ok(Json(ProducedRecord { partition: first.partition, offset: first.last_batch }))
 }

@@ -271,8 +271,8 @@ impl GroupCoordinator {
         for (group_id, waiter) in waiters {
             match await_reply(waiter).await.map(&described) {
                 Ok(Some(found)) => groups.extend(found),
-                Ok(None) => groups.push(D::refused(group_id, ErrorCode::UnknownServerError)),
-                Err(error) => groups.push(D::refused(group_id, error)),
+                Ok(None) => groups.push(D::rejected(group_id, ErrorCode::UnknownServerError)),
+                Err(error) => groups.push(D::rejected(group_id, error)),
             }
         }
         groups

@@ -15,7 +15,7 @@ const CONSUMER_PROTOCOL_VERSION: i16 = 0;
 /// The `DescribedGroup` of any describe API.
 pub trait GroupDescription: Sized {
     /// Builds an error entry.
-    fn refused(group_id: StrBytes, error: ErrorCode) -> Self;
+    fn rejected(group_id: StrBytes, error: ErrorCode) -> Self;
     /// Builds an error entry with a message.
     fn because(group_id: StrBytes, error: ErrorCode, message: &str) -> Self;
     /// Returns the group ID.
@@ -49,13 +49,13 @@ pub fn classic_member(
 macro_rules! described {
     ($($api:ident),*) => {
         $(impl GroupDescription for $api::DescribedGroup {
-            fn refused(group_id: StrBytes, error: ErrorCode) -> Self {
+            fn rejected(group_id: StrBytes, error: ErrorCode) -> Self {
                 Self { group_id, error_code: error.into(), ..Self::default() }
             }
 
             fn because(group_id: StrBytes, error: ErrorCode, message: &str) -> Self {
                 let error_message = Some(StrBytes::from(message));
-                Self { error_message, ..Self::refused(group_id, error) }
+                Self { error_message, ..Self::rejected(group_id, error) }
             }
 
             fn group_id(&self) -> &StrBytes {

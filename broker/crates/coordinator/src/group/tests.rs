@@ -110,9 +110,9 @@ impl Fixture {
 
     /// Creates a stable group with one member.
     async fn stable_member(&self) -> join_group::Response {
-        let refused = self.join("").await;
-        assert_eq!(refused.error_code, ErrorCode::MemberIdRequired.code());
-        let member = self.join(&refused.member_id).await;
+        let rejected = self.join("").await;
+        assert_eq!(rejected.error_code, ErrorCode::MemberIdRequired.code());
+        let member = self.join(&rejected.member_id).await;
         assert_eq!(member.error_code, 0);
         assert_eq!(&self.sync(&member).await.assignment[..], b"all");
         member
@@ -298,12 +298,12 @@ async fn restart_restores_groups_and_offsets() {
 #[tokio::test(start_paused = true)]
 async fn pending_join_fails_when_leadership_moves() {
     let fixture = Fixture::start(&new_log()).await;
-    let refused = fixture.join("").await;
+    let rejected = fixture.join("").await;
     let resign = async {
         tokio::task::yield_now().await;
         fixture.coordinator.resigned(fixture.partition());
     };
-    let (joined, ()) = tokio::join!(fixture.join(&refused.member_id), resign);
+    let (joined, ()) = tokio::join!(fixture.join(&rejected.member_id), resign);
     assert_eq!(joined.error_code, ErrorCode::NotCoordinator.code());
 }
 

@@ -39,7 +39,7 @@ pub enum ProducerIdError {
     #[error(transparent)]
     Controller(#[from] ControllerError),
     #[error(transparent)]
-    Refused(ApiError),
+    Rejected(ApiError),
 }
 
 impl ProducerIdManager {
@@ -93,7 +93,7 @@ impl ProducerIdManager {
         let (broker_id, broker_epoch) = (self.broker_id, self.epoch.get());
         let command = Command::AllocateProducerIds { broker_id, broker_epoch };
         match self.controller.submit(command).await? {
-            CommandOutcome::AllocateProducerIds(block) => block.map_err(ProducerIdError::Refused),
+            CommandOutcome::AllocateProducerIds(block) => block.map_err(ProducerIdError::Rejected),
             other => {
                 let reason = format!("the outcome does not match the command: {other:?}");
                 Err(ControllerError::Internal(reason).into())

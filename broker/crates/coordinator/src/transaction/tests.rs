@@ -181,7 +181,7 @@ fn fenced(error: ErrorCode) -> Result<TxnResponse, Token> {
     Ok(TxnResponse::Producer(Err(error)))
 }
 
-fn refused(error: ErrorCode) -> Result<TxnResponse, Token> {
+fn rejected(error: ErrorCode) -> Result<TxnResponse, Token> {
     Ok(TxnResponse::Done(error))
 }
 
@@ -214,12 +214,12 @@ fn end_txn_waits_for_all_markers() {
 fn invalid_requests_get_kafka_errors() {
     let mut world = World::new();
     let unknown = ProducerIdAndEpoch { id: 99, epoch: 0 };
-    assert_eq!(world.add(unknown, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(world.add(unknown, 0), rejected(ErrorCode::InvalidProducerIdMapping));
     let old = world.new_producer();
     assert_eq!(world.end(old, Decision::Commit), fenced(ErrorCode::InvalidTxnState));
     let producer = world.new_producer();
-    assert_eq!(world.add(unknown, 0), refused(ErrorCode::InvalidProducerIdMapping));
-    assert_eq!(world.add(old, 0), refused(ErrorCode::ProducerFenced));
+    assert_eq!(world.add(unknown, 0), rejected(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(world.add(old, 0), rejected(ErrorCode::ProducerFenced));
     assert_eq!(world.end(old, Decision::Abort), fenced(ErrorCode::ProducerFenced));
     assert_eq!(world.init(Some(old)), Ok(TxnResponse::Producer(Err(ErrorCode::ProducerFenced))));
     assert_eq!(world.add(producer, 0), DONE);
@@ -261,8 +261,8 @@ fn oversized_record_fails_only_its_request() {
             let add = AddPartitions { transactional_id: ID.into(), producer, partitions };
             world.submit(|token| Event::Add(token, add))
         };
-        let refused_at = (0..).find(|number| add(*number) != DONE).unwrap();
-        assert_eq!(add(refused_at), refused(ErrorCode::UnknownServerError));
+        let rejected_at = (0..).find(|number| add(*number) != DONE).unwrap();
+        assert_eq!(add(rejected_at), rejected(ErrorCode::UnknownServerError));
         assert_eq!(add(0), DONE, "the transaction is still ongoing");
         let waiting = world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Commit).unwrap_err();
         assert!((6..10).contains(&world.tasks[0].partitions.len()));
@@ -298,7 +298,7 @@ fn init_retry_is_fenced_only_by_another_producer() {
         world.take_response(fenced),
         Some(TxnResponse::Producer(Err(ErrorCode::ProducerFenced)))
     );
-    assert_eq!(world.add(new, 0), refused(ErrorCode::ProducerFenced));
+    assert_eq!(world.add(new, 0), rejected(ErrorCode::ProducerFenced));
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn parked_requests_time_out_without_markers() {
     let rival = world.init(None).unwrap_err();
     world.advance(MARKER_WAIT_MS);
     assert_eq!(world.take_response(ending), succeeded(producer).ok(), "the decision is final");
-    assert_eq!(world.take_response(next), refused(ErrorCode::ConcurrentTransactions).ok());
+    assert_eq!(world.take_response(next), rejected(ErrorCode::ConcurrentTransactions).ok());
     let busy = TxnResponse::Producer(Err(ErrorCode::ConcurrentTransactions));
     assert_eq!(world.take_response(rival), Some(busy));
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Commit));
@@ -365,9 +365,9 @@ fn partition_leader_is_never_parked() {
     let producer = world.new_producer();
     assert_eq!(world.add_now(producer, 0), DONE);
     assert!(world.end(producer, Decision::Commit).is_err());
-    assert_eq!(world.add_now(producer, 0), refused(ErrorCode::ConcurrentTransactions));
+    assert_eq!(world.add_now(producer, 0), rejected(ErrorCode::ConcurrentTransactions));
     let unknown = ProducerIdAndEpoch { id: producer.id + 1, ..producer };
-    assert_eq!(world.add_now(unknown, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(world.add_now(unknown, 0), rejected(ErrorCode::InvalidProducerIdMapping));
     world.finish();
     assert_eq!(world.add_now(producer, 0), DONE);
 }
@@ -436,8 +436,8 @@ fn an_idle_id_expires_unless_its_transaction_is_unfinished() {
     world.advance(3_600_000 - 1);
     assert_eq!(world.state(), TransactionState::Complete(Decision::Commit));
     world.advance(1);
-    assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(world.add(producer, 0), rejected(ErrorCode::InvalidProducerIdMapping));
     world.restart();
-    assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    assert_eq!(world.add(producer, 0), rejected(ErrorCode::InvalidProducerIdMapping));
     assert_eq!(world.machine.next_deadline(), None, "an empty shard needs no timer");
 }

@@ -31,7 +31,7 @@ fn connect(rates: &ConnectionRates, from: &str, to: &str, count: usize, now_ms: 
     for _ in 0..count {
         match rates.on_accept_at(from, &to, now_ms) {
             RateDecision::Serve => result[0] += 1,
-            RateDecision::Refuse(_) => result[1] += 1,
+            RateDecision::Reject(_) => result[1] += 1,
             RateDecision::Wait(delay) => result[2] = delay.as_millis(),
         }
     }
@@ -63,7 +63,7 @@ fn rejects_ip_over_quota_without_affecting_others() {
     assert_eq!(connect(&rates, &format!("::ffff:{BUSY}"), "A", 1, 0), [0, 1, 0]);
     assert_eq!(connect(&rates, OTHER, "A", 10, 0), [10, 0, 0]);
     let decision = rates.on_accept_at(BUSY.parse().unwrap(), &"A".into(), 0);
-    assert_eq!(decision, RateDecision::Refuse(Duration::from_secs(1)));
+    assert_eq!(decision, RateDecision::Reject(Duration::from_secs(1)));
     rates.update(&image(&[]));
     assert_eq!(connect(&rates, BUSY, "B", 10, 0), [10, 0, 0]);
 }

@@ -271,7 +271,7 @@ impl SaslExchange {
             Ok(SaslStep::Done { response, login }) => self
                 .complete((mechanism, login, as_of), previous, now, max_reauth)
                 .map(|authenticated| SaslProgress { response, authenticated: Some(authenticated) }),
-            Err(refusal) => Err(refusal.with_user(server.claimed_user())),
+            Err(rejection) => Err(rejection.with_user(server.claimed_user())),
         })
     }
 

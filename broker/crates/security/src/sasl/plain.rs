@@ -52,7 +52,7 @@ impl Mechanism for PlainServer {
         let expected = self.users.plain_password(user);
         if !is_password(expected, password) {
             let rejected = reject("Invalid username or password");
-            return rejected.map_err(|refusal| refusal.with_user_exists(expected.is_some()));
+            return rejected.map_err(|rejection| rejection.with_user_exists(expected.is_some()));
         }
         if !authorization_id.is_empty() && authorization_id != user {
             return reject("Client requested an authorization id that is different from username");
@@ -99,7 +99,7 @@ mod tests {
         match PlainServer::new("A".into(), users).step(message, 0) {
             Ok(SaslStep::Done { response, login }) if response.is_empty() => Ok(login),
             Ok(step) => panic!("{step:?}"),
-            Err(refusal) => Err(refusal.client_message.unwrap()),
+            Err(rejection) => Err(rejection.client_message.unwrap()),
         }
     }
 

@@ -209,7 +209,7 @@ impl ListenerTls {
                 tracing::info!(%listener, "Reloaded the TLS keys and certificates");
             }
             Err(problem) => {
-                if renewal.refused(material, &problem) {
+                if renewal.rejected(material, &problem) {
                     log_reload_failure(listener, &problem);
                 }
             }

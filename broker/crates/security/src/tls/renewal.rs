@@ -25,7 +25,7 @@ enum PendingChange {
     /// First seen in the last poll.
     Seen(TlsMaterial),
     /// Validated and rejected.
-    Refused(TlsMaterial),
+    Rejected(TlsMaterial),
     /// The certificate is not valid yet, which has been logged.
     NotYetValid(TlsMaterial),
     /// A file cannot be read, which has been logged.
@@ -44,7 +44,7 @@ impl Renewal {
             return false;
         }
         match &self.change {
-            Some(PendingChange::Refused(refused)) if refused == now => return false,
+            Some(PendingChange::Rejected(rejected)) if rejected == now => return false,
             Some(PendingChange::Seen(seen) | PendingChange::NotYetValid(seen)) if seen == now => {
                 return true;
             }
@@ -63,12 +63,12 @@ impl Renewal {
     }
 
     /// Records that the material was rejected. Returns whether this still needs to be logged.
-    pub(super) fn refused(&mut self, now: TlsMaterial, problem: &TlsSetupError) -> bool {
+    pub(super) fn rejected(&mut self, now: TlsMaterial, problem: &TlsSetupError) -> bool {
         let is_early = matches!(problem, TlsSetupError::NotYetValid { .. });
         self.record(if is_early {
             PendingChange::NotYetValid(now)
         } else {
-            PendingChange::Refused(now)
+            PendingChange::Rejected(now)
         })
     }
 

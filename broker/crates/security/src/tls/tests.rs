@@ -381,9 +381,9 @@ fn retries_certificate_until_it_is_valid() {
     let mut state =
         renewal::Renewal::new(self::material(&settings, &["ssl.client.auth=required"]).unwrap());
     assert!(state.observe(&material));
-    assert!(state.refused(material.clone(), &problem));
+    assert!(state.rejected(material.clone(), &problem));
     assert!(state.observe(&material));
-    assert!(!state.refused(material, &problem));
+    assert!(!state.rejected(material, &problem));
 }
 
 /// The certificate may be from a public CA, while the truststore is only for clients.

@@ -46,7 +46,7 @@ async fn accept(socket: TcpListener, acceptor: Arc<Acceptor>, broker: Arc<Broker
                 match broker.quotas().connections.on_accept(peer.ip(), name) {
                     RateDecision::Serve => {}
                     RateDecision::Wait(delay) => tokio::time::sleep(delay).await,
-                    RateDecision::Refuse(delay) => {
+                    RateDecision::Reject(delay) => {
                         close_after(delay, stream, peer, &broker);
                         continue;
                     }

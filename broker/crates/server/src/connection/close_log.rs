@@ -22,7 +22,7 @@ pub(super) fn log_close(info: &ConnectionInfo, reason: &CloseReason) {
             tracing::debug!(%peer, "Connection closed: {reason}");
         }
         // The rejection has already been logged.
-        CloseReason::Request(Fault::Refused(_)) => {
+        CloseReason::Request(Fault::Rejected(_)) => {
             tracing::debug!(%peer, "Connection closed: {reason}");
         }
         CloseReason::Request(Fault::UnackedProduceFailed) => {

@@ -130,9 +130,9 @@ impl<'a> InFlightRequests<'a> {
         while let Some(Slot::Finished(_)) = self.slots.front() {
             let Some(Slot::Finished(result)) = self.slots.pop_front() else { break };
             let completed = match result {
-                Err(Fault::Refused(Some(last))) => {
+                Err(Fault::Rejected(Some(last))) => {
                     last.write_to(output)?;
-                    return Err(Fault::Refused(None).into());
+                    return Err(Fault::Rejected(None).into());
                 }
                 result => result?,
             };

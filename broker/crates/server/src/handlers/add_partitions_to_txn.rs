@@ -57,10 +57,10 @@ async fn handle_client(broker: &Broker, context: &RequestContext, request: Reque
         let results_by_topic_v3_and_below = results(topics, &PartitionErrors::new(), id.denied());
         return Response { results_by_topic_v3_and_below, ..Default::default() };
     }
-    let refused = refused(broker, context, &topics);
+    let rejected = rejected(broker, context, &topics);
     let error = if transactional_id.is_empty() {
         ErrorCode::InvalidRequest
-    } else if !refused.is_empty() {
+    } else if !rejected.is_empty() {
         ErrorCode::OperationNotAttempted
     } else {
         let (id, epoch) = (request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
@@ -68,7 +68,7 @@ async fn handle_client(broker: &Broker, context: &RequestContext, request: Reque
         let add = AddPartitions { transactional_id, producer, partitions };
         error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await)
     };
-    let results_by_topic_v3_and_below = results(topics, &refused, error);
+    let results_by_topic_v3_and_below = results(topics, &rejected, error);
     Response { results_by_topic_v3_and_below, ..Default::default() }
 }
 
@@ -76,10 +76,10 @@ async fn handle_broker(broker: &Broker, request: Request) -> Response {
     let mut results_by_transaction = Vec::with_capacity(request.transactions.len());
     for transaction in request.transactions {
         let transactional_id = transaction.transactional_id;
-        let mut refused = unknown(broker, &transaction.topics);
+        let mut rejected = unknown(broker, &transaction.topics);
         let error = if transactional_id.is_empty() {
             ErrorCode::InvalidRequest
-        } else if !refused.is_empty() {
+        } else if !rejected.is_empty() {
             ErrorCode::OperationNotAttempted
         } else {
             let producer = ProducerIdAndEpoch {
@@ -98,13 +98,13 @@ async fn handle_broker(broker: &Broker, request: Request) -> Response {
                     let missing = missing.into_iter().flat_map(|(topic, partitions)| {
                         partitions.into_iter().map(move |index| (topic.clone(), index))
                     });
-                    refused.extend(missing.map(|at| (at, ErrorCode::TransactionAbortable)));
+                    rejected.extend(missing.map(|at| (at, ErrorCode::TransactionAbortable)));
                     ErrorCode::None
                 }
                 Err(error) => error,
             }
         };
-        let topic_results = results(transaction.topics, &refused, error);
+        let topic_results = results(transaction.topics, &rejected, error);
         results_by_transaction.push(AddPartitionsToTxnResult { transactional_id, topic_results });
     }
     Response { results_by_transaction, ..Default::default() }
@@ -121,12 +121,12 @@ fn by_topic(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
 /// Builds the result of each partition: its own error if it has one, and `error` otherwise.
 fn results(
     topics: Vec<AddPartitionsToTxnTopic>,
-    refused: &PartitionErrors,
+    rejected: &PartitionErrors,
     error: ErrorCode,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let of_topic = |AddPartitionsToTxnTopic { name, partitions }| {
         let results = partitions.into_iter().map(|partition_index| {
-            let own = refused.get(&(StrBytes::clone(&name), partition_index)).copied();
+            let own = rejected.get(&(StrBytes::clone(&name), partition_index)).copied();
             let partition_error_code = own.unwrap_or(error).into();
             AddPartitionsToTxnPartitionResult { partition_index, partition_error_code }
         });
@@ -137,20 +137,20 @@ fn results(
 }
 
 /// Returns the errors of unauthorized and unknown partitions.
-fn refused(
+fn rejected(
     broker: &Broker,
     context: &RequestContext,
     topics: &[AddPartitionsToTxnTopic],
 ) -> PartitionErrors {
-    let mut refused = unknown(broker, topics);
+    let mut rejected = unknown(broker, topics);
     for AddPartitionsToTxnTopic { name, partitions } in topics {
         if is_internal(name) || !broker.allows(context, Operation::Write, Resource::Topic(name)) {
             let denied =
                 |index: &i32| ((name.clone(), *index), ErrorCode::TopicAuthorizationFailed);
-            refused.extend(partitions.iter().map(denied));
+            rejected.extend(partitions.iter().map(denied));
         }
     }
-    refused
+    rejected
 }
 
 fn unknown(broker: &Broker, topics: &[AddPartitionsToTxnTopic]) -> PartitionErrors {

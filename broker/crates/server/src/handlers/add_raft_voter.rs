@@ -16,16 +16,16 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let refused = |message: &str| Response {
+    let rejected = |message: &str| Response {
         error_code: ErrorCode::InvalidRequest.into(),
         error_message: Some(message.into()),
         ..Default::default()
     };
     if request.voter_id < 0 || request.voter_directory_id == Uuid::ZERO {
-        return refused("Add voter request didn't include a valid voter");
+        return rejected("Add voter request didn't include a valid voter");
     }
     if request.listeners.is_empty() {
-        return refused("Add voter request didn't include an endpoint");
+        return rejected("Add voter request didn't include an endpoint");
     }
     let voter =
         Voter { node_id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };

@@ -26,12 +26,12 @@ pub(crate) async fn handle(
     if !broker.allows(context, Operation::AlterConfigs, Resource::Cluster) {
         return response(all(&requested, &ApiError::bare(Resource::Cluster.denied())));
     }
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut alterations = Vec::with_capacity(requested.len());
     for alteration in requested {
         match check(&alteration).await {
             Ok(()) => alterations.push(alteration),
-            Err(error) => refused.extend(all(&[alteration], &error)),
+            Err(error) => rejected.extend(all(&[alteration], &error)),
         }
     }
     let command = AlterClientQuotas { alterations, validate_only: request.validate_only };
@@ -41,7 +41,7 @@ pub(crate) async fn handle(
             Ok(other) => all(&command.alterations, &unexpected(&other)),
             Err(error) => all(&command.alterations, &error),
         };
-    results.append(&mut refused);
+    results.append(&mut rejected);
     response(results)
 }
 

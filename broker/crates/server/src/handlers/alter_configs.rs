@@ -116,8 +116,8 @@ fn validate_local(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError
     // The controller reports invalid configs, with Kafka's messages.
     let Ok(changed) = broker.config().with_broker_changes(replaces, changes) else { return Ok(()) };
     blocking::allow(|| broker.tls().check(&changed)).map_err(|error| {
-        let refused = "Validation of dynamic config update of SSLFactory failed";
-        ApiError::new(ErrorCode::InvalidRequest, format!("{refused}: {error}"))
+        let rejected = "Validation of dynamic config update of SSLFactory failed";
+        ApiError::new(ErrorCode::InvalidRequest, format!("{rejected}: {error}"))
     })
 }
 

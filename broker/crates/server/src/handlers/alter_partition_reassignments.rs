@@ -23,13 +23,13 @@ pub(crate) async fn handle(
 ) -> Response {
     if !broker.allows(context, Operation::Alter, Resource::Cluster) {
         let error = denied(Resource::Cluster);
-        let refuse = |Reassignment { partition, .. }| PartitionResult {
+        let reject = |Reassignment { partition, .. }| PartitionResult {
             partition,
             result: Err(error.clone()),
         };
-        let results = request.topics.iter().flat_map(reassignments).map(refuse).collect();
+        let results = request.topics.iter().flat_map(reassignments).map(reject).collect();
         let responses = by_topic(&request.topics, results);
-        return refused(Response { responses, ..Default::default() }, error);
+        return rejected(Response { responses, ..Default::default() }, error);
     }
     if request.topics.is_empty() {
         return Response::default();
@@ -45,8 +45,8 @@ pub(crate) async fn handle(
         Ok(CommandOutcome::AlterPartitionReassignments(results)) => {
             Response { responses: by_topic(&request.topics, results), ..response }
         }
-        Ok(other) => refused(response, unexpected(&other)),
-        Err(error) => refused(response, error),
+        Ok(other) => rejected(response, unexpected(&other)),
+        Err(error) => rejected(response, error),
     }
 }
 
@@ -75,7 +75,7 @@ fn by_topic(
     topics.iter().map(topic_response).collect()
 }
 
-fn refused(response: Response, error: ApiError) -> Response {
+fn rejected(response: Response, error: ApiError) -> Response {
     let (error_code, error_message) = code_and_message(Err(error));
     Response { error_code, error_message, ..response }
 }

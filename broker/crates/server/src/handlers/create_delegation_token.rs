@@ -74,22 +74,22 @@ async fn create(
     request: &Request,
     owner: &Principal,
 ) -> Result<(DelegationToken, Vec<u8>), ApiError> {
-    let refused = |code| Err(ApiError::bare(code));
+    let rejected = |code| Err(ApiError::bare(code));
     let requester = context.connection.principal();
     let Some(requester_credential) = requester_credential(&context.connection) else {
-        return refused(ErrorCode::DelegationTokenRequestNotAllowed);
+        return rejected(ErrorCode::DelegationTokenRequestNotAllowed);
     };
     let owner_text = owner.to_string();
     let user = Resource::User(&owner_text);
     if owner != requester && !broker.allows(context, Operation::CreateTokens, user) {
-        return refused(ErrorCode::DelegationTokenAuthorizationFailed);
+        return rejected(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     if request.renewers.iter().any(|renewer| *renewer.principal_type != *Principal::USER) {
-        return refused(ErrorCode::InvalidPrincipalType);
+        return rejected(ErrorCode::InvalidPrincipalType);
     }
     let config = broker.config();
     let Some(secret) = TokenSecret::from_config(&config) else {
-        return refused(ErrorCode::DelegationTokenAuthDisabled);
+        return rejected(ErrorCode::DelegationTokenAuthDisabled);
     };
     let max_lifetime_ms = config.sasl.delegation_tokens.max_lifetime_ms;
     let expiry_time_ms = config.sasl.delegation_tokens.expiry_time_ms;

@@ -27,7 +27,7 @@ pub(crate) async fn handle(
             ApiError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
         return response(fail_all(topics, &disabled));
     }
-    let (topics, refused) = split_by_authorization(broker, context, topics);
+    let (topics, rejected) = split_by_authorization(broker, context, topics);
     let command = Command::DeleteTopics { topics: topics.clone() };
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, VERSION_STRICT_QUOTA, command).await;
@@ -36,7 +36,7 @@ pub(crate) async fn handle(
         Ok(other) => fail_all(topics, &unexpected(&other)),
         Err(error) => fail_all(topics, &error),
     };
-    results.extend(refused);
+    results.extend(rejected);
     Response { throttle_time_ms, ..response(results) }
 }
 
@@ -52,7 +52,7 @@ fn split_by_authorization(
     }
     // A topic id that is not in the local metadata yet has no name to authorize.
     let image = broker.image();
-    let (mut allowed, mut refused) = (Vec::with_capacity(topics.len()), Vec::new());
+    let (mut allowed, mut rejected) = (Vec::with_capacity(topics.len()), Vec::new());
     for topic in topics {
         let by_id = topic.name.is_none() && !topic.id.is_zero();
         let found = image.topics.by_id(&topic.id).filter(|_| by_id);
@@ -68,14 +68,14 @@ fn split_by_authorization(
         };
         match error {
             None => allowed.push(topic),
-            Some((error, may_describe)) => refused.push(DeleteTopicResult {
+            Some((error, may_describe)) => rejected.push(DeleteTopicResult {
                 name: name.filter(|_| may_describe || !by_id),
                 topic_id: topic.id,
                 result: Err(error),
             }),
         }
     }
-    (allowed, refused)
+    (allowed, rejected)
 }
 
 fn topics(request: &Request) -> Vec<TopicRef> {

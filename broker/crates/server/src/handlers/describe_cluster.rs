@@ -20,8 +20,8 @@ pub(crate) async fn handle(
     request: Request,
 ) -> Response {
     let kind = context.connection.kind;
-    if let Some(refusal) = endpoint_type_error(kind, request.endpoint_type) {
-        return refusal;
+    if let Some(rejection) = endpoint_type_error(kind, request.endpoint_type) {
+        return rejection;
     }
     let image = broker.image();
     let (brokers, controller_id) = match kind {

@@ -24,12 +24,12 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let refused = |code: ErrorCode| Response { error_code: code.into(), ..Response::default() };
+    let rejected = |code: ErrorCode| Response { error_code: code.into(), ..Response::default() };
     if !allows_token_requests(&context.connection) {
-        return refused(ErrorCode::DelegationTokenRequestNotAllowed);
+        return rejected(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let Some(secret) = TokenSecret::from_config(&broker.config()) else {
-        return refused(ErrorCode::DelegationTokenAuthDisabled);
+        return rejected(ErrorCode::DelegationTokenAuthDisabled);
     };
     let owners: Option<Vec<String>> = request.owners.map(|owners| {
         let text = |owner: &DescribeDelegationTokenOwner| {

@@ -32,8 +32,8 @@ pub(crate) async fn handle(
     let mut topics = Vec::with_capacity(request.topics.len());
     for TopicRequest { name, partition_indexes } in &request.topics {
         let new = partition_indexes.iter().filter(|partition| seen.insert((name, **partition)));
-        let refusal = topic_error(broker, context, name);
-        let describe = |partition: &i32| match &refusal {
+        let rejection = topic_error(broker, context, name);
+        let describe = |partition: &i32| match &rejection {
             Some(error) => failed(*partition, error.clone()),
             None => describe(&image, &replicas, name, *partition),
         };

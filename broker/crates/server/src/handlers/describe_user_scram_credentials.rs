@@ -62,14 +62,14 @@ fn describe_user(
     user: StrBytes,
     times: usize,
 ) -> DescribeUserScramCredentialsResult {
-    let refused = |code: ErrorCode, reason: &str| DescribeUserScramCredentialsResult {
+    let rejected = |code: ErrorCode, reason: &str| DescribeUserScramCredentialsResult {
         error_code: code.into(),
         error_message: Some(StrBytes::from(format!("{reason}{}", &*user))),
         user: user.clone(),
         ..Default::default()
     };
     if times > 1 {
-        return refused(
+        return rejected(
             ErrorCode::DuplicateResource,
             "Cannot describe SCRAM credentials for the same user twice in a single request: ",
         );
@@ -82,7 +82,7 @@ fn describe_user(
         })
         .collect();
     if credential_infos.is_empty() {
-        return refused(
+        return rejected(
             ErrorCode::ResourceNotFound,
             "Attempt to describe a user credential that does not exist: ",
         );

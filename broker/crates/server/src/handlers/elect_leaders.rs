@@ -138,8 +138,8 @@ fn partition_response(PartitionResult { partition, result }: PartitionResult) ->
 
 /// Repeats the error for every partition, because version 0 has no top-level error code.
 fn failed(context: &RequestContext, topics: &[TopicPartitions], error: &ApiError) -> Response {
-    let refused = |partition| PartitionResult { partition, result: Err(error.clone()) };
-    let results = topics.iter().flat_map(partition_refs).map(refused).collect();
+    let rejected = |partition| PartitionResult { partition, result: Err(error.clone()) };
+    let results = topics.iter().flat_map(partition_refs).map(rejected).collect();
     let has_code = context.api_version >= ERROR_CODE_SINCE;
     Response {
         error_code: if has_code { error.code.into() } else { ErrorCode::None.into() },

@@ -28,12 +28,12 @@ pub(super) async fn describe<D: GroupDescription, A: Future<Output = Vec<D>>>(
     let may_describe =
         |id: &StrBytes| broker.allows(context, Operation::Describe, Resource::Group(id));
     let (allowed, denied): (Vec<_>, Vec<_>) = group_ids.into_iter().partition(may_describe);
-    let refused = |id: StrBytes| D::refused(id.clone(), Resource::Group(&id).denied());
-    let mut groups: Vec<D> = denied.into_iter().map(refused).collect();
+    let rejected = |id: StrBytes| D::rejected(id.clone(), Resource::Group(&id).denied());
+    let mut groups: Vec<D> = denied.into_iter().map(rejected).collect();
     // Only a classic group can have an empty ID.
     let is_valid = |id: &StrBytes| !id.is_empty() || context.api_key == ApiKey::DescribeGroups;
     let (allowed, invalid): (Vec<_>, Vec<_>) = allowed.into_iter().partition(is_valid);
-    groups.extend(invalid.into_iter().map(|id| D::refused(id, ErrorCode::InvalidGroupId)));
+    groups.extend(invalid.into_iter().map(|id| D::rejected(id, ErrorCode::InvalidGroupId)));
     let mut described = query(allowed).await;
     if include_operations {
         for group in described.iter_mut().filter(|group| group.is_shown()) {
@@ -48,7 +48,7 @@ pub(super) async fn describe<D: GroupDescription, A: Future<Output = Vec<D>>>(
 
 /// Returns UNSUPPORTED_VERSION for each group. Admin clients then fall back to DescribeGroups.
 pub(super) fn unsupported<D: GroupDescription>(group_ids: Vec<StrBytes>) -> Vec<D> {
-    group_ids.into_iter().map(|id| D::refused(id, ErrorCode::UnsupportedVersion)).collect()
+    group_ids.into_iter().map(|id| D::rejected(id, ErrorCode::UnsupportedVersion)).collect()
 }
 
 /// As in Kafka, replaces a group with an error and `message` if the client may not describe one of its topics.

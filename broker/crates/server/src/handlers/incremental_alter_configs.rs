@@ -58,9 +58,9 @@ fn alter_loggers(
     if !broker.allows(context, Operation::AlterConfigs, Resource::Cluster) {
         return Err(denied(Resource::Cluster));
     }
-    let refused = |error: AlterConfigError| ApiError::new(error.error_code(), error.to_string());
+    let rejected = |error: AlterConfigError| ApiError::new(error.error_code(), error.to_string());
     check_is_local_broker(&resource.resource_name, broker.node_id(), WRONG_BROKER_FOR_LOGGERS)
-        .map_err(refused)?;
+        .map_err(rejected)?;
     let mut levels = Vec::with_capacity(resource.configs.len());
     for config in &resource.configs {
         match operation(config)? {
@@ -72,7 +72,7 @@ fn alter_loggers(
             }
         }
     }
-    broker.log_levels().alter(&levels, validate_only).map_err(|error| refused(error.into()))
+    broker.log_levels().alter(&levels, validate_only).map_err(|error| rejected(error.into()))
 }
 
 fn unsupported_logger_operation(operation: &str) -> ApiError {

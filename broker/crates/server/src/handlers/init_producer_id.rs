@@ -103,7 +103,7 @@ pub(crate) async fn next_producer_id(broker: &Broker) -> Result<i64, ErrorCode> 
             ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
             code => code,
         },
-        ProducerIdError::Refused(refused) => refused.code,
+        ProducerIdError::Rejected(rejected) => rejected.code,
     })
 }
 

@@ -130,14 +130,14 @@ fn validate_topics(topics: &[MetadataRequestTopic], version: i16) -> Result<(), 
 }
 
 fn error_response(topics: &[MetadataRequestTopic], code: ErrorCode) -> Response {
-    let refused = topics.iter().map(|topic| MetadataResponseTopic {
+    let rejected = topics.iter().map(|topic| MetadataResponseTopic {
         error_code: code.into(),
         // The name is not nullable before version 12.
         name: Some(topic.name.clone().unwrap_or_default()),
         topic_id: topic.topic_id,
         ..Default::default()
     });
-    Response { topics: refused.collect(), error_code: code.into(), ..Default::default() }
+    Response { topics: rejected.collect(), error_code: code.into(), ..Default::default() }
 }
 
 fn find<'a>(

@@ -52,7 +52,7 @@ pub(crate) fn requests_all_offsets(request: &Request, version: i16) -> bool {
 struct PendingGroup {
     /// The request lists no topics, so it covers all topics that the client may describe.
     wants_all: bool,
-    refused: Vec<OffsetFetchResponseTopics>,
+    rejected: Vec<OffsetFetchResponseTopics>,
 }
 
 /// Fetches the offsets of the groups and topics that the client may describe.
@@ -73,14 +73,14 @@ async fn fetch_authorized(
     let mut pending = Vec::with_capacity(allowed.len());
     for group in allowed {
         let OffsetFetchRequestGroup { group_id, topics, member_id, member_epoch } = group;
-        let (wants_all, mut refused) = (topics.is_none(), Vec::new());
-        let topics =
-            topics.map(|topics| resolve(&image.topics, topics, by_id, &may_describe, &mut refused));
+        let (wants_all, mut rejected) = (topics.is_none(), Vec::new());
+        let topics = topics
+            .map(|topics| resolve(&image.topics, topics, by_id, &may_describe, &mut rejected));
         fetches.push(OffsetFetch { group_id, topics, require_stable, member_id, member_epoch });
-        pending.push(PendingGroup { wants_all, refused });
+        pending.push(PendingGroup { wants_all, rejected });
     }
     let mut responses = fetch(broker, fetches).await;
-    for (response, PendingGroup { wants_all, refused }) in responses.iter_mut().zip(pending) {
+    for (response, PendingGroup { wants_all, rejected }) in responses.iter_mut().zip(pending) {
         response.topics.retain(|topic| {
             let resource = Resource::Topic(&topic.name);
             !wants_all || broker.is_visible(context, Operation::Describe, resource)
@@ -89,7 +89,7 @@ async fn fetch_authorized(
             fill_topic_ids(&image.topics, response);
         }
         if response.error_code == 0 {
-            response.topics.extend(refused);
+            response.topics.extend(rejected);
         }
     }
     responses.extend(denied.into_iter().map(|OffsetFetchRequestGroup { group_id, .. }| {
@@ -191,20 +191,20 @@ fn failed(topic: &OffsetFetchRequestTopic, error_code: i16) -> OffsetFetchRespon
     OffsetFetchResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
 }
 
-/// Returns the authorized topics with both name and id, and adds errors for the rest to `refused`. The id keeps an
+/// Returns the authorized topics with both name and id, and adds errors for the rest to `rejected`. The id keeps an
 /// offset of a deleted topic from applying to a new topic with the same name.
 fn resolve(
     topics: &TopicsImage,
     requested: Vec<OffsetFetchRequestTopics>,
     by_id: bool,
     may_describe: &dyn Fn(&str) -> bool,
-    refused: &mut Vec<OffsetFetchResponseTopics>,
+    rejected: &mut Vec<OffsetFetchResponseTopics>,
 ) -> Vec<OffsetFetchRequestTopics> {
     let mut known = Vec::with_capacity(requested.len());
     for mut topic in requested {
         let found = if by_id { topics.by_id(&topic.topic_id) } else { topics.by_name(&topic.name) };
         if by_id && found.is_none() {
-            refused.push(topic_error(&topic, ErrorCode::UnknownTopicId));
+            rejected.push(topic_error(&topic, ErrorCode::UnknownTopicId));
             continue;
         }
         let name = found.map_or_else(|| topic.name.clone(), |image| StrBytes::from(&*image.name));
@@ -213,7 +213,7 @@ fn resolve(
             topic.name = name;
             known.push(topic);
         } else {
-            refused.push(topic_error(&topic, Resource::Topic(&name).denied()));
+            rejected.push(topic_error(&topic, Resource::Topic(&name).denied()));
         }
     }
     known

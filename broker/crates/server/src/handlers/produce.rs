@@ -159,7 +159,7 @@ fn has_transactional(request: &Request) -> bool {
 
 /// Returns a response with the same error for every partition.
 fn error_response(request: &Request, code: ErrorCode) -> Response {
-    let refuse = |data: &PartitionProduceData| {
+    let reject = |data: &PartitionProduceData| {
         let mut partition = empty_response(data.index);
         set_error(&mut partition, code, None);
         partition
@@ -167,7 +167,7 @@ fn error_response(request: &Request, code: ErrorCode) -> Response {
     let responses = request.topic_data.iter().map(|topic| TopicProduceResponse {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
-        partition_responses: topic.partition_data.iter().map(refuse).collect(),
+        partition_responses: topic.partition_data.iter().map(reject).collect(),
     });
     Response { responses: responses.collect(), ..Default::default() }
 }
@@ -289,11 +289,11 @@ impl<'a> ProduceContext<'a> {
                 partition.log_start_offset = appended.log_start_offset.0;
             }
             Ok(None) => {}
-            Err(refusal) => {
+            Err(rejection) => {
                 let metrics = self.broker.metrics();
                 metrics.topics.produce_failed(None, bytes);
-                metrics.requests.record_errors(ApiKey::Produce, refusal.code, 1);
-                refusal.write_to(partition);
+                metrics.requests.record_errors(ApiKey::Produce, rejection.code, 1);
+                rejection.write_to(partition);
             }
         }
     }
@@ -332,13 +332,13 @@ impl<'a> ProduceContext<'a> {
         let batch = match self.validator.validate(records, &config) {
             Ok(batch) => batch,
             Err(error) => {
-                let refusal = BatchRejection::from_record_error(
+                let rejection = BatchRejection::from_record_error(
                     &error,
                     partition.topic_partition(),
                     &mut self.record_errors_left,
                 );
                 let is_early = is_early_error(&error);
-                return Err(if is_early { refusal } else { refusal.with_log_start(log) });
+                return Err(if is_early { rejection } else { rejection.with_log_start(log) });
             }
         };
         if config.produce_checks.is_some() {
@@ -406,17 +406,17 @@ impl<'a> ProduceContext<'a> {
             Err(ref error @ AppendError::NewProducer(_)) => {
                 self.broker.groups().config().budget.count_rejection();
                 tracing::warn!(principal = %self.context.connection.principal(), "{error}");
-                let refusal =
+                let rejection =
                     BatchRejection::from(error.error_code()).with_message(error.to_string());
-                return Err(refusal.with_log_start(log));
+                return Err(rejection.with_log_start(log));
             }
             Err(error) => {
                 self.has_resigned |= matches!(error, AppendError::NotLeader { .. });
-                let refusal = append_rejection(partition, &error);
+                let rejection = append_rejection(partition, &error);
                 // Kafka rejects a fenced transactional batch during verification, without the log start offset.
-                let is_fenced = refusal.code == ErrorCode::InvalidProducerEpoch
+                let is_fenced = rejection.code == ErrorCode::InvalidProducerEpoch
                     && batch.header().attributes.is_transactional();
-                return Err(if is_fenced { refusal } else { refusal.with_log_start(log) });
+                return Err(if is_fenced { rejection } else { rejection.with_log_start(log) });
             }
         };
         if !appended.duplicate {

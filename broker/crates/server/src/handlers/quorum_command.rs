@@ -12,16 +12,16 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let refuse = |error: ErrorCode| Response { error_code: error.into(), outcome: Bytes::new() };
+    let reject = |error: ErrorCode| Response { error_code: error.into(), outcome: Bytes::new() };
     let identity = broker.identity();
     if identity.cluster_id().is_none_or(|id| **id != *request.cluster_id) {
-        return refuse(ErrorCode::InconsistentClusterId);
+        return reject(ErrorCode::InconsistentClusterId);
     }
     match broker.controller().execute_forwarded(request.command).await {
         Ok(outcome) => Response { error_code: ErrorCode::None.into(), outcome },
         Err(error) => {
             tracing::warn!(peer = %context.connection.peer, node_id = request.from_node, "{error}");
-            refuse(ErrorCode::InvalidRequest)
+            reject(ErrorCode::InvalidRequest)
         }
     }
 }

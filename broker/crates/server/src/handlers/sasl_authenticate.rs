@@ -28,6 +28,6 @@ pub(crate) async fn raw_token(
 ) -> Result<CompletedRequest, Fault> {
     let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
     let response = responses::bare_message(broker.authenticator(), client, wall_ms, message).await;
-    let response = response.ok_or(Fault::Refused(None))?;
+    let response = response.ok_or(Fault::Rejected(None))?;
     Ok(Reply::Response(crate::response::Response::bare(&response)).into())
 }

@@ -51,10 +51,10 @@ pub(super) async fn submit_charged(
 /// Returns the client's identity for the controller mutation quota.
 pub(super) fn mutating_client(
     context: &RequestContext,
-    understands_refusal: bool,
+    understands_rejection: bool,
 ) -> MutatingClient {
     let user = context.connection.principal().name.clone();
-    MutatingClient { user, client_id: Arc::from(&*context.client_id()), understands_refusal }
+    MutatingClient { user, client_id: Arc::from(&*context.client_id()), understands_rejection }
 }
 
 /// Changes the voters of the metadata quorum.

@@ -169,7 +169,7 @@ impl Heartbeater {
             };
             let is_taken = rejection.code == ErrorCode::DuplicateBrokerRegistration;
             if !is_taken || Instant::now() >= deadline {
-                return Err(StartError::Refused(rejection));
+                return Err(StartError::Rejected(rejection));
             }
             if !std::mem::replace(&mut has_warned, true) {
                 let broker_id = self.registration.broker_id;

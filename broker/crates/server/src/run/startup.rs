@@ -127,7 +127,7 @@ pub enum StartError {
     #[error(transparent)]
     Controller(#[from] controller::StartError),
     #[error("the controller rejected this broker's registration: {0}")]
-    Refused(ApiError),
+    Rejected(ApiError),
     #[error(
         "this broker could not register with the controller within initial.broker.registration.timeout.ms={}; \
          check that a majority of the controllers is reachable and that no other node has this node.id",

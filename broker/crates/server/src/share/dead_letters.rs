@@ -84,7 +84,7 @@ enum DlqError {
     #[error("{0} is not a dead-letter topic: its errors.deadletterqueue.group.enable is false")]
     NotEnabled(String),
     #[error("the write failed: {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error("the partition has a new leader, which will write the records")]
     LeaderChanged,
 }
@@ -149,7 +149,7 @@ async fn write_with_retry(
         let copies = group.copies_dead_letters;
         let error = match write(context, local, leader, topic, *range, copies).await {
             // Each attempt builds a new batch for the topic's current configs, so no rejection is permanent.
-            Err(DlqError::Refused(error)) => error,
+            Err(DlqError::Rejected(error)) => error,
             done => return done,
         };
         if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
@@ -185,7 +185,7 @@ async fn write(
         bytes,
         RETRY_TIMEOUT,
     );
-    sent.await.map_err(DlqError::Refused)?;
+    sent.await.map_err(DlqError::Rejected)?;
     Ok(Written { last, omitted })
 }
 
@@ -221,8 +221,8 @@ async fn build_batch<'a>(
     let batch = match watchdog::spawn(build).await {
         Ok(Some(Ok(Some(batch)))) => batch,
         // The first record is being downloaded, or the disk is hung.
-        Ok(Some(Ok(None)) | None) => return Err(DlqError::Refused(ErrorCode::KafkaStorageError)),
-        Ok(Some(Err(_))) | Err(_) => return Err(DlqError::Refused(ErrorCode::UnknownServerError)),
+        Ok(Some(Ok(None)) | None) => return Err(DlqError::Rejected(ErrorCode::KafkaStorageError)),
+        Ok(Some(Err(_))) | Err(_) => return Err(DlqError::Rejected(ErrorCode::UnknownServerError)),
     };
     drop(memory.split(format.bytes_max.saturating_sub(batch.bytes.len())));
     Ok((batch, memory))
@@ -251,7 +251,7 @@ async fn destination(
             return Err(DlqError::Missing(topic.to_owned()));
         }
         create(context, topic).await?;
-        return Err(DlqError::Refused(ErrorCode::LeaderNotAvailable));
+        return Err(DlqError::Rejected(ErrorCode::LeaderNotAvailable));
     };
     let enabled = image.configs.value(&ConfigResource::topic(topic), ENABLE);
     if enabled.is_none_or(|value| !value.eq_ignore_ascii_case("true")) {
@@ -275,5 +275,5 @@ async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
     };
     let command = create_command(vec![new], &context.node.config());
     let created = context.node.controller.submit(command).await;
-    created.map(|_| ()).map_err(|_| DlqError::Refused(ErrorCode::LeaderNotAvailable))
+    created.map(|_| ()).map_err(|_| DlqError::Rejected(ErrorCode::LeaderNotAvailable))
 }

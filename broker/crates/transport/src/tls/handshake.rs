@@ -47,7 +47,7 @@ pub enum HandshakeError {
     TooLong,
     /// Holds a description for the operator.
     #[error("SSL handshake failed: {0}")]
-    Refused(String),
+    Rejected(String),
     #[error(transparent)]
     Principal(#[from] PrincipalError),
     #[error(transparent)]
@@ -63,7 +63,7 @@ impl HandshakeError {
             | Self::Timeout
             | Self::TooLong
             | Self::Principal(_)
-            | Self::Refused(_) => true,
+            | Self::Rejected(_) => true,
         }
     }
 }
@@ -153,7 +153,7 @@ impl TlsStream {
             if let Err(error) = result {
                 self.send_close_notify();
                 self.linger().await;
-                return Err(refused(&error));
+                return Err(rejected(&error));
             }
             while !self.flush()? {
                 wait(auth_deadline, self.socket.writable()).await?;
@@ -216,7 +216,7 @@ async fn wait(
     Ok(auth_deadline.wait_for(peer).await.ok_or(HandshakeError::Timeout)??)
 }
 
-fn refused(error: &io::Error) -> HandshakeError {
+fn rejected(error: &io::Error) -> HandshakeError {
     let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref());
-    HandshakeError::Refused(tls_error.map_or_else(|| error.to_string(), explain))
+    HandshakeError::Rejected(tls_error.map_or_else(|| error.to_string(), explain))
 }

@@ -161,7 +161,7 @@ async fn detects_wrong_protocols() {
     browser.read_to_string(&mut response).await.unwrap();
     assert!(response.starts_with("HTTP/1.1 400"), "{response}");
     let (error, mut client) = handshake_error(&[0x16, 3, 1, 0, 4, 1, 0, 0, 0]).await;
-    assert!(matches!(error, HandshakeError::Refused(_)), "{error}");
+    assert!(matches!(error, HandshakeError::Rejected(_)), "{error}");
     assert_eq!(client.read_u8().await.unwrap(), 21, "expected an alert record");
 }
 
@@ -180,7 +180,7 @@ async fn rejected_client_gets_alert_despite_unread_data() {
     };
     let accepted = accept(server, server_config, &handshakes);
     let (accepted, error) = tokio::join!(accepted, client);
-    assert!(matches!(accepted, Err(HandshakeError::Refused(_))));
+    assert!(matches!(accepted, Err(HandshakeError::Rejected(_))));
     assert!(error.contains("CertificateRequired"), "{error}");
 }
 
@@ -194,7 +194,7 @@ async fn rejects_oversized_handshake() {
         endless.extend(&record);
     }
     let (error, _) = handshake_error(&endless).await;
-    assert!(matches!(error, HandshakeError::TooLong | HandshakeError::Refused(_)), "{error}");
+    assert!(matches!(error, HandshakeError::TooLong | HandshakeError::Rejected(_)), "{error}");
 }
 
 #[tokio::test]

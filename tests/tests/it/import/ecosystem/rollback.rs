@@ -84,9 +84,9 @@ fn kafka_keeps_records_but_loses_metadata_changes() {
     let snapshot = moving("tell", &started.bootstrap());
     // Barnabas refuses to start from its now stale metadata.
     let kafka = started.stop();
-    let mut refused = node.launch();
-    assert_eq!(refused.process().wait_for_end().code(), Some(1));
-    let output = refused.process().output();
+    let mut rejected = node.launch();
+    assert_eq!(rejected.process().wait_for_end().code(), Some(1));
+    let output = rejected.process().output();
     assert!(output.contains("Kafka has run on") && output.contains("import again"), "{output}");
     let mut repair = Command::new(barnabas_binary());
     let [metadata_dir, _] = log_dirs(kafka.directory());

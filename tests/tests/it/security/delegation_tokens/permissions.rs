@@ -75,8 +75,8 @@ fn wait_until_visible(client: &mut Client, count: usize) {
 fn run_scenario(bootstrap: &str, secured: &Secured) -> String {
     let client = |user: &str| Client::connect_as(&secured.access(user), bootstrap);
     let [mut admin, mut alice, mut bob, mut carol] = ["admin", "alice", "bob", "carol"].map(client);
-    let refused = [create(&mut bob, "User").error_code, create(&mut bob, "Group").error_code];
-    let mut transcript = vec![format!("{refused:?}")];
+    let rejected = [create(&mut bob, "User").error_code, create(&mut bob, "Group").error_code];
+    let mut transcript = vec![format!("{rejected:?}")];
     allow(&mut admin, "bob", CREATE_TOKENS, (USER, "User:alice"));
     let token = eventually(|| Some(create(&mut bob, "User")).filter(|token| token.error_code == 0));
     let token = token.expect("bob is authorized");

@@ -301,7 +301,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "storage/src/log/tests/basics.rs", "segments_roll_when_an_index_is_full"),
     ("max.compaction.lag.ms",
      "storage/src/log/tests/basics.rs", "compacted_log_rolls_by_max_compaction_lag"),
-    ("max.message.bytes", "storage/src/log/tests/basics.rs", "too_large_batches_are_refused"),
+    ("max.message.bytes", "storage/src/log/tests/basics.rs", "too_large_batches_are_rejected"),
     ("file.delete.delay.ms retention.bytes retention.ms",
      "storage/src/log/tests/basics.rs", "retention_by_time_size_and_start"),
     ("cleanup.policy",

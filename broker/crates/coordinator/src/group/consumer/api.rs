@@ -23,8 +23,8 @@ impl GroupCoordinator {
         let assignors: Vec<_> =
             self.config().consumer.assignors.iter().map(|item| item.name()).collect();
         let compiles = request.subscribed_topic_regex.as_ref().is_some_and(|item| !item.is_empty());
-        if let Err(refused) = blocking::allow_if(compiles, || check(&request, &assignors)) {
-            return error_response(&refused);
+        if let Err(rejected) = blocking::allow_if(compiles, || check(&request, &assignors)) {
+            return error_response(&rejected);
         }
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
         let beat = Box::new(ConsumerHeartbeat::new(request, client, viewer));

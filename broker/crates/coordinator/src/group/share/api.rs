@@ -18,8 +18,8 @@ use crate::runtime::owned::owned_str;
 impl GroupCoordinator {
     /// Handles ShareGroupHeartbeat.
     pub async fn share_group_heartbeat(&self, client: ClientInfo, request: Request) -> Response {
-        if let Err(refused) = check(&request) {
-            return error_response(&refused);
+        if let Err(rejected) = check(&request) {
+            return error_response(&rejected);
         }
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
         let beat = Box::new(ShareHeartbeat { request, client });

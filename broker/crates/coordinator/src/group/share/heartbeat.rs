@@ -45,7 +45,7 @@ impl ShareHeartbeat {
 /// Validates a request, with the same order of checks and the same messages as Kafka.
 pub(crate) fn check(request: &Request) -> Result<(), ApiError> {
     let topics = request.subscribed_topic_names.as_ref();
-    let refused = if request.member_id.trim().is_empty() {
+    let rejected = if request.member_id.trim().is_empty() {
         "MemberId can't be empty."
     } else if request.group_id.trim().is_empty() {
         "GroupId can't be empty."
@@ -58,7 +58,7 @@ pub(crate) fn check(request: &Request) -> Result<(), ApiError> {
     } else {
         return Ok(());
     };
-    Err(ApiError::invalid(refused))
+    Err(ApiError::invalid(rejected))
 }
 
 pub(crate) fn heartbeat(

@@ -18,8 +18,8 @@ impl GroupCoordinator {
         connection: u64,
         request: Request,
     ) -> StreamsResponse {
-        if let Err(refused) = check(&request) {
-            return error_response(&refused);
+        if let Err(rejected) = check(&request) {
+            return error_response(&rejected);
         }
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
         let beat = Box::new(StreamsHeartbeat::new(request, client, connection));

@@ -183,7 +183,7 @@ fn timeout_at_last_epoch_gives_new_producer_id() {
         assert_eq!((next_producer.epoch, next_producer.id != producer.id), (0, true));
         assert_eq!(recover(), next, "a retry gets the same response");
         assert_eq!(world.add(next_producer, 0), DONE);
-        assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
+        assert_eq!(world.add(producer, 0), rejected(ErrorCode::InvalidProducerIdMapping));
     }
 }
 
@@ -202,7 +202,7 @@ fn timed_out_wait_returns_next_producer() {
     let adding = world.add(next, 0).unwrap_err();
     let nothing = world.end_as(EPOCH_PER_TRANSACTION, next, Decision::Commit).unwrap_err();
     world.advance(MARKER_WAIT_MS);
-    assert_eq!(world.take_response(adding), refused(ErrorCode::ConcurrentTransactions).ok());
+    assert_eq!(world.take_response(adding), rejected(ErrorCode::ConcurrentTransactions).ok());
     assert_eq!(world.take_response(nothing), fenced(ErrorCode::ConcurrentTransactions).ok());
     world.finish();
     assert_eq!(world.add(next, 0), DONE);

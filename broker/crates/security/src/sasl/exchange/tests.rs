@@ -114,8 +114,8 @@ fn failed_exchange_rejects_all_frames() {
     let mut client = Client::new(None);
     assert!(client.handshake(SaslMechanism::Plain, Framing::Requests));
     client.step("k").unwrap();
-    let refusal = client.step("no").unwrap_err();
-    assert_eq!((&*refusal.user, refusal.client_message), ("k", None));
+    let rejection = client.step("no").unwrap_err();
+    assert_eq!((&*rejection.user, rejection.client_message), ("k", None));
     for api in [ApiKey::SaslAuthenticate, ApiKey::SaslHandshake, ApiKey::ApiVersions] {
         assert!(client.admit(api).is_err(), "{api}");
     }
@@ -160,9 +160,9 @@ fn reauthentication_keeps_principal_and_mechanism() {
     let mut client = Client::new(Some(ONE_MINUTE));
     client.authenticate("k").unwrap();
     client.wait(Duration::from_secs(2));
-    let refusal = client.authenticate("frieda").unwrap_err();
+    let rejection = client.authenticate("frieda").unwrap_err();
     let expected = "Cannot change principals during re-authentication from User.k: User.frieda";
-    assert_eq!(refusal.client_message.as_deref(), Some(expected));
+    assert_eq!(rejection.client_message.as_deref(), Some(expected));
     assert!(client.admit(ApiKey::Produce).is_err());
     assert!(!client.exchange.is_authenticated());
 

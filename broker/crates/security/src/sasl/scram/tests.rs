@@ -91,7 +91,7 @@ fn authenticates_with_special_characters() {
 
 #[test]
 fn unknown_user_fails_like_wrong_password() {
-    let refusal = |name: &str, password: &str| {
+    let rejection = |name: &str, password: &str| {
         let mut server = server(ScramMechanism::Sha512, "frieda", "secret");
         let client = ScramClient::new(ScramMechanism::Sha512, name, password, "abc");
         let challenge = challenge(&mut server, &client.first());
@@ -99,7 +99,7 @@ fn unknown_user_fails_like_wrong_password() {
         assert_eq!(server.claimed_user(), Some(name));
         (server.step(&last, 0).unwrap_err().client_message, challenge.len())
     };
-    let (wrong, unknown) = (refusal("frieda", "Secret"), refusal("sixteen-letters!", "secret"));
+    let (wrong, unknown) = (rejection("frieda", "Secret"), rejection("sixteen-letters!", "secret"));
     assert_eq!((wrong.clone(), wrong.0), (unknown, None));
 }
 

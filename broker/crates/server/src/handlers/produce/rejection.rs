@@ -5,7 +5,7 @@ use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::partition::PartitionError;
 use protocol_codec::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
-use protocol_codec::records::{RecordError, RefusedRecord};
+use protocol_codec::records::{RecordError, RejectedRecord};
 use protocol_codec::{ErrorCode, Offset, StrBytes};
 use storage::{AppendError, Log, TopicPartition};
 
@@ -24,11 +24,11 @@ impl BatchRejection {
         partition: &TopicPartition,
         errors_left: &mut usize,
     ) -> Self {
-        let to_error = |record: &RefusedRecord| BatchIndexAndErrorMessage {
+        let to_error = |record: &RejectedRecord| BatchIndexAndErrorMessage {
             batch_index: record.batch_index,
             batch_index_error_message: Some(StrBytes::from(record.message(partition))),
         };
-        let records = error.refused_records().iter().take(*errors_left);
+        let records = error.rejected_records().iter().take(*errors_left);
         let record_errors: Vec<_> = records.map(to_error).collect();
         *errors_left -= record_errors.len();
         Self { message: error.message(partition), record_errors, ..Self::from(error.code()) }

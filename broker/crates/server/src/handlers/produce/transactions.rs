@@ -58,7 +58,7 @@ impl ProduceContext<'_> {
                 verify(self.broker.transaction_context(), VERSIONS.mode(self.version), add).await;
             with_group_commit(|| {
                 for pending in waiting {
-                    let refusal = match &missing {
+                    let rejection = match &missing {
                         _ if pending.producer() != producer => {
                             Some(ErrorCode::InvalidProducerIdMapping.into())
                         }
@@ -67,14 +67,14 @@ impl ProduceContext<'_> {
                         Err(error) => Some(self.verification_failed(*error)),
                     };
                     let (number, bytes) = (pending.number, pending.batch.size() as u64);
-                    let appended = refusal.map_or_else(|| self.append_verified(pending), Err);
+                    let appended = rejection.map_or_else(|| self.append_verified(pending), Err);
                     self.set_result_at(response, number, appended, bytes);
                 }
             });
         }
         for pending in std::mem::take(&mut self.unverified) {
-            let refusal = Err(self.verification_failed(ErrorCode::ConcurrentTransactions));
-            self.set_result_at(response, pending.number, refusal, pending.batch.size() as u64);
+            let rejection = Err(self.verification_failed(ErrorCode::ConcurrentTransactions));
+            self.set_result_at(response, pending.number, rejection, pending.batch.size() as u64);
         }
     }
 

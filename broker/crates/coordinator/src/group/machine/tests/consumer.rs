@@ -57,7 +57,7 @@ pub(super) struct Consumer {
     pub(super) owned: TopicPartitions,
     waits_for: Option<Token>,
     committing: Option<Token>,
-    pub(super) refused_commit: Option<ErrorCode>,
+    pub(super) rejected_commit: Option<ErrorCode>,
 }
 
 impl Consumer {
@@ -74,7 +74,7 @@ impl Consumer {
             owned: TopicPartitions::new(),
             waits_for: None,
             committing: None,
-            refused_commit: None,
+            rejected_commit: None,
         }
     }
 
@@ -238,7 +238,7 @@ impl Consumer {
         producer_id: i64,
         image: &MetadataImage,
     ) -> Option<TxnCommit> {
-        (self.committing, self.refused_commit) = (Some(token), None);
+        (self.committing, self.rejected_commit) = (Some(token), None);
         if !self.runs() || self.owned.is_empty() {
             return None;
         }
@@ -271,7 +271,7 @@ impl Consumer {
         {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             let mut errors = partitions.map(|p| error(p.error_code));
-            self.refused_commit = errors.find(|error| *error != ErrorCode::None);
+            self.rejected_commit = errors.find(|error| *error != ErrorCode::None);
         }
         if self.waits_for != Some(token) {
             return;

@@ -183,8 +183,8 @@ impl World {
                 Ok(()) => {
                     for index in 0..self.consumers.len() {
                         self.commit(index);
-                        let refused = self.consumers[index].refused_commit.take();
-                        assert_eq!(refused, None, "{:?}", self.consumers[index]);
+                        let rejected = self.consumers[index].rejected_commit.take();
+                        assert_eq!(rejected, None, "{:?}", self.consumers[index]);
                     }
                     return;
                 }

@@ -70,11 +70,11 @@ fn consumer_groups_honor_configs() {
     // With migration disabled, a non-empty group rejects members of the other protocol.
     world.run("join group=h");
     world.run("join c-1 group=h");
-    let refused = world.run("beat a topics=t group=h");
-    assert!(refused.contains(ErrorCode::GroupIdNotFound.name()), "{refused}");
+    let rejected = world.run("beat a topics=t group=h");
+    assert!(rejected.contains(ErrorCode::GroupIdNotFound.name()), "{rejected}");
     world.run("beat a topics=t group=k");
-    let refused = world.run("join group=k");
-    assert!(refused.contains(ErrorCode::InconsistentGroupProtocol.name()), "{refused}");
+    let rejected = world.run("join group=k");
+    assert!(rejected.contains(ErrorCode::InconsistentGroupProtocol.name()), "{rejected}");
 }
 
 /// The interval logic is shared, so only consumer groups exercise it.
