@@ -43,11 +43,12 @@ pub(super) struct DeletedFiles {
 
 shared_default!(Vec<DeletedFiles>);
 
-/// The segments that retention has selected, and the log end offset at that time.
+/// The segments that retention has selected.
 #[derive(Debug)]
 pub(super) struct DeletableSegments {
     /// A prefix of the segment list.
     segments: Vec<Arc<Segment>>,
+    /// The offset at which the last of them ended when it was selected.
     end_offset: Offset,
 }
 
@@ -280,7 +281,8 @@ impl Log {
             (deletable.segments.len(), segments.iter().zip(&deletable.segments));
         let same = existing.filter(|(a, b)| Arc::ptr_eq(a, b)).count();
         let all = count == segments.len();
-        if count == 0 || same < count || all && writer.next_offset != deletable.end_offset {
+        let end = segments.get(count).map_or(writer.next_offset, |next| next.base_offset());
+        if count == 0 || same < count || end > deletable.end_offset {
             return Ok(false);
         }
         if all {
@@ -406,7 +408,7 @@ impl Log {
         let high_watermark = self.high_watermark();
         let limit = u64::try_from(limits.bytes).ok();
         let mut excess = limit.and_then(|limit| limits.size.checked_sub(limit));
-        let mut deletable = DeletableSegments { segments: Vec::new(), end_offset: end.offset };
+        let mut deletable = DeletableSegments { segments: Vec::new(), end_offset: Offset::ZERO };
         for (segment, next_base) in with_next_base(segments, 0) {
             let end_offset = next_base.unwrap_or(end.offset);
             let is_empty_active = next_base.is_none() && segment.size() == 0;
@@ -426,6 +428,7 @@ impl Log {
                 break;
             }
             excess = left;
+            deletable.end_offset = end_offset;
             deletable.segments.push(Arc::clone(segment));
         }
         Ok(deletable)

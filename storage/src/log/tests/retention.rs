@@ -38,6 +38,18 @@ fn append_after_selection_keeps_active_segment() {
 }
 
 #[test]
+fn append_and_roll_after_selection_keep_the_segment() {
+    let disk = disk(1_000, -1);
+    let log = disk.create();
+    append(&log, &batch(2, 0));
+    let selected = log.deletable(&log.config(), 10_000.into()).unwrap();
+    append(&log, &batch(1, 9_999));
+    log.roll().unwrap();
+    assert_eq!(log.delete(&selected, 10_000, 0).unwrap(), 0);
+    assert_eq!(batches(&log, 0), [0, 2]);
+}
+
+#[test]
 fn future_timestamp_retains_segment_and_later_ones() {
     let disk = disk(1_000, -1);
     let log = log_of(&disk, &[0, 1_000_000, 10]);
