@@ -114,6 +114,8 @@ pub(super) struct CompactionState {
     pub(super) config: Arc<LogConfig>,
     /// The segments to clean, followed by the next one.
     pub(super) segments: Vec<Arc<Segment>>,
+    /// [`Log::truncations`] at the start of the run.
+    pub(super) truncations: u64,
     pub(super) map: OffsetMap,
     pub(super) last_records: HashMap<ProducerId, LastRecord>,
     pub(super) transactions: CleanedTransactions,
@@ -150,6 +152,7 @@ impl CompactionRun<'_> {
     }
 
     fn clean(&self) -> Result<CleanedStats, CleanError> {
+        let truncations = self.log.truncations();
         let segments = self.log.segment_list();
         let dirty = self.range.first_dirty_offset..self.range.first_uncleanable_offset;
         let aborted = self.log.aborted_transactions(dirty.start, dirty.end)?;
@@ -157,6 +160,7 @@ impl CompactionRun<'_> {
         let mut work = CompactionState {
             config: Arc::clone(&self.log.config()),
             segments: Vec::new(),
+            truncations,
             map: OffsetMap::for_range(limits.map_bytes, limits.load_factor, &dirty),
             last_records: self.log.last_records(),
             transactions: CleanedTransactions::default(),

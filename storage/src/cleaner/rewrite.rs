@@ -56,7 +56,7 @@ impl CompactionRun<'_> {
             log = %self.log.topic_partition(), segments = group.len(), %first,
             bytes = cleaned.size(), "Swapping in a cleaned segment"
         );
-        match self.log.replace_segments(group, &cleaned, self.now.latest_ms)? {
+        match self.log.replace_segments(group, &cleaned, work.truncations, self.now.latest_ms)? {
             ReplaceOutcome::Done => Ok(()),
             ReplaceOutcome::SegmentsChanged => Err(CleanError::Aborted),
         }

@@ -57,6 +57,11 @@ impl Log {
         self.segments.load_full()
     }
 
+    /// Returns the number of truncations since the log was opened.
+    pub(crate) fn truncations(&self) -> u64 {
+        self.writer.lock().truncations
+    }
+
     pub(crate) fn fs(&self) -> &dyn Fs {
         &*self.context().fs
     }

@@ -31,7 +31,7 @@ use crate::segment::{Segment, SegmentError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplaceOutcome {
     Done,
-    /// Nothing was replaced, because retention or a truncation has removed one of the segments, tiering was enabled,
+    /// Nothing was replaced, because retention has removed one of the segments, the log was truncated, tiering was enabled,
     /// or a replica that needs the removed tombstones has left the ISR.
     SegmentsChanged,
 }
@@ -49,11 +49,12 @@ pub(crate) enum ReplaceError {
 
 impl Log {
     /// Replaces the adjacent, fsynced segments `old` with the finished segment `cleaned`. Deletes the files of
-    /// `cleaned` if the swap does not happen.
+    /// `cleaned` if the swap does not happen. `truncations` is [`Log::truncations`] from before the cleaner read the log.
     pub(crate) fn replace_segments(
         self: &Arc<Self>,
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
+        truncations: u64,
         now_ms: i64,
     ) -> Result<ReplaceOutcome, ReplaceError> {
         // Exclude other renames in the partition directory, and sealing.
@@ -66,7 +67,7 @@ impl Log {
             self.context().dir.sealed().invalidate(self.fs(), self.path(), is_old);
         let _checksums_guard = checksums_guard
             .map_err(|source| self.replace_error(source, "invalidate the checksums of"))?;
-        let ready = self.prepare_to_replace(old, cleaned);
+        let ready = self.prepare_to_replace(old, cleaned, truncations);
         if !matches!(ready, Ok(ReplaceOutcome::Done)) {
             let removed = cleaned.remove(self.fs(), &[CLEANED_SUFFIX, SWAP_SUFFIX]);
             if let Err(source) = removed {
@@ -92,11 +93,13 @@ impl Log {
         &self,
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
+        truncations: u64,
     ) -> Result<ReplaceOutcome, ReplaceError> {
         // A running fsync has taken its segments out of `rolled`.
         let no_sync = self.sync_lock.lock();
         let writer = self.lock_to_write()?;
-        if writer.rolled.has_any_of(old) || self.is_tiered() {
+        // A truncation may have removed the records that superseded the discarded ones.
+        if writer.truncations != truncations || writer.rolled.has_any_of(old) || self.is_tiered() {
             return Ok(ReplaceOutcome::SegmentsChanged);
         }
         drop((writer, no_sync));

@@ -377,6 +377,29 @@ fn truncation_and_retention_abort_cleaning_safely() {
 }
 
 #[test]
+fn a_record_stays_if_its_successor_is_truncated_during_cleaning() {
+    let disk = disk();
+    let log = disk.create();
+    // The segments are too large to be merged.
+    let value = "v".repeat(250);
+    for _ in 0..2 {
+        put(&log, BatchBuilder::new(), &[("key", Some(&value))]);
+        log.roll().unwrap();
+    }
+    log.flush().unwrap();
+    let cleaning = CompactionRun {
+        log: &log,
+        range: cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000),
+        limits: &limits(),
+        now: 10_000.into(),
+        throttle: &|_| true,
+        before_replacing: &|_| log.force_truncate_to(1).is_ok(),
+    };
+    assert!(matches!(cleaning.run(), Err(CleanError::Aborted)));
+    assert_eq!(batches(&log, 0), [0]);
+}
+
+#[test]
 fn corruption_aborts_cleaning() {
     let disk = disk();
     let log = disk.create();
