@@ -193,6 +193,9 @@ pub enum FollowerFetchError {
     NotAReplica,
     #[error("the broker epoch is stale")]
     StaleBrokerEpoch,
+    /// The log was truncated after the caller had compared the offsets.
+    #[error("the fetch offset is above the log end offset")]
+    AheadOfLeader,
 }
 
 impl FollowerState {
@@ -319,14 +322,16 @@ impl LeaderState {
     /// Records a fetch from a follower whose log matches the leader's.
     ///
     /// # Errors
-    /// The broker is not a replica, or its epoch is stale.
+    /// See [`FollowerFetchError`].
     pub(crate) fn fetched(
         &mut self,
         fetch: FollowerFetch,
         log_end: Offset,
         now_ms: i64,
     ) -> Result<(), FollowerFetchError> {
-        debug_assert!(fetch.offset <= log_end, "a follower cannot be ahead of its leader");
+        if fetch.offset > log_end {
+            return Err(FollowerFetchError::AheadOfLeader);
+        }
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.broker_id);
         let follower = follower.ok_or(FollowerFetchError::NotAReplica)?;
         if fetch.broker_epoch < follower.broker_epoch {

@@ -391,3 +391,11 @@ fn a_follower_discards_its_log_only_while_two_other_replicas_are_in_sync() {
         assert_eq!(scenario.proposed(3).is_none(), discards, "it must not rejoin with its old log");
     }
 }
+
+#[test]
+fn a_fetch_above_the_log_end_is_ignored() {
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    assert_eq!(scenario.fetch_as((1, 7), 11, 0), Err(FollowerFetchError::AheadOfLeader));
+    scenario.log.end = Offset(11);
+    assert_eq!(scenario.committed(0), CommitLimit::UpTo(Offset(10)));
+}

@@ -76,7 +76,7 @@ impl Partition {
     /// and has all records, returns an [`IdleFetch`] that counts later requests of its `session` as the same fetch.
     ///
     /// # Errors
-    /// The broker is not a replica, or its epoch is stale.
+    /// See [`FollowerFetchError`].
     pub fn follower_fetched(
         self: &Arc<Self>,
         log: &Log,
