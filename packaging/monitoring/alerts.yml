@@ -148,6 +148,13 @@ groups:
           summary: A replica has truncated committed records and kept a copy.
           runbook: docs/operate/recovery.md#a-replica-truncated-committed-records
 
+      - alert: BarnabasInvariantViolated
+        expr: barnabas_invariant_violations_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: An internal consistency check has failed and stopped work on a partition.
+          runbook: docs/operate/recovery.md#an-invariant-is-violated
+
       - alert: BarnabasDiskSpaceLow
         expr: barnabas_log_directory_free_bytes / barnabas_log_directory_total_bytes < 0.15
         for: 5m

@@ -76,6 +76,8 @@ pub use log_manager::{
 };
 pub use protocol_codec::TopicPartition;
 pub use segment::SegmentError;
+pub use storage_fs::ensure_invariant;
+pub use storage_fs::invariant::Violation;
 use storage_fs::{clock_reading, isolate};
 pub use storage_fs::{fs, platform};
 pub use storage_types::{

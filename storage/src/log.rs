@@ -45,6 +45,7 @@
 //! | `checkpoint.rs` | advancing the recovery point of a running log |
 //! | `close.rs` | clean shutdown and deletion |
 //! | `copy.rs`, `location.rs` | moving to another log directory |
+//! | `invariants.rs` | the checks of the offsets in release builds |
 //! | `writer.rs` | the state under the writer lock |
 //! | `producer_state.rs` | idempotent and transactional producer state |
 //! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
@@ -66,6 +67,7 @@ pub mod flush_timer;
 pub mod follow;
 pub mod group_commit;
 pub mod high_watermark;
+mod invariants;
 mod lag;
 pub mod leader_epoch_cache;
 mod leftovers;

@@ -153,6 +153,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_invariant_violations_total{job="good"}', values: 1x9 0x50}
+      - {series: 'barnabas_invariant_violations_total{job="bad"}', values: 0x9 1x50}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasInvariantViolated
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: An internal consistency check has failed and stopped work on a partition.
+              runbook: docs/operate/recovery.md#an-invariant-is-violated
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_log_directory_free_bytes{job="good"}', values: 16x60}
       - {series: 'barnabas_log_directory_total_bytes{job="good"}', values: 100x60}
       - {series: 'barnabas_log_directory_free_bytes{job="bad"}', values: 14x60}

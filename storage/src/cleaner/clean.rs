@@ -20,6 +20,7 @@ use super::group::{GroupLimits, SegmentSizes, group};
 use super::mapping::PlainSegment;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
+use crate::Violation;
 use crate::clock_reading::ClockReading;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
@@ -52,6 +53,8 @@ pub(crate) enum CleanError {
     Offline,
     #[error(transparent)]
     Segment(#[from] SegmentError),
+    #[error(transparent)]
+    Invariant(Violation),
     #[error("cannot write a cleaned segment: {0}")]
     Io(#[from] io::Error),
 }
@@ -62,6 +65,7 @@ impl From<ReplaceError> for CleanError {
             ReplaceError::Unwritable(_) => Self::Offline,
             ReplaceError::Io { source, .. } => Self::Io(source),
             ReplaceError::Segment(error) => error.into(),
+            ReplaceError::Invariant(violation) => Self::Invariant(violation),
         }
     }
 }

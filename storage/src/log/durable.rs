@@ -69,7 +69,7 @@ impl Log {
             let published = self.publish_durable(plan);
             if let Some((journal, key)) = self.journal() {
                 journal.mark_flushed(key, sequence);
-                journal.note_durable_end(key, &self.topic_partition.topic, end);
+                journal.note_durable_end(key, &self.topic_partition.topic, self.durable_end());
             }
             (published, end, truncations)
         };
@@ -153,8 +153,10 @@ impl Log {
         active: &Arc<Segment>,
         active_bytes: u64,
     ) -> Notifications {
-        assert!(end <= writer.next_offset, "a log must not be truncated during an fsync");
-        assert!(end >= self.durable_end(), "the durable end offset must not decrease");
+        if let Err(violation) = self.check_durable_end(&writer, end) {
+            let error = self.reject_writes(&violation).into();
+            return self.waiters.lock().reject(|_| true, &error);
+        }
         if Arc::ptr_eq(&writer.active, active) {
             writer.durable_bytes = active_bytes;
         }

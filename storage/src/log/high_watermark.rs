@@ -316,16 +316,13 @@ impl Log {
     /// transaction as decided.
     pub(super) fn publish_high_watermark(&self, writer: &mut Writer) {
         writer.advance_high_watermark();
+        if let Err(violation) = self.check_high_watermark(writer) {
+            // The checkpoint must not store the wrong value.
+            writer.high_watermark = self.high_watermark();
+            self.reject_writes(&violation);
+            return;
+        }
         let high_watermark = writer.high_watermark;
-        assert!(
-            high_watermark <= writer.next_offset,
-            "the high watermark exceeds the log end offset"
-        );
-        debug_assert!(
-            high_watermark >= self.high_watermark()
-                || matches!(writer.role, ReplicaRole::Follower { .. }),
-            "a leader's high watermark must not decrease"
-        );
         if let Some(producers) = writer.producers.allocated_mut() {
             producers.on_high_watermark(high_watermark);
         }

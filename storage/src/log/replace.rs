@@ -11,6 +11,7 @@
 //! they are renamed, so readers of the old list can still use them.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use crate::files::names::{
 };
 use crate::segment::cleaned::{CleanedSegment, suffixed};
 use crate::segment::{Segment, SegmentError};
+use crate::{Violation, ensure_invariant};
 
 /// The outcome of replacing segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub(crate) enum ReplaceError {
     Unwritable(#[from] Unwritable),
     #[error(transparent)]
     Segment(#[from] SegmentError),
+    #[error(transparent)]
+    Invariant(#[from] Violation),
     #[error("cannot replace segments of {log}: {source}")]
     Io { log: String, source: io::Error },
 }
@@ -107,6 +111,9 @@ impl Log {
             return Ok(ReplaceOutcome::SegmentsChanged);
         };
         let segments = self.segments.load_full();
+        if let (Some(first), Some(next)) = (old.first(), segments.get(index + old.len())) {
+            self.check_replacement(first.base_offset()..next.base_offset(), cleaned)?;
+        }
         for (number, segment) in old.iter().enumerate() {
             // Keep the file open for readers of the old segment list.
             segment.pin(self.fs())?;
@@ -134,6 +141,23 @@ impl Log {
         }
         self.fs().sync_dir(self.path()).map_err(failed)?;
         Ok(ReplaceOutcome::Done)
+    }
+
+    /// After a crash, startup deletes every segment that the swap file overlaps.
+    fn check_replacement(
+        &self,
+        old: Range<Offset>,
+        cleaned: &CleanedSegment,
+    ) -> Result<(), Violation> {
+        let (base, end) = (cleaned.base_offset(), cleaned.next_offset());
+        ensure_invariant!(
+            base == old.start && end <= old.end,
+            self.topic_partition,
+            "expected a compacted segment from offset {} to at most {}, but it is from {base} to {end}",
+            old.start,
+            old.end
+        );
+        Ok(())
     }
 
     /// Steps 3 and 4.

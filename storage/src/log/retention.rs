@@ -22,6 +22,7 @@ use super::read::with_next_base;
 use super::tiering::RemoteAgreement;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, producers};
+use crate::Violation;
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
@@ -50,6 +51,8 @@ pub(super) struct DeletableSegments {
     segments: Vec<Arc<Segment>>,
     /// The offset at which the last of them ended when it was selected.
     end_offset: Offset,
+    /// See [`RetentionLimits::remote_end`].
+    pub(super) remote_end: Option<Offset>,
 }
 
 /// The rules that select the segments to delete.
@@ -66,6 +69,8 @@ struct RetentionLimits {
     /// The maximum age of a segment, or -1.
     ms: i64,
     is_tiered: bool,
+    /// In a tiered log, the offset below which all records are uploaded or deleted.
+    remote_end: Option<Offset>,
 }
 
 /// An error deleting segments.
@@ -75,6 +80,8 @@ pub enum RetentionError {
     Unwritable(#[from] Unwritable),
     #[error(transparent)]
     Segment(#[from] SegmentError),
+    #[error(transparent)]
+    Invariant(#[from] Violation),
     #[error("cannot delete segments of {log}: {source}")]
     Io { log: String, source: io::Error },
 }
@@ -285,6 +292,7 @@ impl Log {
         if count == 0 || same < count || end > deletable.end_offset {
             return Ok(false);
         }
+        self.check_deletion(end, deletable.remote_end)?;
         if all {
             self.roll_locked(&mut writer);
         }
@@ -364,18 +372,21 @@ impl Log {
                 bytes: limit(config.retention_bytes),
                 ms: limit(config.retention_ms),
                 is_tiered: false,
+                remote_end: None,
             });
         }
         // With outdated metadata, the log starts after its released records, but their copies must stay.
         let expired_end =
             remote.map_or(Offset::MAX, |range| range.start_offset.max(self.stored_start_offset()));
+        let log_start = self.log_start_offset();
         let mut limits = RetentionLimits {
             size: self.size(),
-            start_offset: self.log_start_offset().min(expired_end),
+            start_offset: log_start.min(expired_end),
             end_offset: Offset::ZERO,
             bytes: config.effective_local_retention_bytes(),
             ms: config.effective_local_retention_ms(),
             is_tiered: true,
+            remote_end: Some(remote.map_or(log_start, |range| range.end_offset)),
         };
         if let Some(range) = remote
             && self.context().is_bucket_verified.load(Ordering::Relaxed)
@@ -408,7 +419,11 @@ impl Log {
         let high_watermark = self.high_watermark();
         let limit = u64::try_from(limits.bytes).ok();
         let mut excess = limit.and_then(|limit| limits.size.checked_sub(limit));
-        let mut deletable = DeletableSegments { segments: Vec::new(), end_offset: Offset::ZERO };
+        let mut deletable = DeletableSegments {
+            segments: Vec::new(),
+            end_offset: Offset::ZERO,
+            remote_end: limits.remote_end,
+        };
         for (segment, next_base) in with_next_base(segments, 0) {
             let end_offset = next_base.unwrap_or(end.offset);
             let is_empty_active = next_base.is_none() && segment.size() == 0;

@@ -7,6 +7,7 @@ mod compaction;
 mod durability;
 mod faults;
 mod following;
+mod invariants;
 mod open_files;
 mod recovery;
 mod replicas;

@@ -94,8 +94,8 @@ impl Log {
         let position = self.position_of(last, offset)?;
         self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
         let end = last.activate_up_to(self.fs(), offset, position)?;
+        self.check_truncation(offset, end).map_err(|violation| self.reject_writes(&violation))?;
         last.truncate_aborted(end).map_err(|error| last.io_error(error))?;
-        assert!(end <= offset, "nothing at or after the offset is kept");
         last.set_size(position);
         self.local_start.fetch_min(end, Ordering::AcqRel);
         writer.rolled.remove(removed);

@@ -293,7 +293,9 @@ impl LogManager {
                 log.dir().handle_write_error(source, &format!("cleaning of {partition}"));
                 self.postpone(log, error, now_ms);
             }
-            CleanError::Segment(error) => self.mark_uncleanable(log, &error.to_string()),
+            CleanError::Segment(_) | CleanError::Invariant(_) => {
+                self.mark_uncleanable(log, &error.to_string())
+            }
         }
     }
 

@@ -1,8 +1,8 @@
-//! The standard Prometheus process metrics.
+//! The metrics of the whole process, including Prometheus's standard ones.
 
 use broker_common::prometheus::exposition::Exposition;
 use rustix::time::{ClockId, clock_gettime};
-use storage::platform;
+use storage::{Violation, platform};
 
 pub(crate) fn collect(out: &mut Exposition) {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
@@ -33,6 +33,12 @@ pub(crate) fn collect(out: &mut Exposition) {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     let limit = limit.map_or(f64::INFINITY, |limit| limit as f64);
     out.gauge("process_max_fds", "Maximum number of open file descriptors.", &[], limit);
+    out.counter(
+        "barnabas_invariant_violations_total",
+        "Operations that were stopped because an internal consistency check failed.",
+        &[],
+        Violation::count(),
+    );
     out.gauge(
         "barnabas_build_info",
         "1, with the version as a label.",

@@ -1,0 +1,87 @@
+//! Violates each invariant that a log checks in release builds.
+
+use std::sync::atomic::Ordering;
+
+use super::*;
+use crate::log::replace::ReplaceError;
+use crate::log::retention::RetentionError;
+use crate::segment::cleaned::CleanedSegment;
+
+/// Returns a log with two expired, sealed segments of one record each.
+fn expired_log() -> (TestDisk, Arc<Log>) {
+    let disk = TestDisk::with(|config| config.retention_ms = 1);
+    let log = disk.create();
+    for _ in 0..2 {
+        append(&log, &batch(1, 0));
+        log.roll().unwrap();
+    }
+    log.flush().unwrap();
+    (disk, log)
+}
+
+fn assert_stopped(log: &Arc<Log>, expected: &str) {
+    let failure = log.failure().unwrap().to_string();
+    assert!(failure.contains("Invariant violated") && failure.contains(expected), "{failure}");
+    assert!(log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::Leader, 0).is_err());
+    assert!(log.delete_old_segments(1_000).is_err());
+    assert_eq!((log.high_watermark(), log.durable_end()), (Offset(2), Offset(2)));
+    assert_eq!(batches(log, 0), [0, 1]);
+    assert!(!log.dir().is_offline());
+}
+
+#[test]
+fn a_wrong_high_watermark_is_not_published() {
+    for wrong in [1, 3] {
+        let (_disk, log) = expired_log();
+        log.lock_writer().high_watermark = Offset(wrong);
+        log.set_committed(crate::CommitLimit::UpTo(Offset::ZERO));
+        assert_stopped(&log, "high watermark");
+    }
+}
+
+#[test]
+fn a_wrong_durable_end_is_not_published() {
+    for wrong in [1, 3] {
+        let (_disk, log) = expired_log();
+        let active = Arc::clone(&log.lock_writer().active);
+        log.publish_durable_end(log.lock_writer(), Offset(wrong), &active, 0).call(&log);
+        assert_stopped(&log, "durable end offset");
+    }
+}
+
+#[test]
+fn a_truncation_must_reach_its_offset() {
+    let (_disk, log) = expired_log();
+    log.check_truncation(Offset(1), Offset(1)).unwrap();
+    log.stop(&log.check_truncation(Offset(1), Offset(2)).unwrap_err());
+    assert_stopped(&log, "truncated log");
+}
+
+#[test]
+fn retention_deletes_no_record_that_is_uncommitted_or_not_uploaded() {
+    for (high_watermark, remote_end) in [(Offset(1), None), (Offset(2), Some(Offset(1)))] {
+        let (disk, log) = expired_log();
+        let files = disk.names();
+        let mut selected = log.deletable(&log.config(), 1_000.into()).unwrap();
+        log.high_watermark.store(high_watermark, Ordering::Release);
+        selected.remote_end = remote_end;
+        assert!(matches!(log.delete(&selected, 1_000, 0), Err(RetentionError::Invariant(_))));
+        assert_eq!(
+            (disk.names(), log.log_start_offset(), log.failure()),
+            (files, Offset::ZERO, None)
+        );
+    }
+}
+
+#[test]
+fn a_compacted_segment_with_other_offsets_replaces_nothing() {
+    let (_disk, log) = expired_log();
+    let moved = CleanedSegment::new(log.path_arc(), Offset(1), 0, None);
+    let mut longer = CleanedSegment::new(log.path_arc(), Offset::ZERO, 0, None);
+    assert!(longer.index_batch(batch(2, 0).header()));
+    for cleaned in [moved, longer] {
+        let replaced = log.replace_segments(&log.segment_list()[..1], &cleaned, 0, 0);
+        assert!(matches!(replaced, Err(ReplaceError::Invariant(_))), "{replaced:?}");
+        assert_eq!((batches(&log, 0), log.failure()), (vec![0, 1], None));
+    }
+}
