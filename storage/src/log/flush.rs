@@ -22,6 +22,9 @@ impl Log {
         if !journal.is_dirty(key) {
             return Ok(());
         }
+        if self.failed.get().is_some() {
+            self.release_journal_space(journal, key);
+        }
         match self.sync_dirty_segment(journal, key)? {
             // The file may contain more, but that has not been published as durable.
             Some((end, truncations)) => self.finish_flush(end.min(self.durable_end()), truncations),
@@ -31,6 +34,20 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    /// Fsyncs the segments of a failed log, and publishes nothing. Its entries would otherwise fill the journal, which
+    /// the other logs of the directory need for commits and truncations.
+    fn release_journal_space(&self, journal: &Journal, key: PartitionKey) {
+        let _file_guard = self.file_lock.lock();
+        if self.dir().is_offline() {
+            return;
+        }
+        let sequence = journal.last_sequence();
+        match self.segment_list().iter().try_for_each(|segment| self.sync_segment(segment)) {
+            Ok(()) => journal.mark_flushed(key, sequence),
+            Err((error, operation)) => self.handle_sync_error(&error, &operation),
+        }
     }
 
     /// Fsyncs the active segment and returns the end offset covered and the truncation count. Returns `None` if rolled

@@ -111,3 +111,20 @@ fn a_journal_beyond_a_reduced_capacity_is_replayed_and_reused() {
         machine.crash(manager);
     }
 }
+
+#[test]
+fn a_failed_log_releases_its_journal_space_and_keeps_its_records() {
+    let machine = machine();
+    let (manager, _) = machine.start();
+    let log = journaled_logs(&manager, 1).remove(0);
+    drop(append_acks_all(&log, 1));
+    run(&log);
+    let is_dirty = || log.sync_queue().journal().unwrap().is_dirty(log.journal_key().unwrap().0);
+    assert!(is_dirty());
+    log.stop(&crate::Violation::report(&"t-0", format_args!("on purpose")));
+    log.sync_queue().flush_all_dirty();
+    assert!(!is_dirty());
+    machine.crash(manager);
+    let (manager, _) = machine.start();
+    assert_eq!(manager.get(log.topic_partition()).unwrap().log_end_offset(), log.log_end_offset());
+}
