@@ -31,6 +31,7 @@ use crate::isr_reason::IsrReason;
 
 mod full_disks;
 mod idle_fetch;
+mod invariants;
 mod recopy;
 mod view;
 

@@ -7,6 +7,7 @@ mod access;
 mod completeness;
 mod followers;
 mod initial_copy;
+mod invariants;
 mod remote;
 mod replica_summary;
 mod suspension;
@@ -285,10 +286,6 @@ impl Partition {
     /// Applies new metadata. Returns the ISR change if this broker remains the leader.
     pub fn update(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<IsrChanged> {
         let (before, leadership) = (self.leadership(), Leadership::from_registration(registration));
-        debug_assert!(
-            leadership.epoch > before.epoch || leadership == before,
-            "leader epochs must increase and have one leader each: {before:?}, then {leadership:?}"
-        );
         let replication = ReplicaSummary::new(registration, self.shared.node_id);
         self.replication.store(replication.pack(), Ordering::SeqCst);
         self.note_replicas(registration);

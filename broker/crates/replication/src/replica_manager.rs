@@ -318,6 +318,9 @@ impl ReplicaManager {
         else {
             return;
         };
+        if replicas.partition(partition_id).is_some_and(|it| !it.verify_update(registration)) {
+            return;
+        }
         if !registration.has_replica(self.shared.node_id) {
             changes.removed.extend(replicas.remove_replica(index, registration));
             return;

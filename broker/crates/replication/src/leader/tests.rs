@@ -399,3 +399,38 @@ fn a_fetch_above_the_log_end_is_ignored() {
     scenario.log.end = Offset(11);
     assert_eq!(scenario.committed(0), CommitLimit::UpTo(Offset(10)));
 }
+
+#[test]
+fn a_commit_that_an_electable_replica_lacks_is_a_violation() {
+    let name = storage::TopicPartition::new("t", 0);
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    scenario.log.end = Offset(20);
+    for (fetched, has_elr, limit, is_valid) in [
+        (15, false, CommitLimit::UpTo(Offset(15)), true),
+        (15, false, CommitLimit::UpTo(Offset(16)), false),
+        (20, false, CommitLimit::Alone { limit: Offset::MAX }, false),
+        (20, true, CommitLimit::UpTo(Offset(11)), false),
+        (0, true, CommitLimit::UpTo(Offset(10)), true),
+    ] {
+        scenario.fetch(1, fetched, 0);
+        scenario.leader.has_elr = has_elr;
+        let check = |limit| scenario.leader.check_commit(&name, limit, scenario.log);
+        assert_eq!(check(limit).is_ok(), is_valid, "{limit:?}");
+        check(scenario.committed(0)).unwrap();
+    }
+}
+
+#[test]
+fn only_a_new_proposal_of_a_lagging_follower_is_a_violation() {
+    let name = storage::TopicPartition::new("t", 0);
+    let mut scenario = Scenario::with_isr(&[0]);
+    scenario.fetch(1, 10, 0);
+    assert!(scenario.leader.propose_checked(&name, scenario.log, 0).unwrap().is_some());
+    scenario.leader.on_proposal_result(1, ProposalResult::Lost, 0);
+    scenario.fetch(1, 5, 0);
+    assert!(scenario.leader.propose_checked(&name, scenario.log, 1_000).unwrap().is_some());
+    scenario.leader.on_proposal_result(1, ProposalResult::Rejected, 1_000);
+    // This state is impossible outside the ISR, and makes the leader propose the follower.
+    scenario.leader.followers[0].recopy = Recopy::LeavingIsr;
+    assert!(scenario.leader.propose_checked(&name, scenario.log, 2_000).is_err());
+}

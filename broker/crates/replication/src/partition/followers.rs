@@ -190,7 +190,13 @@ impl Partition {
         state.limit_epoch_start(log.log_end_offset());
         let min_isr = self.min_isr(log);
         self.depends_on_full_disks.store(state.depends_on_full_disks(min_isr), Ordering::Relaxed);
-        log.set_committed(match state.committed(offsets(log), min_isr, now_ms) {
+        let before = offsets(log);
+        let limit = state.committed(before, min_isr, now_ms);
+        if let Err(violation) = state.check_commit(&self.topic_partition, limit, before) {
+            log.stop(&violation);
+            return true;
+        }
+        log.set_committed(match limit {
             leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
             leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
             leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
@@ -215,8 +221,13 @@ impl Partition {
             return false;
         }
         // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
-        let Some(proposal) = state.propose(offsets(log), now_ms) else {
-            return state.is_stable(offsets(log), now_ms);
+        let proposal = match state.propose_checked(&self.topic_partition, offsets(log), now_ms) {
+            Ok(Some(proposal)) => proposal,
+            Ok(None) => return state.is_stable(offsets(log), now_ms),
+            Err(violation) => {
+                log.stop(&violation);
+                return true;
+            }
         };
         drop(followers);
         self.shared.isr_changes.push(self.clone(), proposal);

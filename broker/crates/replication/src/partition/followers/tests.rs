@@ -260,3 +260,27 @@ async fn records_that_an_in_sync_follower_lacks_do_not_count_against_retention_b
         assert_eq!(log.log_start_offset(), Offset(start), "high watermark {committed}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn metadata_that_violates_an_invariant_fails_the_log() {
+    for (leader, epoch, isr, is_valid) in [
+        (1, 1, [0, 1], true),
+        (0, 0, [0, 2], true),
+        (0, -1, [0, 1], false),
+        (1, 0, [0, 1], false),
+        (2, 1, [0, 1], false),
+        (0, 0, [0, 3], false),
+    ] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        let registration = PartitionRegistration {
+            replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+            isr: BrokerId::list_from_wire(&isr),
+            leader: Some(BrokerId(leader)),
+            leader_epoch: LeaderEpoch(epoch),
+            ..PartitionRegistration::default()
+        };
+        assert_eq!(partition.verify_update(&registration), is_valid, "{registration:?}");
+        assert_eq!(partition.log().unwrap().failure().is_none(), is_valid);
+    }
+}
