@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
+use storage_fs::invariant::Violation;
 
 /// A Kafka error code with Kafka's message. The message is `None` if Kafka sends none.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -33,6 +34,12 @@ impl ApiError {
 impl From<ErrorCode> for ApiError {
     fn from(code: ErrorCode) -> Self {
         Self::bare(code)
+    }
+}
+
+impl From<Violation> for ApiError {
+    fn from(violation: Violation) -> Self {
+        Self::new(ErrorCode::UnknownServerError, violation.to_string())
     }
 }
 

@@ -61,7 +61,7 @@ fn alter(
     if change.take_over {
         let is_sender = |id| id == broker_id && leadership::may_lead(image, partition, id, None);
         let update =
-            PartitionUpdate::new(partition, config, &is_sender).build(topic_id, partition_id);
+            PartitionUpdate::new(partition, config, &is_sender).build(topic_id, partition_id)?;
         let update = update.filter(|update| update.leader == Some(Some(broker_id)));
         out.push(MetadataRecord::PartitionChange(
             update.ok_or(ApiError::bare(ErrorCode::IneligibleReplica))?,
@@ -75,7 +75,7 @@ fn alter(
     update.isr = change.isr.iter().map(|replica| replica.broker_id).collect();
     update.leader_recovery_state = LEADER_RECOVERED;
     update.flushed = change.flushed;
-    let Some(update) = update.build(topic_id, partition_id) else {
+    let Some(update) = update.build(topic_id, partition_id)? else {
         // The controller's min.insync.replicas is higher than the leader's. After a successful response the leader
         // would wait for a metadata change that never comes.
         return if change.flushed {

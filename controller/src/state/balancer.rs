@@ -88,7 +88,7 @@ fn change_move(
                 partition,
                 replicas,
                 context,
-            ));
+            )?);
             Ok(None)
         }
         MoveChange::Revert | MoveChange::Remove | MoveChange::Cancel => {

@@ -238,7 +238,8 @@ pub(super) fn assign_replicas_to_dirs(
             let config = context.rules.election(&image.configs, &topic.name);
             let mut update = PartitionUpdate::new(&moved, config, &may_lead);
             update.isr.retain(|id| is_online(*id));
-            update.build(*topic_id, *partition_id).unwrap_or_default()
+            let Ok(change) = update.build(*topic_id, *partition_id) else { continue };
+            change.unwrap_or_default()
         };
         let left_elr = moved.eligible_leader_replicas != partition.eligible_leader_replicas;
         let eligible = left_elr.then_some(moved.eligible_leader_replicas);

@@ -38,7 +38,8 @@ pub(super) fn decide(
         let config = context.rules.election(&image.configs, &topic.name);
         let mut update = PartitionUpdate::new(partition, config, &may_lead);
         update.isr.retain(|id| !leaves(*id));
-        out.extend(update.build(topic.id, partition_id).map(MetadataRecord::PartitionChange));
+        let Ok(change) = update.build(topic.id, partition_id) else { continue };
+        out.extend(change.map(MetadataRecord::PartitionChange));
     }
     out.len() - before
 }

@@ -192,5 +192,5 @@ fn election_change(
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     update.election = election;
     update.recovery = recovery;
-    update.build(topic.id, partition_id)
+    update.build(topic.id, partition_id).ok()?
 }

@@ -44,7 +44,7 @@ pub(super) fn add_missing_replicas(
                     &target,
                     context,
                 );
-                out.extend(change);
+                out.extend(change.unwrap_or_default());
             }
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, Uuid};
 
 use super::DecisionContext;
-use super::partition_update::PartitionUpdate;
+use super::partition_update::{PartitionUpdate, await_recovery};
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{
@@ -88,7 +88,11 @@ pub(super) fn apply_event(
         if let BrokerEvent::UncleanRestart(broker_id) = event {
             update.lost = Some(broker_id);
         }
-        let change = update.build(topic.id, partition_id);
+        let change = update.build(topic.id, partition_id).unwrap_or_else(|_| {
+            // A restarted broker must not continue in its old role, because it may have lost records.
+            matches!(event, BrokerEvent::CleanRestart(_) | BrokerEvent::UncleanRestart(_))
+                .then(|| await_recovery(partition, topic.id, partition_id))
+        });
         out.extend(change.map(MetadataRecord::PartitionChange));
     }
 }

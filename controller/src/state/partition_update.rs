@@ -10,6 +10,8 @@
 //! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
 
 use protocol_codec::{BrokerId, Uuid};
+use storage_fs::ensure_invariant;
+use storage_fs::invariant::Violation;
 
 use crate::config_rules::ElectionConfig;
 use crate::image::record::PartitionChange;
@@ -92,11 +94,18 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Returns the resulting change, or `None` if nothing changes.
-    pub(super) fn build(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChange> {
+    ///
+    /// # Errors
+    /// The new state violates an invariant. The caller continues with the other partitions of its command.
+    pub(super) fn build(
+        mut self,
+        topic_id: Uuid,
+        partition_id: i32,
+    ) -> Result<Option<PartitionChange>, Violation> {
         self.complete_reassignment();
         self.compute_elr();
         self.elect();
-        debug_assert_eq!(self.broken_invariant(), None, "after a change of {:?}", self.current);
+        self.check(topic_id, partition_id)?;
         let current = self.current;
         // As in Kafka, removing replicas increments the leader epoch, so that the removed replicas stop fetching.
         let lost_replicas = current.replicas.iter().any(|id| !self.replicas.contains(id));
@@ -117,7 +126,20 @@ impl<'a> PartitionUpdate<'a> {
                 .then_some(self.leader_recovery_state),
         };
         let nothing = PartitionChange { topic_id, partition_id, ..PartitionChange::default() };
-        (change != nothing).then_some(change)
+        Ok((change != nothing).then_some(change))
+    }
+
+    fn check(&self, topic_id: Uuid, partition_id: i32) -> Result<(), Violation> {
+        let Self { current, leader, replicas, isr, elr, last_known_elr, .. } = self;
+        let broken = self.broken_invariant();
+        ensure_invariant!(
+            broken.is_none(),
+            format_args!("{partition_id} of topic {topic_id}"),
+            "{}, but {current:?} would get leader {leader:?}, replicas {replicas:?}, ISR {isr:?}, ELR {elr:?} and \
+             last known ELR {last_known_elr:?}",
+            broken.unwrap_or_default()
+        );
+        Ok(())
     }
 
     /// Returns the invariant of this module that the new state violates, if any.
@@ -128,6 +150,11 @@ impl<'a> PartitionUpdate<'a> {
         // The ISR change that completes a reassignment may elect the replica that it adds.
         let was_eligible = self.leader.is_some_and(|id| self.current.is_in_isr_or_elr(id))
             || self.current.leader.is_some();
+        let removes_holder = self
+            .current
+            .replicas
+            .iter()
+            .any(|id| !self.replicas.contains(id) && self.current.is_holder(*id));
         if !members.is_sorted_by(|a, b| a < b) {
             Some("the ISR, the ELR and the last known ELR must be disjoint")
         } else if !members.iter().all(|id| self.replicas.contains(id)) {
@@ -136,6 +163,10 @@ impl<'a> PartitionUpdate<'a> {
             Some("the leader must be in the ISR")
         } else if is_new_leader && !was_eligible && self.recovery.is_none() {
             Some("only unclean recovery may elect a replica outside the ISR and the ELR")
+        } else if removes_holder && self.isr.is_empty() && !self.config.unclean {
+            Some(
+                "a replica with committed records may be removed only while another one is in sync",
+            )
         } else {
             None
         }
@@ -245,6 +276,52 @@ impl<'a> PartitionUpdate<'a> {
     }
 }
 
+/// Returns a change that is safe in any state: the partition has no leader until unclean recovery has compared the logs.
+pub(super) fn await_recovery(
+    current: &PartitionRegistration,
+    topic_id: Uuid,
+    partition_id: i32,
+) -> PartitionChange {
+    let holders = current.replicas.iter().copied().filter(|id| current.is_holder(*id));
+    PartitionChange {
+        topic_id,
+        partition_id,
+        leader: Some(None),
+        isr: Some(Vec::new()),
+        eligible_leader_replicas: Some(Vec::new()),
+        last_known_elr: Some(holders.collect()),
+        ..PartitionChange::default()
+    }
+}
+
 fn changed<T: PartialEq>(new: Vec<T>, current: &[T]) -> Option<Vec<T>> {
     (new != current).then_some(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_invariant_is_checked() {
+        let ids = |ids: &[i32]| BrokerId::list_from_wire(ids);
+        let current = PartitionRegistration {
+            replicas: ids(&[1, 2]),
+            eligible_leader_replicas: ids(&[1]),
+            ..PartitionRegistration::default()
+        };
+        let config = ElectionConfig { min_insync_replicas: 1, unclean: false };
+        for (replicas, isr, leader, expected) in [
+            (ids(&[1, 2]), ids(&[1, 1]), Some(1), "must be disjoint"),
+            (ids(&[1, 2]), ids(&[1, 3]), Some(1), "must be a replica"),
+            (ids(&[1, 2]), ids(&[2]), Some(1), "must be in the ISR"),
+            (ids(&[1, 2]), ids(&[2]), Some(2), "only unclean recovery"),
+            (ids(&[2]), ids(&[]), None, "may be removed only"),
+        ] {
+            let mut update = PartitionUpdate::new(&current, config, &|_| true);
+            (update.replicas, update.isr, update.leader) = (replicas, isr, leader.map(BrokerId));
+            let message = update.check(Uuid::ONE, 0).unwrap_err().to_string();
+            assert!(message.contains(expected), "{message}");
+        }
+    }
 }

@@ -41,7 +41,7 @@ pub(super) fn decide(
                     if !request.allow_replication_factor_change {
                         check_replication_factor(current, replicas.len())?;
                     }
-                    Ok(reassign(image, topic, partition.partition_id, current, replicas, context))
+                    reassign(image, topic, partition.partition_id, current, replicas, context)
                 }
             });
             change.map(|change| out.extend(change))
@@ -91,7 +91,7 @@ pub(super) fn reassign(
     partition: &PartitionRegistration,
     target: &[BrokerId],
     context: &DecisionContext<'_>,
-) -> Option<MetadataRecord> {
+) -> Result<Option<MetadataRecord>, ApiError> {
     // A replica that an earlier reassignment was adding counts only once it has been in sync.
     let is_established = |id: &BrokerId| {
         let joins = partition.adding_replicas.contains(id) && !partition.is_holder(*id);
@@ -104,7 +104,7 @@ pub(super) fn reassign(
     update.removing = partition.replicas.clone();
     update.removing.retain(|id| is_established(id) && !target.contains(id));
     update.replicas = [target, &update.removing].concat();
-    update.build(topic.id, partition_id).map(MetadataRecord::PartitionChange)
+    Ok(update.build(topic.id, partition_id)?.map(MetadataRecord::PartitionChange))
 }
 
 /// Cancels a reassignment: drops the replicas being added and keeps those being removed. If an added replica holds the
@@ -138,7 +138,7 @@ pub(super) fn cancel(
     }
     if drops_holder && !is_unclean && partition.isr.iter().copied().filter(stays).count() < 2 {
         let original: Vec<BrokerId> = partition.replicas.iter().copied().filter(stays).collect();
-        return Ok(reassign(image, topic, requested.partition_id, partition, &original, context));
+        return reassign(image, topic, requested.partition_id, partition, &original, context);
     }
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
@@ -146,6 +146,6 @@ pub(super) fn cancel(
     update.isr.retain(stays);
     update.adding.clear();
     update.removing.clear();
-    let change = update.build(topic.id, requested.partition_id);
+    let change = update.build(topic.id, requested.partition_id)?;
     Ok(change.map(MetadataRecord::PartitionChange))
 }

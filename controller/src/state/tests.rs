@@ -49,6 +49,35 @@ fn scenarios() {
     assert!(wrong.is_empty() || update, "{wrong:#?}");
 }
 
+#[test]
+fn a_violated_invariant_affects_only_its_partition() {
+    let mut cluster = ScenarioCluster::default();
+    for id in 1..=2 {
+        cluster.run(&format!("register {id} dirs={id}1"));
+        cluster.run(&format!("unfence {id}"));
+    }
+    cluster.run("create t assign=0:1,2;1:1,2");
+    let topic_id = cluster.image.topics.by_name("t").unwrap().id;
+    let state = |cluster: &ScenarioCluster, index| {
+        cluster.image.topics.by_id(&topic_id).unwrap().partition(index).unwrap().as_ref().clone()
+    };
+    let mut corrupt = state(&cluster, 0);
+    corrupt.isr.push(BrokerId(9));
+    let record =
+        MetadataRecord::Partition { topic_id, partition_id: 0, registration: corrupt.clone() };
+    cluster.image.replay(&record).unwrap();
+
+    assert!(cluster.run("reassign t-0=2,1").contains("Invariant violated"));
+    cluster.run("fence 1");
+    assert_eq!((state(&cluster, 0), state(&cluster, 1).leader), (corrupt, Some(BrokerId(2))));
+    cluster.run("register 1 dirs=11");
+    let stopped = state(&cluster, 0);
+    assert_eq!(
+        (stopped.leader, stopped.isr, stopped.last_known_elr),
+        (None, vec![], stopped.replicas)
+    );
+}
+
 fn first_difference(expected: &str, actual: &str) -> String {
     let mut lines = expected.lines().zip(actual.lines()).enumerate();
     match lines.find(|(_, (expected, actual))| expected != actual) {

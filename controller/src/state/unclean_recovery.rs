@@ -67,7 +67,7 @@ fn change_for_report(
     } else {
         return None;
     }
-    update.build(topic.id, log.partition_id)
+    update.build(topic.id, log.partition_id).ok()?
 }
 
 /// Returns the replica to elect for a leaderless partition, or `None` if the election has to wait.
