@@ -2,6 +2,7 @@
 
 use broker_bucket::BucketError;
 use controller::{ApiError, ControllerError};
+use storage::Violation;
 
 /// The reason that a tiered storage operation failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -23,6 +24,8 @@ pub enum TierError {
     /// The bucket is not known to belong to this cluster.
     #[error("{0}")]
     NotOwner(String),
+    #[error(transparent)]
+    Invariant(#[from] Violation),
     #[error("internal error: {0}")]
     Internal(&'static str),
 }

@@ -11,6 +11,7 @@
 //! A full bucket accepts no backup until objects are deleted. While the upload of the backup fails, the collector
 //! therefore waits only for the grace period. A restore then finds the newer manifests, and omits the deleted records.
 
+mod invariants;
 mod schedule;
 
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ use protocol_codec::Uuid;
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
 use tokio::time::{Instant, sleep};
 
+use self::invariants::{check_deleted, check_garbage};
 use self::schedule::{Observed, Schedule, Target};
 use crate::backup::newest_metadata;
 use crate::backup::schedule::ScheduleKey;
@@ -110,7 +112,9 @@ async fn collect_partition(
         }
         None => Manifest::default(),
     };
-    delete(tier, Some(key), &garbage(objects, observed, &manifest)).await
+    let keys = garbage(objects, observed, &manifest);
+    check_garbage(&tier.image(), key, observed, &manifest, &keys)?;
+    delete(tier, Some(key), &keys).await
 }
 
 /// Deletes the objects of a deleted topic. If there are none, it removes the topic from the metadata.
@@ -120,6 +124,7 @@ async fn collect_topic(tier: &Tier, topic_id: Uuid) -> Result<usize, TierError> 
     let keys: Vec<String> = keys
         .filter(|key| ObjectKey::parse(key).is_some() || ScheduleKey::parse(key).is_some())
         .collect();
+    check_deleted(&tier.image(), topic_id)?;
     if keys.is_empty() && tier.image().tier.deleted_topics.contains(&topic_id) {
         let results =
             tier.controller().submit_tier(TierCommand::ForgetTopics(vec![topic_id])).await?;

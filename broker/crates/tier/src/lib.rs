@@ -13,6 +13,7 @@ mod compaction;
 mod duty;
 mod error;
 mod gc;
+mod invariants;
 mod leadership;
 mod manifests;
 mod metrics;

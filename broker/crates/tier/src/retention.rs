@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::policy::{Expiry, Limits, Span};
 use crate::error::TierError;
+use crate::invariants::check_start_offset;
 use crate::leadership::LedPartition;
 use crate::{PartitionKey, Tier};
 
@@ -206,7 +207,11 @@ async fn check(
         }
         // After a newer commit, local retention may have deleted segments that `pointer` does not cover.
         let is_current = log.remote().is_none_or(|remote| remote.end_offset == pointer.end_offset);
-        Ok(is_current.then(|| limits.apply(&spans, high_watermark, now_ms)))
+        let expiry = is_current.then(|| limits.apply(&spans, high_watermark, now_ms));
+        if let Some(Expiry::Before(start_offset)) = expiry {
+            check_start_offset(log.topic_partition(), start_offset, high_watermark)?;
+        }
+        Ok(expiry)
     })
     .await
 }

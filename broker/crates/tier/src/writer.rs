@@ -15,11 +15,13 @@ use controller::command::PointerCommit;
 use controller::image::tier::ManifestPointer;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
+use storage::Violation;
 use storage::remote::{Manifest, ObjectId};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::sleep;
 
 use crate::error::TierError;
+use crate::invariants::{check_manifest, check_retained};
 use crate::leadership::LedPartition;
 use crate::{PartitionKey, Tier};
 
@@ -30,11 +32,15 @@ const PUT_ATTEMPTS_MAX: u32 = 3;
 
 /// The writer locks that are held or awaited.
 #[derive(Debug, Default)]
-pub(crate) struct WriterLocks(Mutex<BTreeMap<PartitionKey, Weak<AsyncMutex<()>>>>);
+pub(crate) struct WriterLocks {
+    locks: Mutex<BTreeMap<PartitionKey, Weak<AsyncMutex<()>>>>,
+    /// The partitions that get no writer until a restart. Each retry would leave more objects in the bucket.
+    stopped: Mutex<BTreeMap<PartitionKey, Violation>>,
+}
 
 impl WriterLocks {
     fn get(&self, key: PartitionKey) -> Arc<AsyncMutex<()>> {
-        let mut locks = self.0.lock();
+        let mut locks = self.locks.lock();
         let lock: Arc<AsyncMutex<()>> = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
         locks.insert(key, Arc::downgrade(&lock));
         lock
@@ -42,7 +48,7 @@ impl WriterLocks {
 
     /// Removes the entries of unused locks.
     pub(crate) fn prune(&self) {
-        self.0.lock().retain(|_, lock| lock.strong_count() > 0);
+        self.locks.lock().retain(|_, lock| lock.strong_count() > 0);
     }
 }
 
@@ -67,15 +73,19 @@ impl Tier {
     /// Waits for the writer lock of a partition. Callers get it in the order of their calls.
     ///
     /// # Errors
-    /// This broker does not lead the partition, or this cluster does not own the bucket.
+    /// This broker does not lead the partition or has stopped it, or this cluster does not own the bucket.
     pub async fn writer(self: &Arc<Self>, key: PartitionKey) -> Result<ManifestWriter, TierError> {
         let lock = self.writer_locks.get(key).lock_owned().await;
         self.check_owner()?;
         let image = self.image();
         let partition = self.led_partition(&image, key).filter(LedPartition::is_active);
+        let partition = partition.ok_or(TierError::NotLeader)?;
+        if let Some(violation) = self.writer_locks.stopped.lock().get(&key) {
+            return Err(violation.clone().into());
+        }
         Ok(ManifestWriter {
             tier: self.clone(),
-            partition: partition.ok_or(TierError::NotLeader)?,
+            partition,
             pointer: image.tier.pointer(key),
             _lock: lock,
         })
@@ -168,8 +178,19 @@ impl ManifestWriter {
     ) -> Result<PreparedCommit, TierError> {
         let key = self.partition.key;
         // Retention and DeleteRecords advance the start offset without the lock.
-        let pointer = pointer.starting_at(self.tier.image().tier.pointer(key).start_offset);
+        let committed = self.pointer.starting_at(self.tier.image().tier.pointer(key).start_offset);
+        let pointer = pointer.starting_at(committed.start_offset);
         manifest.remove_before(pointer.start_offset);
+        let name = self.partition.log.topic_partition();
+        let mut checked = check_manifest(name, &manifest, &pointer);
+        if checked.is_ok() && committed.has_records() {
+            let old = self.manifest().await?;
+            checked = check_retained(name, (&old, committed.start_offset), (&manifest, &pointer));
+        }
+        if let Err(violation) = checked {
+            self.tier.writer_locks.stopped.lock().insert(key, violation.clone());
+            return Err(violation.into());
+        }
         let pointer = ManifestPointer {
             version: self.pointer.version + 1,
             manifest: pointer.has_records().then(|| self.new_object_id()),

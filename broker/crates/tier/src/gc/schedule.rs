@@ -31,6 +31,7 @@ pub(super) struct Observed {
     pub(super) manifest: Option<ObjectId>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) start_offset: Offset,
+    pub(super) end_offset: Offset,
 }
 
 /// The observation of a target at one moment.
@@ -87,7 +88,13 @@ impl Schedule {
                         (partition.leader_epoch, pointer.start_offset);
                     observe(
                         Target::Partition(key),
-                        Observed { version, manifest, leader_epoch, start_offset },
+                        Observed {
+                            version,
+                            manifest,
+                            leader_epoch,
+                            start_offset,
+                            end_offset: pointer.end_offset,
+                        },
                     );
                 }
             }
@@ -99,6 +106,7 @@ impl Schedule {
                     manifest: None,
                     leader_epoch: LeaderEpoch(0),
                     start_offset: Offset::ZERO,
+                    end_offset: Offset::ZERO,
                 };
                 observe(Target::DeletedTopic(*topic_id), unused);
             }

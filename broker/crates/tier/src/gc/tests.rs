@@ -68,6 +68,7 @@ async fn only_objects_that_can_never_be_committed_are_garbage() {
         manifest: Some(current),
         leader_epoch: LeaderEpoch(5),
         start_offset: Offset::ZERO,
+        end_offset: Offset(6),
     };
     let part = |id: ObjectId| id.part_key(Uuid::ONE, 0, 3);
     for (key, is_garbage, reason) in [
@@ -228,4 +229,36 @@ async fn disabling_and_deleting_a_topic_empty_its_prefix() {
         broker.store.insert(&uncommitted, Bytes::new());
     }
     broker.wait_until("the sweep finds the upload", || objects(&broker).is_empty()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_violated_invariant_deletes_nothing() {
+    let broker = TestBroker::start(1, &CONFIGS).await;
+    upload_twice(&broker).await;
+    let (key, before) = (broker.key(0), objects(&broker));
+    let valid = Observed {
+        version: 2,
+        manifest: broker.pointer(0).manifest,
+        leader_epoch: LeaderEpoch(0),
+        start_offset: Offset::ZERO,
+        end_offset: Offset(6),
+    };
+    for (target, observed) in [
+        (Target::DeletedTopic(key.0), valid),
+        (Target::Partition(key), Observed { version: 3, ..valid }),
+        (Target::Partition(key), Observed { start_offset: Offset(3), ..valid }),
+        (Target::Partition(key), Observed { end_offset: Offset(7), ..valid }),
+        (Target::Partition(key), Observed { manifest: None, end_offset: Offset::ZERO, ..valid }),
+    ] {
+        let result = collect(&broker.tier, target, observed).await;
+        assert!(matches!(result, Err(TierError::Invariant(_))), "{observed:?}: {result:?}");
+        assert_eq!(objects(&broker), before);
+    }
+    for object in referenced(&broker) {
+        assert!(
+            check_garbage(&broker.tier.image(), key, valid, &broker.manifest(0), &[object])
+                .is_err()
+        );
+    }
+    assert_eq!(collect(&broker.tier, Target::Partition(key), valid).await.unwrap(), 1);
 }
