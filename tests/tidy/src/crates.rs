@@ -9,12 +9,13 @@ use super::{assert_no_offenders, read};
 /// Names omit the prefix `broker-`. Dev-dependencies are exempt.
 const ALLOWED: &[(&str, &str)] = &[
     ("controller/crates/protobuf-build", ""),
+    ("tests/simulation/hooks", ""),
     ("protocol-codec", ""),
     ("broker/crates/rng", ""),
     ("storage/crates/fs", "rng"),
     ("storage/crates/types", "protocol-codec"),
-    ("storage", "storage-fs storage-types"),
-    ("broker/crates/common", "protocol-codec storage-fs"),
+    ("storage", "simulation-hooks storage-fs storage-types"),
+    ("broker/crates/common", "protocol-codec simulation-hooks storage-fs"),
     ("controller", "common storage-types"),
     ("broker/crates/config", "controller"),
     ("broker/crates/bucket", "config"),
