@@ -6,6 +6,7 @@
 //! this terminates.
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
+use simulation_hooks::Defect;
 use storage::log::leader_epoch_cache::EpochEndOffset;
 
 /// The `partition_max_bytes` with which a follower reports that its disk is full. The leader then decides whether to
@@ -90,6 +91,9 @@ pub(crate) fn next_action(
     };
     if to < own.start {
         return FollowerAction::StartAt(response.log_start_offset.unwrap_or_default());
+    }
+    if Defect::NeverTruncates.is_injected() {
+        return FollowerAction::Wait(WaitReason::ForMetadata);
     }
     FollowerAction::Truncate { to: to.min(own.end) }
 }

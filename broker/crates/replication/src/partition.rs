@@ -24,6 +24,7 @@ use broker_metrics::TopicCounters;
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
+use simulation_hooks::Defect;
 use storage::fs::watch::IoMutex;
 use storage::{
     AbortedTxn, Admission, AdvancedOffset, AppendError, AppendInfo, CommittedRead, EndTransaction,
@@ -320,6 +321,9 @@ impl Partition {
         } else {
             *self.followers.lock() = None;
             log.become_follower(epoch);
+            if Defect::TruncatesToHighWatermark.is_injected() {
+                let _ = log.truncate_to(log.high_watermark(), epoch);
+            }
         }
         self.awaits_reset.store(awaits_reset, Ordering::Release);
     }

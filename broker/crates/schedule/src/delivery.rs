@@ -17,6 +17,7 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, BatchBuilder, BatchHeader, Compression, ValidatedBatch,
 };
 use protocol_codec::{ErrorCode, Offset, ProducerId};
+use simulation_hooks::Defect;
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -154,6 +155,7 @@ impl<H: Host> Delivery<'_, H> {
     /// Delivers at most one batch. Returns whether there may be more to do right away.
     async fn step(&mut self) -> Result<bool, DeliveryError> {
         let now_ms = self.host.now_ms();
+        let now_ms = if Defect::DeliversEarly.is_injected() { now_ms + 1_000 } else { now_ms };
         let barrier = Barrier { now_ms, end: self.partition.log.log_end_offset() };
         self.load_progress().await?;
         self.update_index().await?;

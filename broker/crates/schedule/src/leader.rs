@@ -18,6 +18,7 @@ use controller::state::schedule::DELIVER_TO;
 use controller::{BoxFuture, MetadataImage};
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
+use simulation_hooks::Defect;
 use storage::{RequiredAcks, TopicPartition};
 use tokio::sync::Notify;
 
@@ -128,6 +129,9 @@ async fn commit_progress(
     let end = appended.map_err(|error| error.to_string())?.last_offset + 1;
     let mut wait = DelayedProduce::default();
     wait.add_replicated((partition, log), end, epoch, 0);
+    if Defect::DeliversBeforeCommit.is_injected() {
+        return Ok(());
+    }
     wait.wait(REPLICATION_TIMEOUT).await.pop().map_or(Ok(()), |(_, error)| Err(error.to_string()))
 }
 

@@ -18,6 +18,7 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Compression, LOG_OVERHEAD, ValidatedBatch, split_batches,
 };
 use protocol_codec::{LeaderEpoch, Offset};
+use simulation_hooks::Defect;
 use storage::log::Unwritable;
 use storage::{NotDurable, RequiredAcks};
 use tokio::runtime::Handle;
@@ -131,7 +132,8 @@ impl ReplicaLog {
             storage::AppendError::Unwritable(Unwritable::DirHung { .. }) => TryAppendError::Hung,
             error => AppendError::Storage(error.to_string()).into(),
         })?;
-        Ok((acks == RequiredAcks::All).then(|| (log.clone(), appended.last_offset + 1)))
+        let must_wait = acks == RequiredAcks::All && !Defect::RespondsBeforeCommit.is_injected();
+        Ok(must_wait.then(|| (log.clone(), appended.last_offset + 1)))
     }
 
     fn acks(&self, partition: &Partition) -> RequiredAcks {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
 use controller::image::tier::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
+use simulation_hooks::Defect;
 use storage::Log;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::producer_state::snapshot;
@@ -172,7 +173,9 @@ async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, St
     let manifest =
         tier.manifest(key, id, pointer.end_offset).await.map_err(|error| error.to_string())?;
     let (end_offset, epochs) = (pointer.end_offset, manifest.epochs.clone());
-    let Some(&segment) = manifest.segments.last() else {
+    let last =
+        manifest.segments.last().filter(|_| !Defect::BootstrapForgetsProducers.is_injected());
+    let Some(&segment) = last else {
         return Ok(RemoteState { end_offset, epochs, producer_snapshot: None });
     };
     let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };

@@ -21,6 +21,7 @@ use broker_bucket::ObjectInfo;
 use controller::command::TierCommand;
 use futures_util::future::join_all;
 use protocol_codec::Uuid;
+use simulation_hooks::Defect;
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +57,7 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     let Some(owner) = image.tier.confirmed_owner() else { return Ok(()) };
     schedule.observe(&image, Instant::now());
     let mut due = schedule.due(Instant::now(), tier.tier_config().gc_grace);
-    if due.is_empty() {
+    if due.is_empty() || Defect::LeaksObjects.is_injected() {
         return Ok(());
     }
     // A restore writes its marker and then reads the newest backup. If the marker is not there after this listing, the
@@ -147,8 +148,9 @@ fn garbage(objects: Vec<ObjectInfo>, observed: Observed, manifest: &Manifest) ->
             ObjectKind::Manifest => observed.manifest == Some(id),
             ObjectKind::Part(_) => segments.contains(&id),
         };
-        let may_be_committed =
-            id.version > observed.version && id.leader_epoch >= observed.leader_epoch;
+        let may_be_committed = id.version > observed.version
+            && id.leader_epoch >= observed.leader_epoch
+            && !Defect::CollectsUploadsInProgress.is_injected();
         !is_referenced && !may_be_committed
     };
     let keys = objects.into_iter().map(|object| object.key);

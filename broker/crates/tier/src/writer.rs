@@ -15,6 +15,7 @@ use controller::command::PointerCommit;
 use controller::image::tier::ManifestPointer;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
+use simulation_hooks::Defect;
 use storage::Violation;
 use storage::remote::{Manifest, ObjectId};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -96,7 +97,7 @@ impl Tier {
         let (image, (topic_id, index)) = (self.image(), partition.key);
         let topic = image.topics.by_id(&topic_id).filter(|topic| image.is_tiered(&topic.name));
         let epoch = topic.and_then(|topic| topic.partition(index)).map(|state| state.leader_epoch);
-        if epoch != Some(partition.leader_epoch) {
+        if epoch != Some(partition.leader_epoch) && !Defect::AcceptsStaleCommits.is_injected() {
             return Err(TierError::NotLeader);
         }
         self.check_owner().map(|_| ())

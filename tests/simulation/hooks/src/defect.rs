@@ -7,7 +7,7 @@ listed_enum! {
     /// A bug that the simulation adds to the product's behaviour, to show that its checks detect it.
     Defect:
 
-    /// Unclean recovery elects the last leader and does not compare logs.
+    /// Unclean recovery elects the preferred replica, which is usually the last leader, and does not compare logs.
     ElectsLastLeader,
     /// Unclean recovery waits for a replica whose disk is empty.
     WaitsForWipedReplica,
@@ -61,7 +61,7 @@ listed_enum! {
     LeaderIgnoresBucket,
     /// A follower starts at the committed end offset without the producer snapshot.
     BootstrapForgetsProducers,
-    /// A scheduled record is delivered one millisecond early.
+    /// A scheduled record is delivered up to one second early.
     DeliversEarly,
     /// A batch is delivered before its progress record is committed.
     DeliversBeforeCommit,

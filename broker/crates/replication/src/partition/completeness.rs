@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
+use simulation_hooks::Defect;
 use storage::Log;
 use storage::log::confirmed_start::PrefixRetention;
 
@@ -140,7 +141,8 @@ impl Partition {
         let Some(log) = self.log() else { return LeaderTags::default() };
         LeaderTags {
             confirmed_start: Some(log.confirmed_start_offset()).filter(|start| *start < log_start),
-            removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
+            removal_offset: Some(log.removal_offset())
+                .filter(|end| *end > fetch_offset && !Defect::IgnoresRemovalOffset.is_injected()),
             is_tiered: log.config().remote_storage_enable,
             must_recopy: self.completeness.has_recopies.load(Ordering::SeqCst)
                 && fetch_offset > first_copied_offset(log)

@@ -6,6 +6,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, Offset};
+use simulation_hooks::Defect;
 use storage::{AppendError, CommitLimit, Log, catch_panic};
 
 use super::Partition;
@@ -269,7 +270,7 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
         partition_epoch: registration.partition_epoch,
         replicas: &registration.replicas,
         isr: &registration.isr,
-        has_elr: registration.has_elr(),
+        has_elr: registration.has_elr() && !Defect::IgnoresElr.is_injected(),
         last_remaining: registration.last_remaining_replica(),
     }
 }

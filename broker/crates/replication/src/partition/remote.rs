@@ -10,6 +10,7 @@ use std::task::Wake;
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::LeaderEpoch;
+use simulation_hooks::Defect;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::truncate::TruncateError;
 use storage::{Log, RemoteAgreement};
@@ -68,7 +69,9 @@ impl Wake for Partition {
 /// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded
 /// transactions, or cannot be checked now.
 pub(super) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
-    let Some(remote) = log.remote() else { return false };
+    let Some(remote) = log.remote().filter(|_| !Defect::LeaderIgnoresBucket.is_injected()) else {
+        return false;
+    };
     log.is_blocked()
         || log.check_remote(&remote).map_or(true, needs_reset)
         || !log.check_uploaded_transactions(epoch)

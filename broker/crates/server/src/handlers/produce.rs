@@ -30,6 +30,7 @@ use protocol_codec::messages::produce::{
 use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, ValidatedBatch};
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, StrBytes};
+use simulation_hooks::Defect;
 use storage::{
     Admission, AppendError, AppendInfo, Log, ProducerBatch, Verification, VerificationGuard,
     with_group_commit,
@@ -260,7 +261,10 @@ impl<'a> ProduceContext<'a> {
             // Wait for the new leader, or the client's metadata would still name this broker.
             self.broker.replicas().leadership_transfer().wait_complete().await;
         }
-        let Some(wait) = self.wait.take() else { return };
+        let Some(wait) = self.wait.take().filter(|_| !Defect::AcknowledgesEarly.is_injected())
+        else {
+            return;
+        };
         let failed = wait.wait(timeout).await;
         if failed.is_empty() {
             return;

@@ -36,6 +36,7 @@ use protocol_codec::messages::write_txn_markers::{
 };
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, StrBytes};
+use simulation_hooks::Defect;
 use storage::{
     EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, catch_panic,
     with_group_commit,
@@ -127,10 +128,13 @@ async fn write_markers(context: &Arc<TransactionContext>, scheduled: &ShardTask<
             .collect::<Vec<TopicPartitionKey>>()
     };
     let mut left: Vec<TopicPartitionKey> = task.partitions.iter().flat_map(of_topic).collect();
+    if Defect::CompletesEarly.is_injected() {
+        left.truncate(1);
+    }
     let mut backoff = RETRY_BACKOFF;
     loop {
         left = send_to_leaders(context, end, left).await;
-        if left.is_empty() {
+        if left.is_empty() || Defect::SendsMarkersOnce.is_injected() {
             break;
         }
         if !context.transactions.is_active(partition, shard) {
@@ -160,7 +164,8 @@ async fn send_to_leaders(
     let mut by_leader: BTreeMap<Option<BrokerId>, Vec<Destination>> = BTreeMap::new();
     for (name, index) in targets {
         let Some((leader, target)) = marker_target(&image, &name, index) else { continue };
-        let destination = ((name, index), Some(MarkerFence { target, attempt }));
+        let is_fenced = !Defect::UnfencedMarkers.is_injected();
+        let destination = ((name, index), is_fenced.then_some(MarkerFence { target, attempt }));
         by_leader.entry(leader).or_default().push(destination);
     }
     let local = by_leader.remove(&Some(context.node.node_id));

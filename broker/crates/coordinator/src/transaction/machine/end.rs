@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use protocol_codec::{ErrorCode, StrBytes};
+use simulation_hooks::Defect;
 
 use super::event::{EndTxn, Event, Now, Outcome, Token, TxnResponse};
 use super::record::TxnRecord;
@@ -36,8 +37,14 @@ enum EndAction {
 }
 
 impl TransactionMachine {
-    pub(super) fn end(&mut self, now: Now, out: &mut Outcome, token: Token, end: EndTxn) {
+    pub(super) fn end(&mut self, now: Now, out: &mut Outcome, token: Token, mut end: EndTxn) {
         let id = end.transactional_id.clone();
+        if Defect::EndsAnyTransaction.is_injected()
+            && let Some(open) = self.transactions.get(&id)
+            && open.state == TransactionState::Ongoing
+        {
+            end.producer = open.producer;
+        }
         let current = self.transactions.get(&id).ok_or(ErrorCode::InvalidProducerIdMapping);
         let claimed = current
             .and_then(|current| current.match_producer(end.producer).map(|claim| (current, claim)));
