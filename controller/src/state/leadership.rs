@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, Uuid};
+use simulation_hooks::Defect;
 
 use super::DecisionContext;
 use super::partition_update::{PartitionUpdate, await_recovery};
@@ -53,7 +54,7 @@ pub(super) fn apply_event(
             continue;
         }
         let is_healthier = |id| match event {
-            BrokerEvent::DirHung(hung, _) => {
+            BrokerEvent::DirHung(hung, _) if !Defect::SlowDiskCountsAsHung.is_injected() => {
                 context.log_reports.disks.is_healthier(partition, id, hung)
             }
             _ => true,
@@ -79,6 +80,7 @@ pub(super) fn apply_event(
         let config = context.rules.election(&image.configs, &topic.name);
         // Producers would gain nothing, and coordinators could no longer commit offsets or transaction markers.
         if matches!(event, BrokerEvent::DirFull(..))
+            && !Defect::FullReplicasLeaveIsr.is_injected()
             && partition.isr.len() <= partition.effective_min_isr(config.min_insync_replicas)
         {
             continue;

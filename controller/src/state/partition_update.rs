@@ -10,6 +10,7 @@
 //! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
 
 use protocol_codec::{BrokerId, Uuid};
+use simulation_hooks::Defect;
 use storage_fs::ensure_invariant;
 use storage_fs::invariant::Violation;
 
@@ -182,6 +183,7 @@ impl<'a> PartitionUpdate<'a> {
         if let [last] = isr[..]
             && !self.removing.is_empty()
             && !(self.flushed && self.leader == Some(last))
+            && !Defect::ReassignsBeforeFsync.is_injected()
         {
             self.last_remaining = Some(last);
             return;

@@ -13,6 +13,7 @@ use controller::command::{Command, IsrChange};
 use controller::image::tier::PartitionId;
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
+use simulation_hooks::Defect;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -143,7 +144,10 @@ impl StartChecks {
                 continue;
             };
             check.set_result(partition.compare_starts(), now);
-            if now - check.since < REPAIR_DELAY {
+            if now - check.since < REPAIR_DELAY
+                || Defect::KeepsIncompleteReplica.is_injected()
+                || Defect::FollowsUnconfirmedStart.is_injected()
+            {
                 continue;
             }
             check.log_once(&partition);

@@ -23,6 +23,7 @@ use protocol_codec::ApiKey;
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{self, Request};
 use protocol_codec::wire::{DecodeError, Reader};
+use simulation_hooks::Defect;
 
 use crate::api::api_table;
 use crate::api::{Api, Serves, Waits, find};
@@ -245,7 +246,10 @@ fn record_usage(
         request_bytes,
         acquired_bytes: response.acquired_bytes(),
         has_response: response.is_expected(),
-        is_inter_broker: origin == Origin::Broker || is_broker && broker.is_own_request(context),
+        is_inter_broker: origin == Origin::Broker
+            || is_broker
+                && broker.is_own_request(context)
+                && !Defect::ThrottlesDeliveries.is_injected(),
     });
     if let Some(throttle_ms) = response.throttle_time_ms() {
         // The handler may have set a throttle time for the controller mutation quota.

@@ -66,7 +66,7 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     if tier.verify_owner().await? != owner {
         return Ok(());
     }
-    if !tier.backups.lock().is_put_failing {
+    if !tier.backups.lock().is_put_failing || Defect::CollectsOnlyAfterBackup.is_injected() {
         due.retain(|it| backup.is_some_and(|backup| it.position <= backup.position()));
     }
     let mut first_error = None;

@@ -71,6 +71,30 @@ listed_enum! {
     CompactsLikeAnyTopic,
     /// A follower keeps its log although the leader has removed tombstones after its end.
     IgnoresRemovalOffset,
+    /// Followers adopt the log start offset of a leader that lacks old records.
+    FollowsUnconfirmedStart,
+    /// A replica that lacks old records neither copies the log again nor loses its leadership.
+    KeepsIncompleteReplica,
+    /// Data expires by a system clock that the other brokers have not confirmed.
+    ExpiresBySystemClock,
+    /// Scheduled records become due by a system clock that the other brokers have not confirmed.
+    DeliversBySystemClock,
+    /// A reassignment removes the old replicas before the remaining one has fsynced its log.
+    ReassignsBeforeFsync,
+    /// A disk counts as hung after one second, and loses its leaders even to equally slow disks.
+    SlowDiskCountsAsHung,
+    /// A follower with a full disk stops fetching, so it does not learn which records it may delete.
+    FullFollowersStopFetching,
+    /// A replica with a full disk leaves the ISR even if `min.insync.replicas` needs it.
+    FullReplicasLeaveIsr,
+    /// Garbage collection waits for a metadata backup that a full bucket rejects.
+    CollectsOnlyAfterBackup,
+    /// A voter whose disk was replaced creates a second cluster with the same ID.
+    FormsSecondCluster,
+    /// Client quotas apply to the broker's own writes.
+    ThrottlesDeliveries,
+    /// A lowered `max.message.bytes` applies to the broker's own writes.
+    RejectsLargeDeliveries,
 }
 
 #[cfg(feature = "enabled")]

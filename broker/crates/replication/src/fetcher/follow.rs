@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
+use simulation_hooks::Defect;
 use storage::log::confirmed_start::PrefixRetention;
 use storage::log::leader_epoch_cache::EpochEndOffset;
 use storage::log::truncate::TruncateError;
@@ -47,6 +48,9 @@ struct LeaderLog {
 /// Returns the position for a partition's next fetch, or `None` if its log is unavailable.
 pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
+    if Defect::FullFollowersStopFetching.is_injected() && log.dir().is_full() {
+        return None;
+    }
     // Read the epoch first: an end offset read earlier might not be valid in that epoch.
     let leader_epoch = partition.leadership().epoch;
     let end = log.log_end_offset();
