@@ -95,6 +95,12 @@ listed_enum! {
     ThrottlesDeliveries,
     /// A lowered `max.message.bytes` applies to the broker's own writes.
     RejectsLargeDeliveries,
+    /// A fetch session does not read an idle partition again when it receives records.
+    IdlePartitionSleeps,
+    /// A member receives a partition that its previous owner has not revoked (KIP-848).
+    AssignsBeforeRevocation,
+    /// A share partition does not deliver a released record again (KIP-932).
+    SkipsReleasedRecord,
 }
 
 #[cfg(feature = "enabled")]

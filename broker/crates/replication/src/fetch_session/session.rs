@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode};
+use simulation_hooks::Defect;
 
 use super::{FetchKey, FetchPosition, SentOffsets};
 use crate::Partition;
@@ -178,7 +179,9 @@ impl FetchSession {
             }
         }
         for slot in self.changes.as_ref().map(|changes| changes.take()).unwrap_or_default() {
-            if let Some(entry) = self.activate(slot) {
+            if !Defect::IdlePartitionSleeps.is_injected()
+                && let Some(entry) = self.activate(slot)
+            {
                 entry.is_watched = false;
             }
         }
@@ -188,7 +191,7 @@ impl FetchSession {
 
     /// Activates the next [`SWEEP_PARTITIONS`] partitions, if that is due.
     pub fn sweep(&mut self, now_ms: i64) {
-        if now_ms < self.next_sweep_ms {
+        if now_ms < self.next_sweep_ms || Defect::IdlePartitionSleeps.is_injected() {
             return;
         }
         self.next_sweep_ms = now_ms + SWEEP_INTERVAL_MS;

@@ -9,6 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use simulation_hooks::Defect;
+
 use super::epochs::MemberEpochs;
 
 /// Partition numbers by resource.
@@ -122,7 +124,10 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         for (key, parts) in target {
             for part in parts.iter().filter(|part| !contains(&self.assigned, key, **part)) {
                 // Partitions that this member has just revoked are also available to it.
-                if is_free(key, *part) || self.holds(key, *part) {
+                if is_free(key, *part)
+                    || self.holds(key, *part)
+                    || Defect::AssignsBeforeRevocation.is_injected()
+                {
                     assigned.entry(key.clone()).or_default().insert(*part, target_epoch);
                 } else {
                     state = MemberState::UnreleasedPartitions;

@@ -4,6 +4,7 @@
 //! until their original locks expire.
 
 use broker_config::share_group::SharePartitionConfig;
+use simulation_hooks::Defect;
 
 use super::{AckOutcome, ArchiveReason, DeliveryState, InFlightState, SharePartition};
 
@@ -114,6 +115,9 @@ impl SharePartition {
     fn outcome_of(&self, now_ms: i64, kind: AckType, deliveries: i16) -> AckOutcome {
         match kind {
             AckType::Accept => AckOutcome::Acknowledged,
+            AckType::Release if Defect::SkipsReleasedRecord.is_injected() => {
+                AckOutcome::Acknowledged
+            }
             AckType::Release if deliveries < self.config.deliveries_max => {
                 AckOutcome::Available { from_ms: self.available_from(now_ms, deliveries) }
             }
