@@ -10,7 +10,7 @@
 //! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
 
 use protocol_codec::{BrokerId, Uuid};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage_fs::ensure_invariant;
 use storage_fs::invariant::Violation;
 
@@ -185,6 +185,7 @@ impl<'a> PartitionUpdate<'a> {
             && !(self.flushed && self.leader == Some(last))
             && !Defect::ReassignsBeforeFsync.is_injected()
         {
+            RareBranch::ReassignmentAwaitsFsync.reach();
             self.last_remaining = Some(last);
             return;
         }
@@ -241,10 +242,12 @@ impl<'a> PartitionUpdate<'a> {
             }
             self.leader = Some(leader);
             if self.isr.is_empty() {
+                RareBranch::ElectionFromElr.reach();
                 self.isr.push(leader);
                 self.elr.retain(|id| *id != leader);
             }
         } else if let Some(recovery) = self.recovery {
+            RareBranch::UncleanRecovery.reach();
             self.recover(recovery);
         } else {
             self.leader = None;

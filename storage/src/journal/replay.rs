@@ -17,6 +17,7 @@ use std::thread;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
+use simulation_hooks::RareBranch;
 
 use super::JournalError;
 use super::dirty_table::{DurableEndNote, PartitionKey};
@@ -370,6 +371,7 @@ impl<'a> JournalReader<'a> {
             read_exact_at(&*self.file, &mut expected_bytes, piece.at)?;
             let read = read_at_most(&*file, &mut existing, piece.position)?;
             if read < piece.bytes || expected_bytes != existing {
+                RareBranch::JournalRestoresBytes.reach();
                 write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)?;
                 written += piece.bytes as u64;
             }

@@ -17,7 +17,7 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, BatchBuilder, BatchHeader, Compression, ValidatedBatch,
 };
 use protocol_codec::{ErrorCode, Offset, ProducerId};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -223,6 +223,9 @@ impl<H: Host> Delivery<'_, H> {
             end = base;
         }
         self.progress = found.unwrap_or_default();
+        if self.progress.in_flight.is_some() {
+            RareBranch::DeliveryResumed.reach();
+        }
         (self.is_loaded, self.is_committed) = (true, self.progress.in_flight.is_none());
         Ok(())
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
 use controller::image::tier::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::Log;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::producer_state::snapshot;
@@ -200,6 +200,7 @@ fn reset(log: &Arc<Log>, state: RemoteState, leader_epoch: LeaderEpoch) -> Resul
         if previous_end >= end_offset {
             return Ok(());
         }
+        RareBranch::FollowerStartsAtRemoteEnd.reach();
         let reset = own.reset(end_offset, &epochs, producer_snapshot.as_deref(), leader_epoch);
         reset.map_err(|error| error.to_string())?;
         tracing::info!(

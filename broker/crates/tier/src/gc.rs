@@ -21,7 +21,7 @@ use broker_bucket::ObjectInfo;
 use controller::command::TierCommand;
 use futures_util::future::join_all;
 use protocol_codec::Uuid;
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
 use tokio::time::{Instant, sleep};
 
@@ -68,6 +68,8 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     }
     if !tier.backups.lock().is_put_failing || Defect::CollectsOnlyAfterBackup.is_injected() {
         due.retain(|it| backup.is_some_and(|backup| it.position <= backup.position()));
+    } else {
+        RareBranch::CollectionWithoutBackup.reach();
     }
     let mut first_error = None;
     for chunk in due.chunks(CONCURRENT_PREFIXES_MAX) {

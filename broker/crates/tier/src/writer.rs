@@ -15,7 +15,7 @@ use controller::command::PointerCommit;
 use controller::image::tier::ManifestPointer;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::Violation;
 use storage::remote::{Manifest, ObjectId};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -227,6 +227,7 @@ impl PreparedCommit {
                     return Err(error);
                 }
             }
+            RareBranch::PointerCommitRetried.reach();
             failures = failures.saturating_add(1);
             sleep(tier.backoff(failures)).await;
         }

@@ -18,6 +18,7 @@ use broker_common::callback::always_called;
 use controller::MetadataImage;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::ErrorCode;
+use simulation_hooks::RareBranch;
 use storage::catch_panic;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
@@ -286,6 +287,7 @@ impl<M: StateMachine> Shard<M> {
     fn fail(&self, mut inner: MutexGuard<'_, ShardState<M>>, error: &AppendError) {
         let was_alive = inner.machine.is_some();
         if was_alive {
+            RareBranch::CoordinatorWriteFailed.reach();
             inner.failure = Some(error.clone());
         }
         inner.close(error.error_code());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::log::confirmed_start::PrefixRetention;
 use storage::log::leader_epoch_cache::EpochEndOffset;
 use storage::log::truncate::TruncateError;
@@ -168,6 +168,7 @@ impl Partition {
             own.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
         };
         if run_job(log, "truncate the log fully", job) {
+            RareBranch::FollowerRestartsLog.reach();
             return Followup::Advanced;
         }
         if log.dir().is_full() {
@@ -196,6 +197,7 @@ impl Partition {
         }
         // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it.
         if log.size() > 0 && log.log_end_offset() < high_watermark {
+            RareBranch::FollowerMissedTombstones.reach();
             let cause = format!(
                 "the leader has removed tombstones or transaction markers below offset {removal_offset}"
             );

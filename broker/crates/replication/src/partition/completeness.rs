@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::Log;
 use storage::log::confirmed_start::PrefixRetention;
 
@@ -163,6 +163,7 @@ impl Partition {
             log.mark_compacted();
         }
         if state.must_discard(id) && fetch.offset <= first_copied_offset(log) {
+            RareBranch::IncompleteFollowerRecopies.reach();
             state.discarded(id);
             self.shared.start_checks.record_recopy(self, id, fetch.broker_epoch);
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, Offset};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::{AppendError, CommitLimit, Log, catch_panic};
 
 use super::Partition;
@@ -214,6 +214,7 @@ impl Partition {
                 }
             });
             if log.durable_end() >= target {
+                RareBranch::LeaderAwaitsFsync.reach();
                 state.flushed();
             }
         }

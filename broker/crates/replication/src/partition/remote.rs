@@ -10,7 +10,7 @@ use std::task::Wake;
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::LeaderEpoch;
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::truncate::TruncateError;
 use storage::{Log, RemoteAgreement};
@@ -37,6 +37,7 @@ impl Partition {
             // This entry makes a follower that has another epoch there truncate below the committed end offset.
             let last =
                 remote.last_epoch.map(|epoch| EpochEntry { epoch, start_offset: offset - 1 });
+            RareBranch::LeaderResetsToRemoteEnd.reach();
             own.reset(offset, last.as_slice(), None, leader_epoch)?;
             tracing::info!(
                 partition = %own.topic_partition(), epoch = leader_epoch.0, end,

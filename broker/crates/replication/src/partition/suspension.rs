@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use simulation_hooks::RareBranch;
+
 use super::{Partition, PartitionError};
 
 impl Partition {
@@ -46,6 +48,7 @@ impl Partition {
             Some(log) => log.become_leader(self.leadership().epoch),
             None => {}
         }
+        RareBranch::ReplicaSuspended.reach();
         self.is_suspended.store(suspended, Ordering::Release);
         drop(followers);
         self.update_hwm_and_isr();

@@ -19,6 +19,7 @@ use broker_common::task::spawn;
 use broker_config::BrokerConfig;
 use broker_replication::node::NodeContext;
 use protocol_codec::ApiKey;
+use simulation_hooks::RareBranch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::DropGuard;
@@ -96,6 +97,7 @@ async fn run(
             }
             if starting.is_none() && was_suspect != problem.is_some() {
                 was_suspect = problem.is_some();
+                RareBranch::ClockSuspicionChanged.reach();
                 log_change(problem);
             }
         }

@@ -36,7 +36,7 @@ use protocol_codec::messages::write_txn_markers::{
 };
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, StrBytes};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 use storage::{
     EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, catch_panic,
     with_group_commit,
@@ -333,6 +333,7 @@ pub(crate) async fn write(
             Err(error) => error,
         };
         if matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::DuplicateSequenceNumber) {
+            RareBranch::StaleMarkerRejected.reach();
             context.metrics.transactions.stale_marker();
         }
         errors.push(error);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use broker_common::blocking;
 use protocol_codec::Offset;
+use simulation_hooks::RareBranch;
 use storage::remote::{Manifest, RemoteSegment};
 use storage::{DirtyRange, KeyMapper, LogConfig, StreamFilter, group_remote_segments};
 
@@ -159,6 +160,7 @@ async fn clean_group(
     }
     let Some(output) = output else { return Ok(false) };
     output.commit(clean_end).await?;
+    RareBranch::RemoteSegmentsCompacted.reach();
     target.tier.compaction.stats.lock().records_removed += records_removed;
     Ok(true)
 }

@@ -2,6 +2,7 @@
 
 use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes};
+use simulation_hooks::RareBranch;
 use tracing::info;
 
 use super::assigning::schedule_assignment;
@@ -71,6 +72,7 @@ pub(crate) fn expire<P: Protocol>(
     reason: &str,
 ) {
     if group.members.contains_key(member_id) {
+        RareBranch::ModernMemberExpired.reach();
         info!("[GroupId {}] Member {member_id} fenced from the group because {reason}", group.id);
         remove(ctx, group, std::slice::from_ref(member_id));
     }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 
 use super::epochs::MemberEpochs;
 
@@ -130,6 +130,7 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
                 {
                     assigned.entry(key.clone()).or_default().insert(*part, target_epoch);
                 } else {
+                    RareBranch::PartitionAwaitsRevocation.reach();
                     state = MemberState::UnreleasedPartitions;
                 }
             }

@@ -4,7 +4,7 @@
 //! until their original locks expire.
 
 use broker_config::share_group::SharePartitionConfig;
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 
 use super::{AckOutcome, ArchiveReason, DeliveryState, InFlightState, SharePartition};
 
@@ -171,6 +171,7 @@ impl SharePartition {
             if *by != write {
                 continue;
             }
+            RareBranch::ShareAckRolledBack.reach();
             self.wake_at(lock.until_ms);
             let record = range.value.with_state(DeliveryState::Acquired(lock.clone()));
             self.records.set(range.first, range.last, record);

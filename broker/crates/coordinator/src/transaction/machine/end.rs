@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use protocol_codec::{ErrorCode, StrBytes};
-use simulation_hooks::Defect;
+use simulation_hooks::{Defect, RareBranch};
 
 use super::event::{EndTxn, Event, Now, Outcome, Token, TxnResponse};
 use super::record::TxnRecord;
@@ -110,6 +110,7 @@ impl TransactionMachine {
     pub(super) fn resume(&mut self, out: &mut Outcome, id: &StrBytes) {
         let Some(transaction) = self.transactions.get(id).map(Cow::into_owned) else { return };
         let TransactionState::Prepare(decision) = transaction.state else { return };
+        RareBranch::TransactionResumed.reach();
         out.tasks.push(markers(id, &transaction, decision));
         self.write(out, id, transaction);
     }
@@ -164,6 +165,7 @@ impl TransactionMachine {
             transactional_id = %id, producer_id = next.producer.id, epoch = next.producer.epoch,
             timeout_ms = next.timeout_ms, "Aborting a transaction that timed out"
         );
+        RareBranch::TransactionTimedOut.reach();
         next.fence();
         self.prepare(now, out, id, next, Decision::Abort);
     }
