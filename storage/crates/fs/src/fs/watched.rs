@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::dir_syncs::DirSyncs;
 use super::pacing::UnwrittenRange;
 use super::watch::IoWatch;
 use super::watch::Latency::{Long, Short};
@@ -17,6 +18,7 @@ use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WritebackMode};
 pub struct WatchedFs {
     inner: Arc<dyn Fs>,
     watch: Arc<IoWatch>,
+    dir_syncs: DirSyncs,
 }
 
 #[derive(Debug)]
@@ -28,7 +30,8 @@ struct WatchedFile {
 
 impl WatchedFs {
     pub fn wrap(inner: &Arc<dyn Fs>, watch: &Arc<IoWatch>) -> Arc<dyn Fs> {
-        Arc::new(Self { inner: Arc::clone(inner), watch: Arc::clone(watch) })
+        let dir_syncs = DirSyncs::default();
+        Arc::new(Self { inner: Arc::clone(inner), watch: Arc::clone(watch), dir_syncs })
     }
 }
 
@@ -72,7 +75,7 @@ impl Fs for WatchedFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.watch.call(Long, || self.inner.sync_dir(path))
+        self.watch.call(Long, || self.dir_syncs.run(path, || self.inner.sync_dir(path)))
     }
 
     fn sync_ahead(&self, path: &Path) -> io::Result<()> {
