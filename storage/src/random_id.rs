@@ -1,8 +1,7 @@
 //! Random IDs for log directories, clusters and the names of deleted directories. This is the only randomness in the
 //! crate.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 
 use protocol_codec::Uuid;
 
@@ -10,12 +9,11 @@ use protocol_codec::Uuid;
 /// line option.
 ///
 /// # Errors
-/// Fails if `/dev/urandom` cannot be read.
+/// Fails if the random number generator of the OS fails.
 pub fn random_uuid() -> io::Result<Uuid> {
-    let mut source = File::open("/dev/urandom")?;
     loop {
         let mut bytes = [0; 16];
-        source.read_exact(&mut bytes)?;
+        getrandom::fill(&mut bytes)?;
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         let id = Uuid::from_bytes(bytes);

@@ -6,7 +6,6 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -294,7 +293,7 @@ struct SeedGenerator {
 impl SeedGenerator {
     fn from_system() -> std::io::Result<Self> {
         let mut bytes = [0; 16];
-        std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+        getrandom::fill(&mut bytes)?;
         Ok(SeedGenerator { base: u128::from_le_bytes(bytes), count: 0 })
     }
 
