@@ -7,6 +7,7 @@
 //! A short disk call can still block indefinitely if the disk hangs. The runtime therefore has one more worker than
 //! may be inside such calls at a time, so that one worker always remains for heartbeats and redirects.
 
+use std::cell::Cell;
 use std::io;
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;
@@ -26,27 +27,57 @@ const PERMIT_WAIT: Duration = Duration::from_millis(1);
 /// keeps a few MB in the allocator. With Tokio's default of 10 s, the threads of a burst never exit on a slow disk.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(200);
 
-/// The number of workers that may still enter a short disk call.
-static DISK_PERMITS: AtomicUsize = AtomicUsize::new(0);
+/// The permits that the threads of one node share. A simulation runs several nodes in one process.
+struct Permits {
+    /// The number of workers that may still enter a short disk call.
+    disk: AtomicUsize,
+    /// True if a wait for a disk permit has timed out and no permit has been released since.
+    is_disk_stuck: AtomicBool,
+    /// The number of [`HeavyPermit`]s in use.
+    heavy: Mutex<usize>,
+    heavy_released: Condvar,
+    cpu: LazyLock<Semaphore>,
+}
 
-/// True if a wait for a permit has timed out and no permit has been released since.
-static ARE_PERMITS_STUCK: AtomicBool = AtomicBool::new(false);
+impl Permits {
+    const fn new(disk: usize) -> Self {
+        Self {
+            disk: AtomicUsize::new(disk),
+            is_disk_stuck: AtomicBool::new(false),
+            heavy: Mutex::new(0),
+            heavy_released: Condvar::new(),
+            cpu: LazyLock::new(|| Semaphore::new((cores() / 2).max(1))),
+        }
+    }
+}
 
-/// Builds the runtime of a node, once per process. It has one worker per core, or `TOKIO_WORKER_THREADS`, plus one.
+/// The permits of the threads that do not belong to a [`runtime`].
+static DEFAULT_PERMITS: Permits = Permits::new(0);
+
+thread_local! {
+    static PERMITS: Cell<&'static Permits> = const { Cell::new(&DEFAULT_PERMITS) };
+}
+
+fn cores() -> usize {
+    available_parallelism().map_or(1, usize::from)
+}
+
+/// Builds the runtime of a node. It has one worker per core, or `TOKIO_WORKER_THREADS`, plus one.
 ///
 /// # Errors
 /// Returns an error if the runtime's threads or descriptors cannot be created.
 pub fn runtime() -> io::Result<Runtime> {
     let configured = std::env::var("TOKIO_WORKER_THREADS").ok();
     let configured = configured.and_then(|count| count.parse::<NonZeroUsize>().ok());
-    let permits = configured.or_else(|| available_parallelism().ok()).map_or(1, usize::from);
-    DISK_PERMITS.store(permits, Ordering::Relaxed);
+    let permits = configured.map_or_else(cores, usize::from);
+    let shared: &'static Permits = Box::leak(Box::new(Permits::new(permits)));
     Builder::new_multi_thread()
         .enable_all()
         .worker_threads(permits + 1)
         .thread_name("worker")
         .thread_keep_alive(THREAD_KEEP_ALIVE)
-        .on_thread_start(|| {
+        .on_thread_start(move || {
+            PERMITS.set(shared);
             set_blocking_hook(Some(call_disk));
         })
         .build()
@@ -63,18 +94,18 @@ struct DiskPermit;
 
 impl DiskPermit {
     fn acquire() -> Option<Self> {
-        let mut deadline = None;
+        let (permits, mut deadline) = (PERMITS.get(), None);
         loop {
             let take = |free: usize| free.checked_sub(1);
-            if DISK_PERMITS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+            if permits.disk.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
                 return Some(Self);
             }
-            if ARE_PERMITS_STUCK.load(Ordering::Relaxed) {
+            if permits.is_disk_stuck.load(Ordering::Relaxed) {
                 return None;
             }
             let now = Instant::now();
             if now >= *deadline.get_or_insert(now + PERMIT_WAIT) {
-                ARE_PERMITS_STUCK.store(true, Ordering::Relaxed);
+                permits.is_disk_stuck.store(true, Ordering::Relaxed);
             }
             // There are more workers than cores, so a holder may be waiting for this core.
             std::thread::yield_now();
@@ -84,9 +115,10 @@ impl DiskPermit {
 
 impl Drop for DiskPermit {
     fn drop(&mut self) {
-        DISK_PERMITS.fetch_add(1, Ordering::Relaxed);
-        if ARE_PERMITS_STUCK.load(Ordering::Relaxed) {
-            ARE_PERMITS_STUCK.store(false, Ordering::Relaxed);
+        let permits = PERMITS.get();
+        permits.disk.fetch_add(1, Ordering::Relaxed);
+        if permits.is_disk_stuck.load(Ordering::Relaxed) {
+            permits.is_disk_stuck.store(false, Ordering::Relaxed);
         }
     }
 }
@@ -130,26 +162,19 @@ pub fn allow_heavy<T>(work: impl FnOnce() -> T) -> T {
 /// Acquires a permit for CPU-heavy work that clients can request without limit. At most half of the cores run such
 /// work.
 pub async fn cpu_permit() -> Option<SemaphorePermit<'static>> {
-    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
-        let processors = available_parallelism().map_or(1, usize::from);
-        Semaphore::new((processors / 2).max(1))
-    });
     // The semaphore is never closed.
-    PERMITS.acquire().await.ok()
+    PERMITS.get().cpu.acquire().await.ok()
 }
-
-/// The number of [`HeavyPermit`]s in use, and the condition variable to wait for one.
-static HEAVY_PERMITS: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
 
 /// A permit for [`allow_heavy`], released on drop.
 struct HeavyPermit;
 
 impl HeavyPermit {
     fn acquire() -> Self {
-        let permits_max = available_parallelism().map_or(1, usize::from);
-        let mut taken = HEAVY_PERMITS.0.lock();
+        let permits_max = cores();
+        let mut taken = PERMITS.get().heavy.lock();
         while *taken >= permits_max {
-            HEAVY_PERMITS.1.wait(&mut taken);
+            PERMITS.get().heavy_released.wait(&mut taken);
         }
         *taken += 1;
         Self
@@ -158,7 +183,7 @@ impl HeavyPermit {
 
 impl Drop for HeavyPermit {
     fn drop(&mut self) {
-        *HEAVY_PERMITS.0.lock() -= 1;
-        HEAVY_PERMITS.1.notify_one();
+        *PERMITS.get().heavy.lock() -= 1;
+        PERMITS.get().heavy_released.notify_one();
     }
 }

@@ -18,6 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
+use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
@@ -34,6 +35,8 @@ thread_local! {
 }
 
 struct Entry {
+    /// Identifies the node, because a simulation runs several in one process.
+    runtime: Option<runtime::Id>,
     task: Task,
     missed_sweeps: u32,
     on_abandon: Box<dyn FnOnce() + Send>,
@@ -72,7 +75,10 @@ impl Registration {
     pub fn new(on_abandon: impl FnOnce() + Send + 'static) -> Self {
         let (id, task) = (NEXT_ID.fetch_add(1, Ordering::Relaxed), Task::default());
         let on_abandon = Box::new(on_abandon);
-        TASKS.lock().insert(id, Entry { task: task.clone(), missed_sweeps: 0, on_abandon });
+        let runtime = Handle::try_current().ok().map(|handle| handle.id());
+        TASKS
+            .lock()
+            .insert(id, Entry { runtime, task: task.clone(), missed_sweeps: 0, on_abandon });
         Self { id, task }
     }
 
@@ -139,15 +145,15 @@ where
     }
 }
 
-/// Wakes all registered tasks, and abandons those that have not responded to the previous sweeps. Returns the number
+/// Wakes the tasks of `runtime`, and abandons those that have not responded to the previous sweeps. Returns the number
 /// of tasks that it abandoned. The caller repeats this at a fixed interval while a log directory is hung.
-pub fn sweep() -> usize {
-    sweep_ids(|_| true)
+pub fn sweep(runtime: &Handle) -> usize {
+    sweep_where(|_, entry| entry.runtime == Some(runtime.id()))
 }
 
-fn sweep_ids(is_included: impl Fn(u64) -> bool) -> usize {
+fn sweep_where(is_included: impl Fn(u64, &Entry) -> bool) -> usize {
     let mut tasks = TASKS.lock();
-    let stuck = tasks.extract_if(.., |id, entry| is_included(*id) && entry.is_stuck());
+    let stuck = tasks.extract_if(.., |id, entry| is_included(*id, entry) && entry.is_stuck());
     // The callbacks run under the lock, so none can run after its `Registration` is dropped.
     let abandon = |(_, entry): (u64, Entry)| {
         entry.task.0.is_abandoned.store(true, Ordering::Release);
@@ -184,7 +190,7 @@ mod tests {
         let mut running = pin!(task.run(idle));
         for _ in 0..10 {
             assert!(running.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-            assert_eq!(sweep_ids(|id| id == registration.id), 0);
+            assert_eq!(sweep_where(|id, _| id == registration.id), 0);
         }
     }
 
@@ -195,7 +201,7 @@ mod tests {
         let stuck = pin!(async {
             for _ in 0..MISSED_SWEEPS_MAX {
                 assert!(!is_abandoned());
-                sweep_ids(|id| id == registration.id);
+                sweep_where(|id, _| id == registration.id);
             }
             assert!(is_abandoned());
             pending::<()>().await;

@@ -101,7 +101,7 @@ impl Monitor {
         // The clients of a single broker with a single directory have no alternative to waiting.
         let has_alternative = || self.dirs.len() > 1 || broker.image().brokers.len() > 1;
         if has_hung_dir && has_alternative() {
-            let tasks = watchdog::sweep();
+            let tasks = watchdog::sweep(&self.runtime);
             if tasks > 0 {
                 tracing::warn!(
                     tasks,
