@@ -14,6 +14,7 @@ mod components;
 mod dev;
 mod disk_monitor;
 mod gauges;
+mod host;
 mod lifecycle;
 mod metadata_listener;
 pub mod settings;
@@ -30,16 +31,20 @@ use broker_common::systemd;
 use broker_config::BrokerConfig;
 use controller::BoxFuture;
 
+use self::host::RealHost;
 use crate::broker::Broker;
 use crate::broker::RequestGuards;
 
 pub use dev::DevOptions;
 pub use gauges::groups::{PartitionProgress, TopicProgress, group_progress};
+pub use host::Host;
 pub use startup::StartError;
 
 /// Starts the HTTP listeners of a broker and returns their URLs. The web console is above this crate, so the caller
 /// provides it.
 pub type HttpServer = fn(Arc<Broker>) -> BoxFuture<Result<Vec<String>, StartError>>;
+
+const NO_HTTP: HttpServer = |_| Box::pin(async { Ok(Vec::new()) });
 
 /// Runs a node until it receives a shutdown signal.
 ///
@@ -74,16 +79,46 @@ pub fn run_with(
     }
     broker_common::rlimit::raise_open_files();
     broker_security::core_dumps::disable();
+    let stop = || {
+        let signals = shutdown::Signals::new().map_err(StartError::Signals)?;
+        Ok(Box::pin(async move { signals.stop().await }) as BoxFuture<()>)
+    };
+    serve(config, log_levels, started, http, dev, Arc::new(RealHost), Box::new(stop))
+}
+
+/// Runs a node on `host` until `stop` completes, without HTTP listeners or signal handlers.
+///
+/// # Errors
+/// The same as for [`run`].
+pub fn run_on(
+    host: Arc<dyn Host>,
+    config: BrokerConfig,
+    stop: BoxFuture<()>,
+) -> Result<(), StartError> {
+    let log_levels = LogLevels::detached("info");
+    serve(config, log_levels, Instant::now(), NO_HTTP, None, host, Box::new(|| Ok(stop)))
+}
+
+/// Starts a node and shuts it down. `stop` is called within the runtime, and returns the request to shut down.
+fn serve(
+    config: BrokerConfig,
+    log_levels: LogLevels,
+    started: Instant,
+    http: HttpServer,
+    dev: Option<DevOptions>,
+    host: Arc<dyn Host>,
+    stop: Box<dyn FnOnce() -> Result<BoxFuture<()>, StartError>>,
+) -> Result<(), StartError> {
     let runtime = broker_common::blocking::runtime().map_err(StartError::Runtime)?;
     let guards = RequestGuards::from_config(&config);
     let result = runtime.block_on(async {
-        let signals = shutdown::Signals::new().map_err(StartError::Signals)?;
+        let mut stop = stop()?;
         let starting = systemd::Starting::begin();
         let mut node = tokio::select! {
             biased;
-            result = startup::start(config, log_levels, guards, http) => result?,
+            result = startup::start(config, log_levels, guards, http, host) => result?,
             // The node is still finding its cluster or recovering its logs, which the next startup repeats.
-            () = signals.stop() => return Ok(()),
+            () = &mut stop => return Ok(()),
         };
         let join = async {
             node.join(started).await?;
@@ -96,11 +131,11 @@ pub fn run_with(
             joined = join => match joined {
                 Ok(()) => {
                     starting.ready().await;
-                    shutdown::wait(&node, &signals).await
+                    shutdown::wait(&node, stop).await
                 }
                 Err(error) => Err(error),
             },
-            () = signals.stop() => Ok(()),
+            () = &mut stop => Ok(()),
         };
         systemd::stopping();
         shutdown::stop(node).await;

@@ -3,8 +3,7 @@
 //! [`Clock`] detects a jump whenever it is read, so a late check cannot cause a deletion. This task only decides when a
 //! new time is accepted; see [`broker_common::clock::trust`].
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -20,12 +19,14 @@ use broker_config::BrokerConfig;
 use broker_replication::node::NodeContext;
 use protocol_codec::ApiKey;
 use simulation_hooks::RareBranch;
+use storage::fs::{Fs, OpenMode, read_file, write_all_at};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::DropGuard;
 
 const FILE: &str = "barnabas-clock";
 const FILE_HEADER: &str = "barnabas-clock 1\n";
+const FILE_BYTES_MAX: u64 = 4096;
 
 /// The first version of ApiVersions with tagged fields.
 const VERSION: i16 = 3;
@@ -44,12 +45,12 @@ const WAITING_INTERVAL: Duration = Duration::from_secs(10);
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Creates the clock of a node. A dedicated controller expires nothing, so its clock is not checked.
-pub(super) fn open(config: &BrokerConfig) -> Clock {
+pub(super) fn open(config: &BrokerConfig, fs: &dyn Fs) -> Clock {
     if !config.roles.is_broker() {
         return Clock::new();
     }
     let path = path(config);
-    let saved = load(&path).inspect_err(|error| {
+    let saved = load(fs, &path).inspect_err(|error| {
         if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
             tracing::warn!(path = %path.display(), %error, "Ignoring the saved time");
         }
@@ -59,15 +60,16 @@ pub(super) fn open(config: &BrokerConfig) -> Clock {
 }
 
 /// Starts the monitor, which signals [`NodeContext::clock_checked`].
-pub(super) fn start(node: &Arc<NodeContext>) {
+pub(super) fn start(node: &Arc<NodeContext>, fs: Arc<dyn Fs>) {
     let starting = node.clock_checked.clone().drop_guard();
     // `open` has already reported an unreadable file.
-    let waiting = load(&path(&node.config())).ok().and_then(|(_, waiting)| waiting);
-    spawn(run(node.clone(), Confirmation::resume(waiting, boot_ms()), Some(starting)));
+    let waiting = load(&*fs, &path(&node.config())).ok().and_then(|(_, waiting)| waiting);
+    spawn(run(node.clone(), fs, Confirmation::resume(waiting, boot_ms()), Some(starting)));
 }
 
 async fn run(
     node: Arc<NodeContext>,
+    fs: Arc<dyn Fs>,
     mut confirmation: Confirmation,
     mut starting: Option<DropGuard>,
 ) {
@@ -101,7 +103,7 @@ async fn run(
                 log_change(problem);
             }
         }
-        saver.save_if_due(&node, confirmation.waiting(boot_ms()));
+        saver.save_if_due(&node, &fs, confirmation.waiting(boot_ms()));
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -169,7 +171,7 @@ struct Saver {
 }
 
 impl Saver {
-    fn save_if_due(&mut self, node: &NodeContext, waiting: Option<Waiting>) {
+    fn save_if_due(&mut self, node: &NodeContext, fs: &Arc<dyn Fs>, waiting: Option<Waiting>) {
         let Some(trusted) = node.clock.trust().trusted else { return };
         let interval = match (self.was_waiting, waiting.is_some()) {
             (false, false) => ROUTINE_INTERVAL,
@@ -183,9 +185,9 @@ impl Saver {
             return;
         }
         self.was_waiting = waiting.is_some();
-        let path = path(&node.config());
+        let (fs, path) = (fs.clone(), path(&node.config()));
         let write = move || {
-            if let Err(error) = save(&path, trusted.saturating_add(boot_ms()), waiting) {
+            if let Err(error) = save(&*fs, &path, trusted.saturating_add(boot_ms()), waiting) {
                 tracing::warn!(path = %path.display(), %error, "Failed to save the time");
             }
         };
@@ -200,8 +202,9 @@ fn path(config: &BrokerConfig) -> PathBuf {
     config.controller.metadata_log_dir.join(FILE)
 }
 
-fn load(path: &Path) -> io::Result<(i64, Option<Waiting>)> {
-    let content = fs::read_to_string(path)?;
+fn load(fs: &dyn Fs, path: &Path) -> io::Result<(i64, Option<Waiting>)> {
+    let content =
+        String::from_utf8(read_file(fs, path, FILE_BYTES_MAX)?).map_err(io::Error::other)?;
     let number = |line: usize| -> Option<i64> {
         content.strip_prefix(FILE_HEADER)?.lines().nth(line)?.get(..20)?.parse().ok()
     };
@@ -213,10 +216,8 @@ fn load(path: &Path) -> io::Result<(i64, Option<Waiting>)> {
 }
 
 /// Overwrites one sector in place, which is atomic and needs no free space. An old value is safe, so it is not fsynced.
-fn save(path: &Path, trusted_ms: i64, waiting: Option<Waiting>) -> io::Result<()> {
+fn save(fs: &dyn Fs, path: &Path, trusted_ms: i64, waiting: Option<Waiting>) -> io::Result<()> {
     let Waiting { time_ms, waited_ms } = waiting.unwrap_or_default();
-    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-    file.write_all(
-        format!("{FILE_HEADER}{trusted_ms:020}\n{time_ms:020}\n{waited_ms:020}\n").as_bytes(),
-    )
+    let content = format!("{FILE_HEADER}{trusted_ms:020}\n{time_ms:020}\n{waited_ms:020}\n");
+    write_all_at(&*fs.open(path, OpenMode::Create)?, &mut [IoSlice::new(content.as_bytes())], 0)
 }

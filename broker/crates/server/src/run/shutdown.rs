@@ -6,9 +6,8 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use controller::ControllerState;
+use controller::{BoxFuture, ControllerState};
 use rustix::process::Signal as Number;
-use storage::files::running_marker;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -99,13 +98,13 @@ fn ignored_signals() -> u64 {
     mask.and_then(|mask| u64::from_str_radix(&mask, 16).ok()).unwrap_or(0)
 }
 
-/// Waits for a shutdown signal, or returns a fatal error.
-pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartError> {
+/// Waits for `stop`, or returns a fatal error.
+pub(super) async fn wait(node: &Node, stop: BoxFuture<()>) -> Result<(), StartError> {
     let mut controller = node.broker.controller().state();
     let mut all_offline = node.all_offline.subscribe();
     let mut second_cluster = node.broker.identity().watch_second_cluster();
     tokio::select! {
-        () = signals.stop() => Ok(()),
+        () = stop => Ok(()),
         state = controller.wait_for(|state| matches!(state, ControllerState::Failed(_))) => {
             let reason = match state.as_deref() {
                 Ok(ControllerState::Failed(reason)) => reason.to_string(),
@@ -114,7 +113,7 @@ pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartErro
             Err(StartError::Failed(format!("the controller has failed: {reason}")))
         }
         Ok(Some(peer)) = async { second_cluster.wait_for(Option::is_some).await.map(|peer| *peer) } => {
-            Err(super::startup::second_cluster::mark(&node.broker.config(), peer))
+            Err(super::startup::second_cluster::mark(&node.broker.config(), &*node.host.fs(), peer))
         }
         Ok(_) = all_offline.wait_for(|offline| *offline) => {
             Err(StartError::Failed("all log directories are offline".to_owned()))
@@ -178,7 +177,7 @@ pub(super) async fn stop(mut node: Node) {
     let close = move || {
         // From here on only a successful fsync proves that the logs are complete.
         for dir in &log_dirs {
-            if let Err(error) = running_marker::remove(dir) {
+            if let Err(error) = node.host.remove_running_marker(dir) {
                 tracing::warn!(dir = %dir.display(), %error, "Failed to remove the running marker");
             }
         }

@@ -44,8 +44,6 @@ use controller::command::RegisterBroker;
 use controller::image::brokers::BrokerFeature;
 use controller::state::features;
 use controller::{ApiError, ControllerError, QuorumStatus};
-use storage::files::running_marker;
-use storage::fs::{Fs, RealFs};
 use storage::log_manager::OpenError;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
 use tokio::sync::watch;
@@ -55,10 +53,10 @@ use self::discovery::ClusterSearch;
 use self::joining::RegistrationDeadline;
 use self::listeners::StartupListeners;
 use self::quorum::StartupQuorum;
-use super::HttpServer;
 use super::gauges::BrokerGauges;
 use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
+use super::{Host, HttpServer};
 use super::{clock_monitor, components, disk_monitor, settings};
 use crate::auto_topics::AutoTopicCreator;
 use crate::broker::{Broker, BrokerParts, RequestGuards};
@@ -168,6 +166,7 @@ pub(super) struct Node {
     pub(super) broker: Arc<Broker>,
     /// Components may hold the broker, so all other references to them are weak.
     pub(super) components: Arc<Components>,
+    pub(super) host: Arc<dyn Host>,
     pub(super) logs: Arc<LogManager>,
     pub(super) epoch: BrokerEpoch,
     /// `None` for a single node without a controller listener.
@@ -193,13 +192,14 @@ pub(super) async fn start(
     log_levels: LogLevels,
     guards: RequestGuards,
     http: HttpServer,
+    host: Arc<dyn Host>,
 ) -> Result<Node, StartError> {
     let tls = Arc::new(NodeTls::open(&config)?);
     let metrics = Arc::new(Metrics::new());
     let authenticator = Arc::new(Authenticator::new(&config.sasl, metrics.logins.clone()));
     let to_peers = PeerSecurity::new(&config.listeners, &tls, &config.sasl);
-    let clock = clock_monitor::open(&config);
-    let fs: Arc<dyn Fs> = Arc::new(RealFs);
+    let fs = host.fs();
+    let clock = clock_monitor::open(&config, &*fs);
     let locked =
         logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
     let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
@@ -212,11 +212,12 @@ pub(super) async fn start(
         to_peers: &to_peers,
         authorizer,
     };
-    let discovered = RegistrationDeadline::start(&config).limit(search.run(&locked, &*fs)).await?;
+    let discovered =
+        RegistrationDeadline::start(&config).limit(search.run(&locked, &*host)).await?;
     let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
     let quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
-    let killed_epoch = running_marker::take(&settings::data_dirs(&config).log_dirs);
+    let killed_epoch = host.take_running_markers(&settings::data_dirs(&config).log_dirs);
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
     let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
@@ -250,7 +251,8 @@ pub(super) async fn start(
         clock,
     };
     let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
-    let controller = quorum.start_controller(&metadata_dir, &config, format.features, follow)?;
+    let controller =
+        quorum.start_controller(&*host, &metadata_dir, &config, format.features, follow)?;
     let broker = Arc::new(Broker::new(BrokerParts {
         node_id,
         epoch: epoch.clone(),
@@ -259,7 +261,7 @@ pub(super) async fn start(
         clock,
         auto_topics: Arc::new(AutoTopicCreator::new(controller.clone(), config.clone())),
         producer_ids: ProducerIdManager::new(node_id, controller.clone(), epoch.clone()),
-        tier: tier::create(&config, &controller, &logs, clock)?,
+        tier: tier::create(&*host, &config, &controller, &logs, clock)?,
         config,
         controller,
         connectivity,
@@ -286,6 +288,7 @@ pub(super) async fn start(
         accepting: sockets.serve_quorum(&broker),
         broker,
         components,
+        host,
         logs,
         epoch,
         peers: quorum.peers(),
@@ -357,7 +360,7 @@ impl Node {
     /// Registers the broker and starts accepting clients.
     async fn start_broker(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
         let (broker, logs) = (&self.broker, &self.logs);
-        clock_monitor::start(broker.node());
+        clock_monitor::start(broker.node(), self.host.fs());
         logs::report_strays(logs, broker);
         // Compaction and retention need the topic configs, which are only available now.
         background::watch_dynamic_configs(broker, logs);
@@ -373,7 +376,7 @@ impl Node {
         // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
         self.respond_while(deadline.limit(heartbeater.register_first(limit))).await?;
-        logs::mark_running(&self.broker.config(), self.epoch.get());
+        logs::mark_running(&*self.host, &self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers direct clients here as soon as this one is unfenced, so listen first. Those clients wait
         // briefly.

@@ -2,19 +2,18 @@
 #![allow(clippy::unwrap_used, reason = "this module is compiled only for tests")]
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
 use broker_common::logging::{self, LogLevels};
 use broker_config::{BrokerConfig, Sources};
 use tempfile::TempDir;
 
-use super::HttpServer;
 use super::shutdown;
 use super::startup::{self, Node};
+use super::{HttpServer, NO_HTTP, RealHost};
 use crate::broker::{Broker, RequestGuards};
 use crate::net::NetContext;
-
-const NO_HTTP: HttpServer = |_| Box::pin(async { Ok(Vec::new()) });
 
 /// A node on a free port of 127.0.0.1, with its data in a temporary directory.
 #[derive(Debug)]
@@ -57,7 +56,8 @@ impl TestNode {
         logging::disable_announcements();
         let levels = LogLevels::detached("info");
         let guards = guards(&config);
-        let mut node = startup::start(config, levels, guards, http).await.unwrap();
+        let mut node =
+            startup::start(config, levels, guards, http, Arc::new(RealHost)).await.unwrap();
         node.join(Instant::now()).await.unwrap();
         let endpoint = node.broker.endpoint(node.broker.node_id(), "PLAINTEXT").unwrap();
         let address = format!("{}:{}", endpoint.host, endpoint.port).parse().unwrap();

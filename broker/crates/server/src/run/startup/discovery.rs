@@ -16,13 +16,11 @@ use broker_quorum::peers::QuorumPeers;
 use broker_security::Authorizer;
 use controller::Voter;
 use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
-use controller::raft::store::RaftStore as _;
 use protocol_codec::BrokerId;
 use storage::LockedDirs;
-use storage::fs::Fs;
 
-use super::StartError;
 use super::quorum::{QuorumRole, StartupQuorum, endpoint, open_store};
+use super::{Host, StartError};
 use crate::net::listener::Listener;
 use crate::quorum_bootstrap::respond_during;
 
@@ -40,7 +38,7 @@ impl ClusterSearch<'_> {
     pub(super) async fn run(
         &self,
         locked: &LockedDirs,
-        fs: &dyn Fs,
+        host: &dyn Host,
     ) -> Result<Option<StartupQuorum>, StartError> {
         let (config, is_controller) = (self.config, self.config.roles.is_controller());
         if is_controller && config.listeners.controller.is_empty() {
@@ -49,14 +47,16 @@ impl ClusterSearch<'_> {
             }
             return Ok(None);
         }
-        let local =
-            Voter { node_id: config.node_id, directory_id: locked.metadata_directory_id(fs)? };
+        let local = Voter {
+            node_id: config.node_id,
+            directory_id: locked.metadata_directory_id(&*host.fs())?,
+        };
         let identity = QuorumIdentity::new(local, locked.cluster_id().map(Into::into));
         let identity = Arc::new(identity.with_logs(locked.has_logs()));
         let (mut known, mut is_restored) = (None, false);
         if is_controller && locked.has_metadata() {
-            let store = open_store(&config.controller.metadata_log_dir)?;
-            let image = bootstrap::stored_image(&store).map_err(controller::StartError::Node)?;
+            let store = open_store(host, &config.controller.metadata_log_dir)?;
+            let image = bootstrap::stored_image(&*store).map_err(controller::StartError::Node)?;
             identity.apply_image(&image);
             (known, is_restored) = (bootstrap::membership(&image, local), store.is_restored());
         }

@@ -9,7 +9,6 @@ use broker_common::systemd;
 use broker_config::BrokerConfig;
 use broker_import::ImportError;
 use controller::raft::sled_store::SledStore;
-use storage::files::running_marker;
 use storage::fs::Fs;
 use storage::journal::{JOURNAL_FILE, JournalError, listing};
 use storage::{
@@ -17,7 +16,7 @@ use storage::{
     TopicPartition,
 };
 
-use super::super::settings;
+use super::super::{Host, settings};
 use super::quorum::StartupQuorum;
 use super::{StartError, second_cluster};
 use crate::broker::Broker;
@@ -29,7 +28,7 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
     // Log recovery runs before the metadata is opened, and must not change the data of a newer release.
     SledStore::check_format(&config.controller.metadata_log_dir).map_err(StartError::Format)?;
     check_journal_formats(config, fs)?;
-    second_cluster::check(config)?;
+    second_cluster::check(config, fs)?;
     let home = metadata_home(config, fs).map_err(StartError::Formatted)?;
     LockedDirs::lock(&settings::data_dirs(config), home, fs).map_err(|error| match &error {
         DataDirsError::Unusable { source, .. }
@@ -134,12 +133,12 @@ pub(super) fn open_logs(
 
 /// Writes the markers that let the next process skip unclean recovery if this one is killed. A controller without
 /// a controller listener is a single node and has no other replicas to compare logs with.
-pub(super) fn mark_running(config: &BrokerConfig, broker_epoch: i64) {
+pub(super) fn mark_running(host: &dyn Host, config: &BrokerConfig, broker_epoch: i64) {
     if config.roles.is_controller() && config.listeners.controller.is_empty() {
         return;
     }
     for dir in settings::data_dirs(config).log_dirs {
-        if let Err(error) = running_marker::write(&dir, broker_epoch) {
+        if let Err(error) = host.write_running_marker(&dir, broker_epoch) {
             tracing::debug!(dir = %dir.display(), %error, "Failed to write the running marker");
         }
     }

@@ -17,14 +17,12 @@ use controller::bootstrap::ClusterMembership;
 use controller::image::controllers::ControllerEndpoint;
 use controller::publisher::MetadataListener;
 use controller::raft::node::RaftNodeError;
-use controller::raft::sled_store::SledStore;
-use controller::raft::store::{RaftStore as _, StoreError};
+use controller::raft::store::{RaftStore, StoreError};
 use controller::{ControllerConfig, ControllerHandle, ControllerNode, NoPeers, Peers, Voter};
 use protocol_codec::BrokerId;
 use storage::DataDirs;
-use storage::fs::RealFs;
 
-use super::StartError;
+use super::{Host, StartError};
 use crate::broker::Broker;
 use crate::net::listener::Listener;
 use crate::quorum_bootstrap::respond_during;
@@ -86,6 +84,7 @@ impl StartupQuorum {
 
     pub(super) fn start_controller(
         &self,
+        host: &dyn Host,
         metadata_dir: &Path,
         config: &Arc<LiveConfig>,
         initial_features: Vec<(Arc<str>, i16)>,
@@ -102,9 +101,11 @@ impl StartupQuorum {
         let settings = config.load();
         let given = settings.controller.metadata_log_max_record_bytes_between_snapshots;
         // The first leader creates these credentials. If a user is in both, the configured one takes precedence.
-        let mut bootstrap_credentials =
-            broker_import::formatted_credentials(&RealFs, &ImportSource::from_config(&settings))
-                .map_err(StartError::Formatted)?;
+        let mut bootstrap_credentials = broker_import::formatted_credentials(
+            &*host.fs(),
+            &ImportSource::from_config(&settings),
+        )
+        .map_err(StartError::Formatted)?;
         bootstrap_credentials
             .extend(settings.controller.bootstrap_users.iter().map(BootstrapUser::credential));
         let controller_config = ControllerConfig {
@@ -125,13 +126,12 @@ impl StartupQuorum {
         if let QuorumRole::Observer = self.role {
             return Ok(ControllerNode::observe(controller_config, listener, peers)?);
         }
-        let mut store = open_store(metadata_dir)?;
+        let mut store = open_store(host, metadata_dir)?;
         if let QuorumRole::EmptyVoter = self.role {
             store.set_restored(true).map_err(store_error)?;
         }
         let rules = config.clone();
-        let controller =
-            ControllerNode::start(controller_config, Box::new(store), rules, listener, peers)?;
+        let controller = ControllerNode::start(controller_config, store, rules, listener, peers)?;
         if let (Some(cluster_id), false) = (self.identity.cluster_id(), initial_voters.is_empty()) {
             // Other nodes join only a cluster in which some node reports membership.
             let (cluster_id, voters) = (cluster_id.clone(), initial_voters);
@@ -194,8 +194,11 @@ pub(super) fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     Some(ControllerEndpoint { host: advertised.host.as_str().into(), port: advertised.port })
 }
 
-pub(super) fn open_store(metadata_dir: &Path) -> Result<SledStore, StartError> {
-    SledStore::open(metadata_dir).map_err(store_error)
+pub(super) fn open_store(
+    host: &dyn Host,
+    metadata_dir: &Path,
+) -> Result<Box<dyn RaftStore>, StartError> {
+    host.open_raft_store(metadata_dir).map_err(store_error)
 }
 
 fn store_error(error: StoreError) -> StartError {

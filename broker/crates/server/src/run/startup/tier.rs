@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use broker_bucket::Bucket;
 use broker_common::clock::Clock;
 use broker_config::LiveConfig;
 use broker_tier::{Tier, TierParts};
@@ -10,10 +9,11 @@ use controller::ControllerHandle;
 use storage::LogManager;
 use storage::random_id::random_uuid;
 
-use super::StartError;
+use super::{Host, StartError};
 
 /// Returns the tier, or `None` if this node has no bucket or is only a controller.
 pub(super) fn create(
+    host: &dyn Host,
     config: &Arc<LiveConfig>,
     controller: &ControllerHandle,
     logs: &Arc<LogManager>,
@@ -26,7 +26,7 @@ pub(super) fn create(
     let random = u128::from_be_bytes(*random_uuid().map_err(StartError::Random)?.as_bytes());
     Ok(Some(Tier::new(TierParts {
         node_id: current.node_id,
-        bucket: Bucket::open(&tier_config.bucket)?,
+        bucket: host.open_bucket(&tier_config.bucket)?,
         controller: controller.clone(),
         logs: logs.clone(),
         config: config.clone(),

@@ -1,0 +1,70 @@
+//! The disks and the object store of a node, which the simulation replaces.
+
+use std::fmt::Debug;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use broker_bucket::{Bucket, BucketError};
+use broker_config::tier::BucketConfig;
+use controller::raft::sled_store::SledStore;
+use controller::raft::store::{RaftStore, StoreError};
+use storage::files::running_marker;
+use storage::fs::{Fs, RealFs};
+
+/// Provides everything in which a node stores data.
+pub trait Host: Debug + Send + Sync {
+    /// Returns the file system of the log directories and the metadata directory.
+    fn fs(&self) -> Arc<dyn Fs>;
+
+    /// Opens or creates the Raft store in `metadata_dir`.
+    ///
+    /// # Errors
+    /// The store is corrupt or cannot be accessed.
+    fn open_raft_store(&self, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StoreError>;
+
+    /// Returns the bucket of tiered storage, without sending a request.
+    ///
+    /// # Errors
+    /// The config is invalid.
+    fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError>;
+
+    /// See [`running_marker::write`].
+    fn write_running_marker(&self, dir: &Path, broker_epoch: i64) -> io::Result<()>;
+
+    /// See [`running_marker::take`].
+    fn take_running_markers(&self, dirs: &[PathBuf]) -> Option<i64>;
+
+    /// See [`running_marker::remove`].
+    fn remove_running_marker(&self, dir: &Path) -> io::Result<()>;
+}
+
+/// The machine on which this process runs.
+#[derive(Debug)]
+pub(super) struct RealHost;
+
+impl Host for RealHost {
+    fn fs(&self) -> Arc<dyn Fs> {
+        Arc::new(RealFs)
+    }
+
+    fn open_raft_store(&self, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StoreError> {
+        Ok(Box::new(SledStore::open(metadata_dir)?))
+    }
+
+    fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {
+        Bucket::open(config)
+    }
+
+    fn write_running_marker(&self, dir: &Path, broker_epoch: i64) -> io::Result<()> {
+        running_marker::write(dir, broker_epoch)
+    }
+
+    fn take_running_markers(&self, dirs: &[PathBuf]) -> Option<i64> {
+        running_marker::take(dirs)
+    }
+
+    fn remove_running_marker(&self, dir: &Path) -> io::Result<()> {
+        running_marker::remove(dir)
+    }
+}
