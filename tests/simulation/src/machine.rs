@@ -1,0 +1,157 @@
+//! The storage of one node, which outlives its process.
+
+mod disk;
+mod raft_store;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
+use broker_bucket::{Bucket, BucketError};
+use broker_config::tier::BucketConfig;
+use broker_server::run::Host;
+use controller::raft::mem_store::MemStore;
+use controller::raft::store::{RaftStore, StoreError};
+use parking_lot::Mutex;
+use protocol_codec::Uuid;
+use storage::fs::{Fs, MemFs, PowerFailure, read_file};
+
+use self::disk::Disks;
+pub(crate) use self::disk::{Disk, DiskFaults};
+use self::raft_store::DiskStore;
+use crate::kernel;
+
+#[derive(Debug)]
+pub(crate) struct Machine {
+    /// One for each log directory. The first also holds the metadata.
+    pub(crate) disks: Vec<Arc<Disk>>,
+    pub(crate) bucket_faults: Arc<Mutex<BucketFaults>>,
+    bucket: Arc<FaultyBackend>,
+    metadata: Mutex<MemStore>,
+    /// The real markers depend on the boot ID and on inodes, so this is a model.
+    running_markers: Mutex<BTreeMap<PathBuf, i64>>,
+}
+
+/// The times until which the object store misbehaves for one node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BucketFaults {
+    pub(crate) slow_until: Duration,
+    pub(crate) failing_until: Duration,
+    pub(crate) full_until: Duration,
+}
+
+/// A snapshot of all disks of a machine.
+pub(crate) struct Backup {
+    files: Vec<MemFs>,
+    metadata: MemStore,
+}
+
+impl Machine {
+    pub(crate) fn new(disks: usize, fsync_time: Duration, bucket: Arc<FaultyBackend>) -> Self {
+        Self {
+            disks: (0..disks).map(|index| Arc::new(Disk::new(index, fsync_time))).collect(),
+            bucket_faults: Arc::default(),
+            bucket,
+            metadata: Mutex::default(),
+            running_markers: Mutex::default(),
+        }
+    }
+
+    /// Invalidates the running markers, as the restart of a container does.
+    pub(crate) fn remount(&self) {
+        self.running_markers.lock().clear();
+    }
+
+    /// Loses a random part of the writes that were not fsynced.
+    pub(crate) fn lose_page_cache(&self) {
+        self.remount();
+        for disk in &self.disks {
+            let (kind, seed) = kernel::random(|rng| (rng.choice(PowerFailure::ALL), rng.u64(..)));
+            disk.files().cut_power(kind.expect("there are models"), seed);
+        }
+    }
+
+    pub(crate) fn replace_disk(&self, index: usize) {
+        self.disks[index].replace(MemFs::new());
+        if index == 0 {
+            *self.metadata.lock() = MemStore::new();
+        }
+    }
+
+    /// Returns whether the machine can vote as `directory_id`, and has the metadata log up to `end_offset`.
+    pub(crate) fn is_voter(&self, directory_id: Uuid, end_offset: i64) -> bool {
+        let (disk, metadata) = (&self.disks[0], self.metadata.lock());
+        let properties = read_file(&disk.files(), &disk.path.join("meta.properties"), u64::MAX);
+        String::from_utf8_lossy(&properties.unwrap_or_default()).contains(&directory_id.to_string())
+            && !metadata.is_restored()
+            && metadata.last().index as i64 + 1 >= end_offset
+    }
+
+    pub(crate) fn backup(&self) -> Backup {
+        let files = self.disks.iter().map(|disk| disk.files().copy()).collect();
+        Backup { files, metadata: self.metadata.lock().backup() }
+    }
+
+    /// Copies the files of a backup to the disks. The real Raft store detects that it is a copy.
+    pub(crate) fn restore(&self, Backup { files, mut metadata }: Backup) {
+        self.disks.iter().zip(files).for_each(|(disk, files)| disk.replace(files));
+        metadata.set_restored(true).expect("the store is in memory");
+        *self.metadata.lock() = metadata;
+    }
+}
+
+impl BucketFaults {
+    fn select(self, request: &Request) -> Fault {
+        let (now, fraction) = (kernel::now(), kernel::random(|rng| rng.f64()));
+        let long = Duration::from_secs(8).mul_f64(fraction);
+        if now < self.full_until && request.operation == Operation::Put {
+            Fault::Fail
+        } else if now < self.failing_until {
+            let faults = [
+                Fault::None,
+                Fault::Fail,
+                Fault::Hang,
+                Fault::LoseResponse,
+                Fault::ApplyLate(long),
+            ];
+            faults[kernel::random(|rng| rng.usize(..faults.len()))]
+        } else {
+            Fault::Slow(if now < self.slow_until { long / 2 } else { long / 200 })
+        }
+    }
+}
+
+impl Host for Machine {
+    fn fs(&self) -> Arc<dyn Fs> {
+        Arc::new(Disks(self.disks.clone()))
+    }
+
+    fn open_raft_store(&self, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StoreError> {
+        let store = self.metadata.lock().clone();
+        Ok(Box::new(DiskStore::open(store, self.disks[0].clone(), metadata_dir)?))
+    }
+
+    fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {
+        let faults = self.bucket_faults.clone();
+        let bucket = self.bucket.client(move |request| faults.lock().select(request));
+        Ok(bucket.with_timeout(config.timeout))
+    }
+
+    fn write_running_marker(&self, dir: &Path, broker_epoch: i64) -> io::Result<()> {
+        self.running_markers.lock().insert(dir.to_owned(), broker_epoch);
+        Ok(())
+    }
+
+    fn take_running_markers(&self, dirs: &[PathBuf]) -> Option<i64> {
+        let markers = std::mem::take(&mut *self.running_markers.lock());
+        markers.values().next().copied().filter(|_| markers.len() == dirs.len())
+    }
+
+    fn remove_running_marker(&self, dir: &Path) -> io::Result<()> {
+        self.running_markers.lock().remove(dir);
+        Ok(())
+    }
+}

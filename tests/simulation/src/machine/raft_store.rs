@@ -1,0 +1,110 @@
+//! An in-memory Raft store that has the delays and the faults of a disk. The real store has its own crash tests.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use controller::LogPosition;
+use controller::raft::mem_store::MemStore;
+use controller::raft::store::{Entry, RaftStore, SnapshotWriter, StoreError};
+use raft::eraftpb::HardState;
+use storage::data_dirs::METADATA_FOLDER;
+use storage::fs::Fs;
+
+use super::Disk;
+
+/// With less free space, the store accepts only the commands that may use its reserve.
+const FREE_BYTES_MIN: u64 = 8 << 20;
+
+#[derive(Clone, Debug)]
+pub(super) struct DiskStore {
+    inner: MemStore,
+    disk: Arc<Disk>,
+}
+
+impl DiskStore {
+    pub(super) fn open(inner: MemStore, disk: Arc<Disk>, dir: &Path) -> Result<Self, StoreError> {
+        let (files, store) = (disk.files(), Self { inner, disk });
+        // Startup looks for this folder to find out whether the node has metadata.
+        store.persist(|_| {
+            let created = files.create_dir_all(&dir.join(METADATA_FOLDER));
+            created.and_then(|()| files.sync_dir(dir)).expect("the files are in memory");
+            Ok(())
+        })?;
+        Ok(store)
+    }
+
+    fn persist(
+        &self,
+        change: impl FnOnce(&mut MemStore) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let failed =
+            |source| StoreError::Io { action: "write", path: self.disk.path.clone(), source };
+        self.disk.fsync(|| change(&mut self.inner.clone())).map_err(failed)?
+    }
+}
+
+impl RaftStore for DiskStore {
+    fn hard_state(&self) -> HardState {
+        self.inner.hard_state()
+    }
+
+    fn truncated(&self) -> LogPosition {
+        self.inner.truncated()
+    }
+
+    fn last(&self) -> LogPosition {
+        self.inner.last()
+    }
+
+    fn term(&self, index: u64) -> Option<u64> {
+        self.inner.term(index)
+    }
+
+    fn entries(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<Entry>, StoreError> {
+        self.inner.entries(low, high, bytes_max)
+    }
+
+    fn append(&mut self, entries: &[Entry], state: Option<&HardState>) -> Result<(), StoreError> {
+        self.persist(|store| store.append(entries, state))
+    }
+
+    fn read_snapshot(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError> {
+        self.inner.read_snapshot()
+    }
+
+    fn snapshot_writer(&self) -> Arc<dyn SnapshotWriter> {
+        Arc::new(self.clone())
+    }
+
+    fn compact(&mut self, snapshot: LogPosition, keep: u64) -> Result<(), StoreError> {
+        // A run writes so few entries that no follower would otherwise need a snapshot.
+        self.inner.compact(snapshot, keep.min(5))
+    }
+
+    fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError> {
+        self.persist(|store| store.install_snapshot(at, bytes))
+    }
+
+    fn is_restored(&self) -> bool {
+        self.inner.is_restored()
+    }
+
+    fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError> {
+        self.persist(|store| store.set_restored(is_restored))
+    }
+
+    fn has_space(&mut self, _bytes: usize, may_use_reserve: bool) -> bool {
+        may_use_reserve || self.disk.free_bytes() >= FREE_BYTES_MIN
+    }
+}
+
+impl SnapshotWriter for DiskStore {
+    fn write(&self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError> {
+        self.persist(|store| {
+            // The real store has a file per snapshot, so a slow write cannot replace one from the leader.
+            let is_outdated =
+                store.read_snapshot()?.is_some_and(|(newest, _)| newest.index > at.index);
+            if is_outdated { Ok(()) } else { store.write(at, bytes) }
+        })
+    }
+}

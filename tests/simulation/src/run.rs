@@ -1,0 +1,74 @@
+//! One run: a cluster starts, suffers faults under load, recovers and is audited.
+//!
+//! The clients, the faults and the checks are tasks on the main thread. They use the nodes only through Kafka requests.
+
+mod audit;
+mod client;
+mod faults;
+mod health;
+mod ledger;
+mod node;
+mod operator;
+pub(crate) mod plan;
+mod random;
+pub(crate) mod report;
+mod topics;
+mod workloads;
+mod world;
+
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::sleep;
+use tracing_subscriber::filter::Targets;
+
+use self::plan::Plan;
+use self::world::{Phase, Role, World};
+use crate::kernel;
+
+/// How long the workloads continue on the recovered cluster.
+const HEALTHY_TIME: Duration = Duration::from_secs(3);
+
+/// Runs a plan, prints the result and exits. It also prints the events that `log` selects.
+pub(crate) fn simulate(plan: Plan, log: Targets) -> ! {
+    kernel::start(plan.seed);
+    report::install(log);
+    // A new thread takes the keys of its hash maps from the seed.
+    let main = std::thread::spawn(move || {
+        fastrand::seed(kernel::random(|rng| rng.u64(..)));
+        tracing::info!("{plan:?}");
+        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
+        LocalSet::new().block_on(&runtime, run(World::new(plan)));
+    });
+    drop(main.join());
+    unreachable!("a run ends the process")
+}
+
+async fn run(world: &'static World) {
+    faults::end_all(world);
+    spawn_local(node::supervise(&world.nodes));
+    spawn_local(health::refresh_metadata(world));
+    operator::create_topics(world).await;
+    health::wait_for_recovery(world).await;
+    workloads::start(world);
+
+    world.enter(Phase::Faults);
+    world.spawn(Role::Fault, "the operator", operator::run(world));
+    faults::run(world).await;
+
+    world.enter(Phase::Recovery);
+    faults::end_all(world);
+    world.join(Role::Fault).await;
+    health::wait_for_recovery(world).await;
+    world.start_burst();
+    sleep(HEALTHY_TIME).await;
+
+    world.enter(Phase::LastWrites);
+    world.join(Role::Writer).await;
+
+    world.enter(Phase::Audit);
+    audit::run(world).await;
+    world.join(Role::Reader).await;
+    report::pass();
+}

@@ -1,0 +1,132 @@
+//! Observes the metadata and the quorum, and decides whether nodes have recovered.
+
+use std::collections::BTreeMap;
+
+use protocol_codec::messages::{describe_quorum, elect_leaders, metadata};
+use tokio::time::sleep;
+
+use super::client::{Client, succeeded};
+use super::plan::Feature;
+use super::random::millis;
+use super::report::fail;
+use super::topics::{PartitionId, Topic};
+use super::world::{World, eventually};
+use crate::kernel::MachineId;
+
+/// Returns the metadata of a broker that serves clients.
+pub(super) async fn describe(
+    client: &mut Client,
+    broker: MachineId,
+) -> Result<metadata::Response, String> {
+    let request = metadata::Request { topics: None, ..Default::default() };
+    let response = client.call(broker, 12, &request).await?;
+    let is_listed = response.brokers.iter().any(|listed| listed.node_id == broker);
+    if is_listed { Ok(response) } else { Err(format!("broker {broker} is fenced or isolated")) }
+}
+
+/// Returns the partitions of the topics that are not internal.
+pub(super) fn partitions(
+    response: metadata::Response,
+) -> BTreeMap<PartitionId, metadata::MetadataResponsePartition> {
+    let mut partitions = BTreeMap::new();
+    for listed in response.topics {
+        let Some(topic) =
+            Topic::ALL.into_iter().find(|it| Some(it.name()) == listed.name.as_deref())
+        else {
+            continue;
+        };
+        for partition in listed.partitions {
+            let id =
+                PartitionId { topic, topic_id: listed.topic_id, index: partition.partition_index };
+            partitions.insert(id, partition);
+        }
+    }
+    partitions
+}
+
+/// Updates [`World::metadata`] from random brokers, and checks that each leader epoch has one leader.
+pub(super) async fn refresh_metadata(world: &World) {
+    let (mut client, mut leaders) = (Client::new(700), BTreeMap::new());
+    loop {
+        if let Ok(response) = describe(&mut client, world.any_broker()).await {
+            let partitions = partitions(response);
+            for (id, partition) in &partitions {
+                let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
+                if leader >= 0 && *leaders.entry((*id, epoch)).or_insert(leader) != leader {
+                    fail(format!("{id} has two leaders in epoch {epoch}"));
+                }
+                world.ledger.borrow_mut().observe_replicas(*id, &partition.replica_nodes);
+            }
+            world.metadata.replace(partitions);
+        }
+        sleep(millis(200..=600)).await;
+    }
+}
+
+pub(super) async fn describe_quorum(
+    world: &World,
+    client: &mut Client,
+) -> Result<describe_quorum::ResponsePartitionData, String> {
+    let topic = describe_quorum::RequestTopicData {
+        topic_name: "__cluster_metadata".into(),
+        partitions: vec![Default::default()],
+    };
+    let request = describe_quorum::Request { topics: vec![topic] };
+    let mut response = client.call(world.any_broker(), 2, &request).await?;
+    succeeded("DescribeQuorum", response.error_code)?;
+    let quorum = response.topics.remove(0).partitions.remove(0);
+    succeeded("DescribeQuorum", quorum.error_code).map(|()| quorum)
+}
+
+/// Checks that a node is in the ISR of all its partitions, and has the metadata log if it is a voter.
+pub(super) async fn check_node(
+    world: &World,
+    client: &mut Client,
+    id: MachineId,
+) -> Result<(), String> {
+    let (node, starts) = (world.node(id), world.node(id).starts.get());
+    if world.plan.brokers.contains(&id) {
+        // Only the node's own metadata is certain to include its restart.
+        for topic in describe(client, id).await?.topics {
+            let is_behind = |it: &&metadata::MetadataResponsePartition| {
+                it.replica_nodes.contains(&id) && (it.leader_id < 0 || !it.isr_nodes.contains(&id))
+            };
+            if let Some(partition) = topic.partitions.iter().find(is_behind) {
+                let name = topic.name.unwrap_or_default();
+                return Err(format!("broker {id} is not in sync for {name}: {partition:?}"));
+            }
+        }
+    }
+    if world.plan.controllers.contains(&id) {
+        let quorum = describe_quorum(world, client).await?;
+        let mut voters = quorum.current_voters.iter();
+        if let Some(voter) = voters.find(|voter| voter.replica_id == id)
+            && !node.machine.is_voter(voter.replica_directory_id, quorum.high_watermark)
+        {
+            return Err(format!("voter {id} has not caught up: {quorum:?}"));
+        }
+    }
+    let is_stable = node.is_running() && node.starts.get() == starts && !node.has_failed_disk.get();
+    if is_stable { Ok(()) } else { Err(format!("node {id} is not running")) }
+}
+
+/// Waits until all nodes have recovered.
+pub(super) async fn wait_for_recovery(world: &World) {
+    let mut client = Client::new(5_000);
+    eventually(async || {
+        if world.plan.has(Feature::DataLoss) {
+            // A partition whose replicas are all empty waits for the operator.
+            let unclean = elect_leaders::Request {
+                election_type: 1,
+                topic_partitions: None,
+                timeout_ms: 3_000,
+            };
+            client.call(world.any_broker(), 2, &unclean).await?;
+        }
+        for id in world.plan.nodes() {
+            check_node(world, &mut client, id).await?;
+        }
+        Ok(())
+    })
+    .await;
+}

@@ -1,0 +1,121 @@
+//! Starts, stops and restarts the process of a node, as a service manager would.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_config::{BrokerConfig, Sources};
+use broker_server::run::{StartError, run_on};
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+
+use super::plan::Plan;
+use super::report::fail;
+use crate::kernel::{self, MachineId};
+use crate::machine::{Backup, Machine};
+
+const SUPERVISION_INTERVAL: Duration = Duration::from_millis(200);
+const RESTART_BACKOFF: Duration = Duration::from_secs(2);
+
+pub(super) struct Node {
+    pub(super) id: MachineId,
+    pub(super) machine: Arc<Machine>,
+    /// A stopped node is restarted at this time.
+    pub(super) down_until: Cell<Duration>,
+    /// The number of processes that have been started.
+    pub(super) starts: Cell<u32>,
+    /// A disk has returned errors since the machine was started, so the process may exit.
+    pub(super) has_failed_disk: Cell<bool>,
+    pub(super) backup: RefCell<Option<Backup>>,
+    configs: Vec<String>,
+    process: RefCell<Option<Process>>,
+}
+
+struct Process {
+    /// Dropping it requests a clean shutdown.
+    keep_running: Option<oneshot::Sender<()>>,
+    result: oneshot::Receiver<Result<(), StartError>>,
+}
+
+impl Node {
+    pub(super) fn new(id: MachineId, plan: &Plan, machine: Machine) -> Self {
+        let dirs: Vec<_> = machine.disks.iter().map(|disk| disk.path.to_string_lossy()).collect();
+        let mut configs = plan.node_configs(id);
+        configs.push(format!("log.dirs={}", dirs.join(",")));
+        let (down_until, starts, has_failed_disk, backup, process) = Default::default();
+        Self {
+            id,
+            machine: Arc::new(machine),
+            down_until,
+            starts,
+            has_failed_disk,
+            backup,
+            configs,
+            process,
+        }
+    }
+
+    /// Returns whether the node has a process that is not shutting down.
+    pub(super) fn is_running(&self) -> bool {
+        self.process.borrow().as_ref().is_some_and(|process| process.keep_running.is_some())
+    }
+
+    pub(super) fn shut_down(&self) {
+        if let Some(process) = &mut *self.process.borrow_mut() {
+            process.keep_running = None;
+        }
+    }
+
+    pub(super) fn kill(&self) {
+        kernel::kill(self.id);
+        // A destructor would wake the dead process.
+        std::mem::forget(self.process.take());
+    }
+
+    /// Cuts the power. This also ends the errors of a failing disk.
+    pub(super) fn power_off(&self) {
+        kernel::power_off(self.id);
+        self.kill();
+        self.machine.lose_page_cache();
+        self.machine.disks.iter().for_each(|disk| disk.faults.lock().error_probability = 0.0);
+        self.has_failed_disk.set(false);
+    }
+
+    fn start(&self) {
+        tracing::info!("Starting node {}", self.id);
+        let sources = Sources { overrides: self.configs.clone(), ..Sources::default() };
+        let config = BrokerConfig::load(&sources).unwrap_or_else(|error| fail(error)).config;
+        let ((keep_running, stop), (exit, result)) = (oneshot::channel(), oneshot::channel());
+        let machine = self.machine.clone();
+        kernel::spawn_process(self.id, move || {
+            _ = exit.send(run_on(machine, config, Box::pin(async { _ = stop.await })));
+        });
+        self.starts.update(|starts| starts + 1);
+        self.process.replace(Some(Process { keep_running: Some(keep_running), result }));
+    }
+
+    fn check_exit(&self) {
+        let result = self.process.borrow_mut().as_mut().map(|process| process.result.try_recv());
+        let Some(Ok(result)) = result else { return };
+        self.kill();
+        if let Err(error) = result {
+            if !self.has_failed_disk.get() && !matches!(error, StartError::RegistrationTimeout(_)) {
+                fail(format!("node {} has exited: {error}", self.id));
+            }
+            tracing::info!("Node {} has exited: {error}", self.id);
+            self.down_until.update(|until| until.max(kernel::now() + RESTART_BACKOFF));
+        }
+    }
+}
+
+pub(super) async fn supervise(nodes: &[Node]) {
+    loop {
+        for node in nodes {
+            node.check_exit();
+            if node.process.borrow().is_none() && kernel::now() >= node.down_until.get() {
+                node.start();
+            }
+        }
+        sleep(SUPERVISION_INTERVAL).await;
+    }
+}

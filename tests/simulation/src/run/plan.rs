@@ -1,0 +1,228 @@
+//! The cluster, the configs and the subset of features and faults that a seed selects.
+//!
+//! A run with few features reaches states that the others would prevent ("swarm testing", Groce et al., 2012).
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use clap::ValueEnum;
+
+use super::random::{one_in, pick};
+use crate::kernel::{self, MachineId};
+
+pub(super) const BROKER_PORT: u16 = 9092;
+pub(super) const CONTROLLER_PORT: u16 = 9093;
+
+/// A workload, a fault or an action of the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Feature {
+    Transactions,
+    ClassicGroup,
+    ConsumerGroup,
+    ShareGroup,
+    Compaction,
+    Tiering,
+    DelayedDelivery,
+    IdlePartitions,
+    FollowerReads,
+
+    Shutdown,
+    Kill,
+    PowerFailure,
+    Pause,
+    Preemption,
+    NetworkPartition,
+    UnreliableNetwork,
+    SlowDisk,
+    HungDisk,
+    FullDisk,
+    FailingDisk,
+    ClockJump,
+    BucketFaults,
+    ReplaceNode,
+    RestoreNode,
+
+    RecreateTopic,
+    AddPartitions,
+    DeleteRecords,
+    ChangeRetention,
+    ToggleTiering,
+    Reassign,
+    MoveBetweenDisks,
+    ElectLeaders,
+    Drain,
+    Heal,
+    ChangeVoters,
+
+    /// Every replica fsyncs before it acknowledges, so all machines may lose power together.
+    FlushEveryMessage,
+    /// The faults exceed the durability guarantee, and elections may be unclean. The cluster must still recover.
+    DataLoss,
+}
+
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) features: BTreeSet<Feature>,
+    pub(super) brokers: RangeInclusive<MachineId>,
+    pub(super) controllers: RangeInclusive<MachineId>,
+    /// The initial voters, which are the first controllers.
+    pub(super) voters: RangeInclusive<MachineId>,
+    pub(crate) replication_factor: usize,
+    pub(crate) min_insync_replicas: usize,
+    pub(super) disks: usize,
+    pub(super) fsync_time: Duration,
+    pub(super) latency: Duration,
+    /// The longest time between two faults.
+    pub(super) fault_interval_ms: u64,
+    /// `local.retention.ms` of the tiered topic, or -2 to keep all records locally.
+    pub(crate) local_retention_ms: i64,
+    /// The compacted topic is tiered, and records can be deleted from the tiered topic.
+    pub(crate) mixes_tiering: bool,
+    configs: Vec<String>,
+}
+
+/// Configs whose defaults would make a run last for hours.
+const SHORT_INTERVALS: &[&str] = &[
+    "log.roll.ms=4000",
+    "log.retention.check.interval.ms=2000",
+    "log.segment.delete.delay.ms=2000",
+    "log.cleaner.backoff.ms=2000",
+    "log.cleaner.dedupe.buffer.size=2097152",
+    "log.cleaner.min.cleanable.ratio=0.1",
+    "leader.imbalance.check.interval.seconds=20",
+    "offsets.topic.num.partitions=2",
+    "transaction.state.log.num.partitions=2",
+    "share.coordinator.state.topic.num.partitions=2",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
+];
+
+const TIERING: &[&str] = &[
+    "barnabas.tier.url=s3://bucket",
+    "barnabas.tier.timeout.ms=5000",
+    "barnabas.tier.max.lag.ms=4000",
+    "barnabas.tier.backup.interval.ms=4000",
+    "barnabas.tier.gc.interval.ms=4000",
+    "barnabas.tier.gc.grace.ms=10000",
+    "remote.log.manager.task.interval.ms=2000",
+];
+
+const HEALING: &[&str] =
+    &["barnabas.balance.lost.broker.ms=4000", "barnabas.balance.fill.delay.ms=4000"];
+
+/// A third of the seeds sets each of these.
+const VARIATIONS: &[&str] = &[
+    "replica.lag.time.max.ms=4000",
+    "replica.fetch.max.bytes=300",
+    "num.replica.fetchers=2",
+    "metadata.log.max.record.bytes.between.snapshots=2000",
+    "log.flush.offset.checkpoint.interval.ms=3000",
+    "log.index.interval.bytes=100",
+    "barnabas.reassignment.max.bytes.per.second=5000",
+];
+
+impl Plan {
+    pub(crate) fn new(seed: u64) -> Self {
+        fastrand::seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let (brokers, controllers, voters) = match fastrand::u8(..10) {
+            0 => (1..=1, 1..=1, 1..=1),
+            1..=4 => (1..=3, 1..=3, 1..=3),
+            5 | 6 => (1..=4, 1..=4, 1..=3),
+            7 => (1..=4, 1..=3, 1..=3),
+            8 => (1..=3, 4..=4, 4..=4),
+            _ => (1..=3, 4..=6, 4..=6),
+        };
+        let (replication_factor, min_insync_replicas) = match brokers.end() {
+            1 => (1, 1),
+            _ => pick(&[(1, 1), (2, 1), (2, 2), (3, 1), (3, 2), (3, 2), (3, 2), (3, 3)]),
+        };
+        let rarity = pick(&[2, 2, 3]);
+        let is_enabled = |feature: &Feature| match feature {
+            Feature::FlushEveryMessage | Feature::DataLoss => one_in(8),
+            _ => one_in(rarity),
+        };
+        Self {
+            seed,
+            brokers,
+            controllers,
+            voters,
+            replication_factor,
+            min_insync_replicas,
+            disks: pick(&[1, 1, 2]),
+            fsync_time: Duration::from_millis(pick(&[1, 5, 40])),
+            latency: Duration::from_millis(pick(&[2, 20, 80])),
+            fault_interval_ms: pick(&[4_000, 8_000, 16_000]),
+            local_retention_ms: pick(&[-2, 1_000]),
+            mixes_tiering: one_in(3),
+            features: Feature::value_variants().iter().copied().filter(is_enabled).collect(),
+            configs: VARIATIONS.iter().filter(|_| one_in(3)).map(ToString::to_string).collect(),
+        }
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Returns those of `features` that are enabled.
+    pub(super) fn enabled(&self, features: &[Feature]) -> Vec<Feature> {
+        features.iter().copied().filter(|feature| self.has(*feature)).collect()
+    }
+
+    pub(super) fn nodes(&self) -> RangeInclusive<MachineId> {
+        1..=*self.brokers.end().max(self.controllers.end())
+    }
+
+    /// Returns the configs of a node as `key=value`, except for its directories.
+    pub(super) fn node_configs(&self, id: MachineId) -> Vec<String> {
+        let mut configs = self.identity(id);
+        for prefix in
+            ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
+        {
+            configs.push(format!("{prefix}.replication.factor={}", self.replication_factor));
+        }
+        for key in [
+            "min.insync.replicas",
+            "transaction.state.log.min.isr",
+            "share.coordinator.state.topic.min.isr",
+        ] {
+            configs.push(format!("{key}={}", self.min_insync_replicas));
+        }
+        let of_feature = |feature: &Feature| match feature {
+            Feature::Tiering => TIERING,
+            Feature::Heal => HEALING,
+            Feature::FlushEveryMessage => &["log.flush.interval.messages=1"],
+            Feature::DataLoss => &["unclean.leader.election.enable=true"],
+            _ => &[],
+        };
+        let common = SHORT_INTERVALS.iter().chain(self.features.iter().flat_map(of_feature));
+        configs.extend(common.map(ToString::to_string).chain(self.configs.clone()));
+        configs
+    }
+
+    fn identity(&self, id: MachineId) -> Vec<String> {
+        let (mut roles, mut listeners, host) = (Vec::new(), Vec::new(), kernel::address(id));
+        if self.brokers.contains(&id) {
+            roles.push("broker");
+            listeners.push(format!("PLAINTEXT://{host}:{BROKER_PORT}"));
+        }
+        if self.controllers.contains(&id) {
+            roles.push("controller");
+            listeners.push(format!("CONTROLLER://{host}:{CONTROLLER_PORT}"));
+        }
+        let is_dynamic = self.controllers != self.voters || self.has(Feature::ChangeVoters);
+        let voter = |id| {
+            let address = format!("{}:{CONTROLLER_PORT}", kernel::address(id));
+            if is_dynamic { address } else { format!("{id}@{address}") }
+        };
+        let voters: Vec<String> = self.voters.clone().map(voter).collect();
+        let quorum_key = if is_dynamic { "bootstrap.servers" } else { "voters" };
+        vec![
+            format!("node.id={id}"),
+            format!("process.roles={}", roles.join(",")),
+            format!("listeners={}", listeners.join(",")),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            format!("controller.quorum.{quorum_key}={}", voters.join(",")),
+        ]
+    }
+}

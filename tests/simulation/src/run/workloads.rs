@@ -1,0 +1,23 @@
+//! The clients of a run. Each checks the guarantees of its own protocol.
+
+pub(super) mod consumer;
+pub(super) mod producer;
+pub(super) mod records;
+mod transactions;
+
+use super::plan::Feature;
+use super::world::{Role, World};
+
+pub(super) fn start(world: &'static World) {
+    world.spawn(Role::Writer, "the producers", producer::run_all(world));
+    for broker in world.plan.brokers.clone() {
+        world.spawn(
+            Role::Reader,
+            format!("the consumer of broker {broker}"),
+            consumer::run(world, broker),
+        );
+    }
+    if world.plan.has(Feature::Transactions) {
+        transactions::start(world);
+    }
+}

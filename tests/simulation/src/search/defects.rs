@@ -1,0 +1,94 @@
+//! Shows that the checks can fail, by finding each injected defect with random seeds.
+
+use simulation_hooks::Defect;
+
+use super::seeds::{Search, run_seed};
+use super::{Changes, Range};
+use crate::run::plan::{Feature, Plan};
+
+pub(super) fn parse(name: &str) -> Result<Defect, String> {
+    let found = Defect::ALL.iter().find(|defect| format!("{defect:?}") == name);
+    found.copied().ok_or_else(|| format!("expected one of {:?}", Defect::ALL))
+}
+
+pub(super) fn find_all(selected: &[Defect], range: Range) -> Result<(), String> {
+    let defects = if selected.is_empty() { Defect::ALL } else { selected };
+    let missed: Vec<_> = defects.iter().filter(|defect| !find(**defect, range)).collect();
+    if missed.is_empty() { Ok(()) } else { Err(format!("no seed finds {missed:?}")) }
+}
+
+fn find(defect: Defect, range: Range) -> bool {
+    let changes = Changes { defect: Some(defect), ..Changes::default() };
+    let totals =
+        Search { range, changes, time: None, failures_max: 1 }.run(|plan| can_show(defect, plan));
+    let found = totals.failed.iter().find(|seed| run_seed(**seed, &Changes::default(), 0).is_ok());
+    match (found, totals.failed.first()) {
+        (Some(seed), _) => {
+            println!("{defect:?} is found by seed {seed}, after {} others", totals.passed)
+        }
+        (None, Some(seed)) => {
+            println!("{defect:?} is NOT found, because seed {seed} also fails without it")
+        }
+        (None, None) => println!("{defect:?} is NOT found by {} seeds", totals.passed),
+    }
+    found.is_some()
+}
+
+/// Returns whether a plan has the features and the replicas that a defect needs. Skipping other seeds only saves time.
+fn can_show(defect: Defect, plan: &Plan) -> bool {
+    use Defect::*;
+    use Feature::*;
+    let (replicas, min_insync) = (plan.replication_factor, plan.min_insync_replicas);
+    let (is_possible, features): (bool, &[Feature]) = match defect {
+        ElectsLastLeader | TrustsPowerCut => (replicas == 2, &[PowerFailure]),
+        WaitsForWipedReplica | FormsSecondCluster => (min_insync > 1, &[ReplaceNode]),
+        AcknowledgesUnsynced => (replicas == 1, &[PowerFailure, SlowDisk]),
+        ElectsUncleanly | IgnoresElr => ((replicas, min_insync) == (2, 1), &[Kill]),
+        AcknowledgesEarly
+        | LeaderCommitsAlone
+        | IgnoresDivergence
+        | NeverTruncates
+        | AcknowledgesAfterLeaderChange
+        | TruncatesToHighWatermark => (replicas > 1, &[NetworkPartition, Kill]),
+        FollowerCommitsAlone => (replicas == 3, &[FollowerReads, NetworkPartition, Kill]),
+        ForgetsProducers | IdlePartitionSleeps => (replicas > 1, &[IdlePartitions]),
+        SnapshotKeepsLastBatch => (replicas == 1, &[Shutdown]),
+        IgnoresRemovalOffset => (min_insync > 1, &[Compaction, RestoreNode]),
+        UnfencedMarkers | SkipsVerification | EndsAnyTransaction => {
+            (true, &[Transactions, UnreliableNetwork])
+        }
+        SendsMarkersOnce | CompletesEarly | RespondsBeforeCommit => {
+            (replicas > 1, &[Transactions, NetworkPartition])
+        }
+        AssignsBeforeRevocation => (true, &[ConsumerGroup]),
+        SkipsReleasedRecord => (true, &[ShareGroup]),
+        DeletesBeforeCommit
+        | AcceptsStaleCommits
+        | CollectsUploadsInProgress
+        | LeaksObjects
+        | CollectsOnlyAfterBackup => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
+        LeaderIgnoresBucket => (replicas == 1, &[Tiering, DataLoss, RestoreNode]),
+        BootstrapForgetsProducers => {
+            (min_insync > 1 && !plan.mixes_tiering, &[Tiering, ReplaceNode])
+        }
+        DeliversEarly | CompactsLikeAnyTopic | ThrottlesDeliveries | RejectsLargeDeliveries => {
+            (true, &[DelayedDelivery])
+        }
+        DeliversBeforeCommit | DeliversWithoutProducerId => {
+            (replicas > 1, &[DelayedDelivery, NetworkPartition])
+        }
+        DeliversBySystemClock => (true, &[DelayedDelivery, ClockJump]),
+        KeepsIncompleteReplica | FollowsUnconfirmedStart => {
+            (min_insync > 1 && plan.local_retention_ms < 0, &[Tiering, ToggleTiering, ReplaceNode])
+        }
+        ExpiresBySystemClock => (true, &[ClockJump]),
+        ReassignsBeforeFsync => (replicas == 1, &[Reassign, PowerFailure]),
+        SlowDiskCountsAsHung => (replicas > 1, &[SlowDisk]),
+        FullFollowersStopFetching | FullReplicasLeaveIsr => {
+            (min_insync > 1, &[FullDisk, DeleteRecords])
+        }
+    };
+    let hides_loss =
+        plan.has(FlushEveryMessage) || plan.has(DataLoss) && !features.contains(&DataLoss);
+    is_possible && !hides_loss && features.iter().all(|feature| plan.has(*feature))
+}
