@@ -90,6 +90,11 @@ impl Machine {
             && metadata.last().index as i64 + 1 >= end_offset
     }
 
+    /// Returns the metadata log, for access without faults or delays.
+    pub(crate) fn metadata_store(&self) -> MemStore {
+        self.metadata.lock().clone()
+    }
+
     pub(crate) fn backup(&self) -> Backup {
         let files = self.disks.iter().map(|disk| disk.files().copy()).collect();
         Backup { files, metadata: self.metadata.lock().backup() }

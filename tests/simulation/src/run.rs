@@ -1,17 +1,21 @@
 //! One run: a cluster starts, suffers faults under load, recovers and is audited.
 //!
-//! The clients, the faults and the checks are tasks on the main thread. They use the nodes only through Kafka requests.
+//! The clients, the faults and the checks are tasks on the main thread. They use the nodes only through Kafka requests,
+//! but also inspect the bucket and the stored metadata log.
 
 mod audit;
+mod availability;
 mod client;
 mod faults;
 mod health;
 mod ledger;
+mod metadata_log;
 mod node;
 mod operator;
 pub(crate) mod plan;
 mod random;
 pub(crate) mod report;
+mod tiering;
 mod topics;
 mod workloads;
 mod world;
@@ -23,7 +27,7 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
 use tracing_subscriber::filter::Targets;
 
-use self::plan::Plan;
+use self::plan::{Feature, Plan};
 use self::world::{Phase, Role, World};
 use crate::kernel;
 
@@ -51,7 +55,11 @@ async fn run(world: &'static World) {
     spawn_local(health::refresh_metadata(world));
     operator::create_topics(world).await;
     health::wait_for_recovery(world).await;
+    workloads::groups::start(world).await;
     workloads::start(world);
+    if world.plan.has(Feature::Tiering) {
+        world.spawn(Role::Reader, "the check of the bucket", tiering::run(world));
+    }
 
     world.enter(Phase::Faults);
     world.spawn(Role::Fault, "the operator", operator::run(world));
@@ -61,6 +69,7 @@ async fn run(world: &'static World) {
     faults::end_all(world);
     world.join(Role::Fault).await;
     health::wait_for_recovery(world).await;
+    availability::run(world).await;
     world.start_burst();
     sleep(HEALTHY_TIME).await;
 

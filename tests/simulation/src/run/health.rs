@@ -49,13 +49,19 @@ pub(super) async fn refresh_metadata(world: &World) {
     let (mut client, mut leaders) = (Client::new(700), BTreeMap::new());
     loop {
         if let Ok(response) = describe(&mut client, world.any_broker()).await {
-            let partitions = partitions(response);
-            for (id, partition) in &partitions {
+            let mut partitions = partitions(response);
+            for (id, partition) in &mut partitions {
                 let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
                 if leader >= 0 && *leaders.entry((*id, epoch)).or_insert(leader) != leader {
                     fail(format!("{id} has two leaders in epoch {epoch}"));
                 }
                 world.ledger.borrow_mut().observe_replicas(*id, &partition.replica_nodes);
+                // Clients never return to a former leader (KIP-320), which would reject their sequence numbers.
+                if let Some(known) = world.metadata.borrow().get(id)
+                    && known.leader_epoch > epoch
+                {
+                    partition.clone_from(known);
+                }
             }
             world.metadata.replace(partitions);
         }
@@ -67,12 +73,19 @@ pub(super) async fn describe_quorum(
     world: &World,
     client: &mut Client,
 ) -> Result<describe_quorum::ResponsePartitionData, String> {
+    describe_quorum_on(client, world.any_broker()).await
+}
+
+pub(super) async fn describe_quorum_on(
+    client: &mut Client,
+    broker: MachineId,
+) -> Result<describe_quorum::ResponsePartitionData, String> {
     let topic = describe_quorum::RequestTopicData {
         topic_name: "__cluster_metadata".into(),
         partitions: vec![Default::default()],
     };
     let request = describe_quorum::Request { topics: vec![topic] };
-    let mut response = client.call(world.any_broker(), 2, &request).await?;
+    let mut response = client.call(broker, 2, &request).await?;
     succeeded("DescribeQuorum", response.error_code)?;
     let quorum = response.topics.remove(0).partitions.remove(0);
     succeeded("DescribeQuorum", quorum.error_code).map(|()| quorum)

@@ -20,12 +20,15 @@ pub(crate) enum Feature {
     Transactions,
     ClassicGroup,
     ConsumerGroup,
+    StreamsGroup,
     ShareGroup,
     Compaction,
     Tiering,
     DelayedDelivery,
     IdlePartitions,
     FollowerReads,
+    /// ACLs, quotas, SCRAM users, dynamic configs and feature levels change.
+    Settings,
 
     Shutdown,
     Kill,
@@ -98,6 +101,23 @@ const SHORT_INTERVALS: &[&str] = &[
     "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
 ];
 
+const GROUPS: &[&str] = &[
+    "group.initial.rebalance.delay.ms=500",
+    "offsets.retention.check.interval.ms=10000",
+    "group.consumer.min.session.timeout.ms=8000",
+    "group.consumer.session.timeout.ms=8000",
+    "group.streams.min.session.timeout.ms=8000",
+    "group.streams.session.timeout.ms=8000",
+    "group.share.min.session.timeout.ms=8000",
+    "group.share.session.timeout.ms=8000",
+    "group.streams.initial.rebalance.delay.ms=500",
+    "group.streams.num.standby.replicas=1",
+    "group.share.min.record.lock.duration.ms=3000",
+    "group.share.record.lock.duration.ms=3000",
+    "group.share.delivery.count.limit=4",
+    "errors.deadletterqueue.auto.create.topics.enable=true",
+];
+
 const TIERING: &[&str] = &[
     "barnabas.tier.url=s3://bucket",
     "barnabas.tier.timeout.ms=5000",
@@ -106,6 +126,11 @@ const TIERING: &[&str] = &[
     "barnabas.tier.gc.interval.ms=4000",
     "barnabas.tier.gc.grace.ms=10000",
     "remote.log.manager.task.interval.ms=2000",
+];
+
+const AUTHORIZER: &[&str] = &[
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
 ];
 
 const HEALING: &[&str] =
@@ -119,6 +144,9 @@ const VARIATIONS: &[&str] = &[
     "metadata.log.max.record.bytes.between.snapshots=2000",
     "log.flush.offset.checkpoint.interval.ms=3000",
     "log.index.interval.bytes=100",
+    "offsets.load.buffer.size=500",
+    "offsets.topic.compression.codec=3",
+    "group.consumer.assignment.interval.ms=1000",
     "barnabas.reassignment.max.bytes.per.second=5000",
 ];
 
@@ -190,12 +218,14 @@ impl Plan {
         }
         let of_feature = |feature: &Feature| match feature {
             Feature::Tiering => TIERING,
+            Feature::Settings => AUTHORIZER,
             Feature::Heal => HEALING,
             Feature::FlushEveryMessage => &["log.flush.interval.messages=1"],
             Feature::DataLoss => &["unclean.leader.election.enable=true"],
             _ => &[],
         };
-        let common = SHORT_INTERVALS.iter().chain(self.features.iter().flat_map(of_feature));
+        let common =
+            SHORT_INTERVALS.iter().chain(GROUPS).chain(self.features.iter().flat_map(of_feature));
         configs.extend(common.map(ToString::to_string).chain(self.configs.clone()));
         configs
     }

@@ -4,6 +4,9 @@ use protocol_codec::Uuid;
 
 use super::plan::{Feature, Plan};
 
+/// The delay of scheduled records without a time header.
+pub(super) const FIXED_DELAY_MS: i64 = 2_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     /// No record is ever deleted from it.
@@ -104,6 +107,11 @@ impl Topic {
         }
         if self == Self::Schedule {
             configs.push(("barnabas.deliver.to", Self::Target.name().into()));
+            configs.push(("barnabas.deliver.delay.ms", FIXED_DELAY_MS.to_string()));
+        }
+        if self == Self::Target {
+            // Its timestamps come from the clocks of brokers, which can be behind.
+            configs.push(("retention.ms", "-1".into()));
         }
         if self == Self::Tiered
             || self == Self::Compacted && plan.has(Feature::Tiering) && plan.mixes_tiering

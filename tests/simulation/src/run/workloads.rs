@@ -1,8 +1,11 @@
 //! The clients of a run. Each checks the guarantees of its own protocol.
 
 pub(super) mod consumer;
+mod delivery;
+pub(super) mod groups;
 pub(super) mod producer;
 pub(super) mod records;
+mod settings;
 mod transactions;
 
 use super::plan::Feature;
@@ -19,5 +22,11 @@ pub(super) fn start(world: &'static World) {
     }
     if world.plan.has(Feature::Transactions) {
         transactions::start(world);
+    }
+    if world.plan.has(Feature::Settings) {
+        world.spawn(Role::Reader, "the client of the settings", settings::run(world));
+    }
+    if world.plan.has(Feature::DelayedDelivery) {
+        world.spawn(Role::Writer, "the client of the schedule topic", delivery::run(world));
     }
 }

@@ -62,11 +62,10 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         }
         AssignsBeforeRevocation => (true, &[ConsumerGroup]),
         SkipsReleasedRecord => (true, &[ShareGroup]),
-        DeletesBeforeCommit
-        | AcceptsStaleCommits
-        | CollectsUploadsInProgress
-        | LeaksObjects
-        | CollectsOnlyAfterBackup => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
+        DeletesBeforeCommit => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
+        AcceptsStaleCommits => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
+        CollectsUploadsInProgress | LeaksObjects => (true, &[Tiering]),
+        CollectsOnlyAfterBackup => (plan.mixes_tiering, &[Tiering, BucketFaults]),
         LeaderIgnoresBucket => (replicas == 1, &[Tiering, DataLoss, RestoreNode]),
         BootstrapForgetsProducers => {
             (min_insync > 1 && !plan.mixes_tiering, &[Tiering, ReplaceNode])

@@ -16,6 +16,9 @@ use crate::run::world::World;
 
 const ID_HEADER: &[u8] = b"id";
 
+/// This key plus an offset stands for the implicit key of the scheduled record at that offset.
+pub(super) const FIRST_OFFSET_KEY: u32 = 1 << 30;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::run) struct ProducerEpoch {
     pub(in crate::run) id: i64,
@@ -78,7 +81,7 @@ impl Write {
                 producer_id: producer.id,
                 transaction,
             });
-            let (id_text, key) = (id.to_string(), key.map(|key| key.to_string().into_bytes()));
+            let (id_text, key) = (id.to_string(), key.map(|key| key_text(key).into_bytes()));
             let mut headers = vec![Header { key: ID_HEADER, value: Some(id_text.as_bytes()) }];
             headers.extend(
                 header.iter().map(|(key, value)| Header {
@@ -128,6 +131,11 @@ impl Write {
         }
         error_code
     }
+}
+
+fn key_text(key: u32) -> String {
+    let offset = key.checked_sub(FIRST_OFFSET_KEY);
+    offset.map_or_else(|| key.to_string(), |offset| format!("__barnabas.offset.{offset}"))
 }
 
 /// Some values span several sectors, so that a power failure can tear them.

@@ -1,0 +1,98 @@
+//! Checks the ownership of partitions and the committed offsets of a group.
+//!
+//! A member that has been removed, or that talks to a former coordinator, still believes that it owns its partitions.
+//! Only an accepted commit proves that it did, from the receipt of its assignment until it sent the commit.
+
+use std::time::Duration;
+
+use protocol_codec::StrBytes;
+
+use crate::kernel;
+use crate::run::report::count;
+
+const NO_OFFSET: i64 = -1;
+
+/// The partitions that a member has received in one epoch or generation.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Assignment {
+    pub(super) member_id: StrBytes,
+    pub(super) epoch: i32,
+    pub(super) partitions: Vec<i32>,
+    pub(super) received: Duration,
+}
+
+#[derive(Debug)]
+struct Commit {
+    assignment: Assignment,
+    sent: Duration,
+    /// When the coordinator acknowledged it.
+    accepted: Option<Duration>,
+    is_fenced: bool,
+}
+
+/// All commits of a group. Each commits its own index as the offset, so an offset identifies its commit.
+#[derive(Default)]
+pub(super) struct History(Vec<Commit>);
+
+impl History {
+    /// Notes a commit for all partitions of `assignment`, and returns its offset.
+    pub(super) fn begin(&mut self, assignment: Assignment) -> i64 {
+        self.0.push(Commit { assignment, sent: kernel::now(), accepted: None, is_fenced: false });
+        self.0.len() as i64 - 1
+    }
+
+    pub(super) fn fence(&mut self, offset: i64) {
+        count("fenced offset commits");
+        self.0[offset as usize].is_fenced = true;
+    }
+
+    /// Notes an acknowledgement, and checks that no other member has owned the partitions at the same time.
+    pub(super) fn accept(&mut self, offset: i64) -> Result<(), String> {
+        count("accepted offset commits");
+        self.0[offset as usize].accepted = Some(kernel::now());
+        let commit = &self.0[offset as usize];
+        let overlaps = |other: &&Commit| {
+            other.assignment.member_id != commit.assignment.member_id
+                && other.assignment.received < commit.sent
+                && commit.assignment.received < other.sent
+        };
+        for &index in &commit.assignment.partitions {
+            if let Some(other) = self.accepted(index).find(overlaps) {
+                return Err(format!("two members own partition {index}: {other:?} and {commit:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the offset that the current coordinator has returned for a request that was sent at `sent`.
+    pub(super) fn check_fetched(
+        &self,
+        index: i32,
+        offset: Option<i64>,
+        sent: Duration,
+    ) -> Result<(), String> {
+        count("checked committed offsets");
+        let offset = offset.unwrap_or(NO_OFFSET);
+        let written = match self.0.get(offset as usize) {
+            None if offset == NO_OFFSET => Duration::ZERO,
+            // A commit without a response can take effect after newer ones.
+            Some(it) if !it.is_fenced && it.assignment.partitions.contains(&index) => {
+                it.accepted.unwrap_or(Duration::MAX)
+            }
+            other => return Err(format!("partition {index} has the offset {offset} of {other:?}")),
+        };
+        let newer = self.accepted(index).find(|it| it.sent > written && it.accepted < Some(sent));
+        newer.map_or(Ok(()), |newer| {
+            Err(format!("partition {index} has returned to offset {offset} after {newer:?}"))
+        })
+    }
+
+    pub(super) fn has_commit_since(&self, index: i32, time: Duration) -> bool {
+        self.accepted(index).any(|commit| commit.sent >= time)
+    }
+
+    fn accepted(&self, index: i32) -> impl Iterator<Item = &Commit> {
+        let accepted = self.0.iter().filter(|commit| commit.accepted.is_some());
+        accepted.filter(move |commit| commit.assignment.partitions.contains(&index))
+    }
+}

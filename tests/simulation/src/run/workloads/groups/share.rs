@@ -1,0 +1,139 @@
+//! A share group (KIP-932) whose members accept, release, reject, renew and abandon records.
+
+mod deliveries;
+mod session;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::share_group_heartbeat::Request;
+use tokio::time::sleep;
+
+use self::deliveries::Deliveries;
+use self::session::Session;
+use super::admin;
+use super::coordinator::{Coordinator, Group, JOIN, LEAVE, topic_name};
+use crate::run::client::backoff;
+use crate::run::operator::Operator;
+use crate::run::plan::Feature;
+use crate::run::random::{one_in, pick};
+use crate::run::world::{Phase, Role, eventually};
+
+const GROUP_RESOURCE: i8 = 32;
+
+/// The time within which all brokers of a healthy cluster apply a config.
+const PROPAGATION_TIME: Duration = Duration::from_secs(2);
+
+pub(super) async fn start(group: &'static Group) {
+    let (world, is_read_committed) = (group.world, one_in(2));
+    let isolation = if is_read_committed { "read_committed" } else { "read_uncommitted" };
+    let mut configs = vec![
+        ("share.auto.offset.reset", "earliest"),
+        ("share.isolation.level", isolation),
+        ("barnabas.share.retry.backoff.ms", pick(&["0", "500"])),
+    ];
+    if one_in(3) {
+        configs.push(("errors.deadletterqueue.topic.name", "dlq.plain"));
+        configs.push(("errors.deadletterqueue.copy.record.enable", "true"));
+    }
+    let mut operator = Operator::new(world);
+    eventually(async || operator.alter_configs(GROUP_RESOURCE, group.id, &configs).await).await;
+    sleep(PROPAGATION_TIME).await;
+
+    let deliveries = &*Box::leak(Box::new(RefCell::new(Deliveries::new(is_read_committed))));
+    // With more members than partitions, some of them compete for the same records.
+    for slot in 0..3 {
+        world.spawn(Role::Reader, format!("instance {slot} of the share group"), async move {
+            while !group.is_closing.get() {
+                run_member(group, deliveries).await;
+            }
+        });
+    }
+    world.spawn(Role::Reader, "the share group", supervise(group, deliveries));
+}
+
+/// Takes part in the group until the member leaves or crashes.
+async fn run_member(group: &'static Group, deliveries: &'static RefCell<Deliveries>) {
+    let (world, id) = (group.world, group.new_member_id());
+    let misbehaves = |rarity| world.is_before(Phase::Recovery) && one_in(rarity);
+    let heartbeat = |member_epoch: i32| Request {
+        group_id: group.id.into(),
+        member_id: id.clone(),
+        member_epoch,
+        rack_id: None,
+        subscribed_topic_names: (member_epoch == JOIN).then(|| vec![topic_name()]),
+    };
+    let mut coordinator = Coordinator::new(world, group.id, &id);
+    let (mut epoch, mut assigned) = (JOIN, Vec::<i32>::new());
+    let mut sessions = BTreeMap::<_, Session>::new();
+    while !group.is_closing.get() && !misbehaves(15) {
+        match coordinator.call(1, &heartbeat(epoch), |it| it.error_code).await {
+            Ok(response) => {
+                epoch = response.member_epoch;
+                if let Some(new) = response.assignment {
+                    assigned =
+                        new.topic_partitions.into_iter().flat_map(|it| it.partitions).collect();
+                }
+            }
+            Err(
+                ErrorCode::UnknownMemberId
+                | ErrorCode::FencedMemberEpoch
+                | ErrorCode::GroupIdNotFound,
+            ) => (epoch, assigned) = (JOIN, Vec::new()),
+            Err(error) if error.is_retriable() => backoff().await,
+            Err(error) => group.verify(Err(format!("{id} receives the fatal error {error}"))),
+        }
+        for broker in world.plan.brokers.clone() {
+            let is_led = |index: &i32| world.leader(group.partition(*index)) == Some(broker);
+            let partitions: Vec<i32> = assigned.iter().copied().filter(is_led).collect();
+            let new = || Session::new(group, deliveries, id.clone(), broker);
+            if partitions.is_empty()
+                || sessions.entry(broker).or_insert_with(new).poll(partitions).await.is_err()
+            {
+                sessions.remove(&broker);
+            }
+        }
+        world.think(if world.is_before(Phase::LastWrites) { 3_000 } else { 500 }).await;
+    }
+    if !misbehaves(3) {
+        for session in sessions.into_values() {
+            session.close().await;
+        }
+        _ = coordinator.call(1, &heartbeat(LEAVE), |it| it.error_code).await;
+    }
+}
+
+async fn supervise(group: &'static Group, deliveries: &RefCell<Deliveries>) {
+    let (world, mut coordinator) = (group.world, admin::connect(group));
+    admin::run(group, admin::change_share_offsets).await;
+    world.wait_for(Phase::Audit).await;
+    if world.plan.has(Feature::DataLoss) {
+        // The state of the group may be missing, or ahead of the log.
+        return group.close();
+    }
+    let failed = |error: ErrorCode| format!("a request for the share offsets fails with {error}");
+    eventually(async || {
+        let starts = admin::share_offsets(&mut coordinator).await.map_err(failed)?;
+        let ledger = world.ledger.borrow();
+        for id in group.partitions().map(|index| group.partition(index)) {
+            let (start, end) = (starts.get(&id.index).copied(), ledger.end_offset(id));
+            if start < Some(end) {
+                return Err(format!("the share group stays at {start:?} of {end} in {id}"));
+            }
+            group.verify(deliveries.borrow().check_complete(&ledger, id));
+        }
+        Ok(())
+    })
+    .await;
+    group.close();
+    eventually(async || {
+        admin::reset_share_offsets(group, &mut coordinator).await.map_err(failed)?;
+        let starts = admin::share_offsets(&mut coordinator).await.map_err(failed)?;
+        let is_reset = group.partitions().all(|index| starts.get(&index) == Some(&0));
+        if is_reset { Ok(()) } else { Err(format!("a reset leaves the share offsets {starts:?}")) }
+    })
+    .await;
+    admin::delete(group).await;
+}

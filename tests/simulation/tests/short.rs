@@ -1,0 +1,43 @@
+//! The short form of the simulation. Its seeds are fixed, so a commit always has the same result.
+#![cfg(all(test, target_os = "linux", target_env = "gnu"))]
+
+use std::process::Command;
+
+/// Returns the output of a successful command.
+fn simulate(arguments: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
+    let output = command.args(arguments.split_whitespace()).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "`./test simulation {arguments}` has failed:\n{text}");
+    text
+}
+
+#[test]
+fn the_cluster_is_safe_and_recovers() {
+    simulate("search --from 1 --seeds 20");
+}
+
+#[test]
+fn a_seed_replays_identically_at_any_log_level() {
+    let log = simulate("replay 3 --log debug");
+    assert!(log == simulate("replay 3 --log debug"), "the logs differ");
+    assert_eq!(log.lines().last(), simulate("replay 3 --log off").lines().last());
+}
+
+/// `./test simulation defects` also finds those that need many seeds.
+#[test]
+fn the_checks_find_injected_defects() {
+    simulate(
+        "defects --from 1 --seeds 100 --jobs 1 AcknowledgesEarly CompletesEarly AssignsBeforeRevocation \
+         SkipsReleasedRecord LeaksObjects DeliversEarly ExpiresBySystemClock",
+    );
+}
+
+#[test]
+#[ignore = "needs a minute; run ./test full"]
+fn seeds_that_have_found_bugs_pass() {
+    for line in include_str!("../regressions.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (arguments, _bug) = line.split_once(':').unwrap();
+        simulate(&format!("replay --log off {arguments}"));
+    }
+}
