@@ -86,6 +86,16 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: BARNABAS_LONG=1 ./test storage
 
+  # Each run starts at a random seed. The output shows how to replay a failure.
+  simulation:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v6.0.2
+      - run: ./test simulation search --seconds 3600 --all-branches
+      - run: ./test simulation defects --seeds 3000
+
   # Runs `cargo deny check advisories`. It is scheduled because an advisory can appear without a commit.
   advisories:
     if: github.event_name == 'schedule'
