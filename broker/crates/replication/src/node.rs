@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::Guard;
 use broker_client::Client;
@@ -34,6 +34,8 @@ pub struct NodeContext {
     /// The TLS and SASL credentials for the inter-broker listener.
     pub to_brokers: Security,
     pub links: InterBrokerClients,
+    /// Orders the transaction markers and share state requests of this process, so that a late one can be rejected.
+    pub next_sequence: AtomicI64,
     /// `None` if this node has no remote storage.
     pub remote_log: Option<Arc<dyn RemoteLog>>,
 }

@@ -135,6 +135,7 @@ impl Broker {
             connectivity: parts.connectivity.clone(),
             draining: parts.net.draining.clone(),
             to_brokers: parts.to_peers.brokers.clone(),
+            next_sequence: 0.into(),
             links: InterBrokerClients::default(),
             remote_log: parts.tier.clone().map(|tier| tier as _),
         });

@@ -3,7 +3,7 @@
 //! Transient errors (the coordinator is moving, loading or unreachable) are retried for up to [`RETRY_TIMEOUT`]. The
 //! state topic is created if it is missing.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_common::backoff::Backoff;
@@ -32,9 +32,6 @@ const RETRY_BACKOFF: Backoff = Backoff::from_millis(5, 500);
 
 /// The version of WriteShareGroupState and ReadShareGroupStateSummary between brokers.
 const VERSION: i16 = 1;
-
-/// The next [`Stamp::sequence`] of this process.
-static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 
 /// A successful response of a share coordinator.
 enum PersisterResponse {
@@ -97,7 +94,7 @@ async fn send(
     let mut backoff = RETRY_BACKOFF;
     let stamp = Some(Stamp {
         metadata_index: i64::try_from(context.node.image().last_applied.index).unwrap_or(i64::MAX),
-        sequence: NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed),
+        sequence: context.node.next_sequence.fetch_add(1, Ordering::Relaxed),
     });
     loop {
         match send_once(context, key, operation, stamp).await {

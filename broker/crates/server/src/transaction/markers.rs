@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -55,9 +55,6 @@ const PANIC_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The WriteTxnMarkers version between brokers.
 const VERSION: i16 = 2;
-
-/// The next [`MarkerAttempt::sequence`] of this process.
-static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 
 /// A partition that is to get a marker, and the fence of this attempt. Admin clients send no fence.
 pub(crate) type Destination = (TopicPartitionKey, Option<MarkerFence>);
@@ -159,7 +156,7 @@ async fn send_to_leaders(
     targets: Vec<TopicPartitionKey>,
 ) -> Vec<TopicPartitionKey> {
     let image = context.node.image();
-    let sequence = NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed);
+    let sequence = context.node.next_sequence.fetch_add(1, Ordering::Relaxed);
     let attempt = MarkerAttempt { broker_epoch: context.node.epoch.get(), sequence };
     let mut by_leader: BTreeMap<Option<BrokerId>, Vec<Destination>> = BTreeMap::new();
     for (name, index) in targets {
