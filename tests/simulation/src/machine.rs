@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use broker_bucket::{Bucket, BucketError};
-use broker_config::tier::BucketConfig;
+use broker_config::bucket::BucketConfig;
 use broker_server::run::Host;
 use controller::raft::mem_store::MemStore;
 use controller::raft::store::{RaftStore, StoreError};

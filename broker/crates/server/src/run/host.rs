@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_bucket::{Bucket, BucketError};
-use broker_config::tier::BucketConfig;
+use broker_config::bucket::BucketConfig;
 use controller::raft::sled_store::SledStore;
 use controller::raft::store::{RaftStore, StoreError};
 use storage::files::running_marker;
