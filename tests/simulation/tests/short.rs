@@ -1,5 +1,6 @@
 //! The short form of the simulation. Its seeds are fixed, so a commit always has the same result.
-#![cfg(all(test, target_os = "linux", target_env = "gnu"))]
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![allow(clippy::unwrap_used, reason = "this is a test")]
 
 use std::process::Command;
 

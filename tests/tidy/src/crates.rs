@@ -41,6 +41,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker", "console"),
     ("tests", "bucket storage"),
     ("tests/bench", "tests"),
+    ("tests/simulation", "server"),
     ("tests/tidy", ""),
 ];
 

@@ -313,11 +313,8 @@ impl ReplicaManager {
         context: PlacementContext,
         changes: &mut LocalChanges,
     ) {
-        let (Some(registration), Ok(index)) =
-            (topic.partition(partition_id), usize::try_from(partition_id))
-        else {
-            return;
-        };
+        let Some(registration) = topic.partition(partition_id) else { return };
+        let Ok(index) = usize::try_from(partition_id) else { return };
         if replicas.partition(partition_id).is_some_and(|it| !it.verify_update(registration)) {
             return;
         }

@@ -24,7 +24,6 @@ pub(super) type TransactionId = usize;
 
 #[derive(Clone, Debug)]
 pub(super) struct Record {
-    pub(super) topic: Topic,
     pub(super) key: Option<u32>,
     pub(super) is_tombstone: bool,
     pub(super) timestamp_ms: i64,

@@ -13,6 +13,13 @@ use crate::kernel::tcp::{Endpoint, WINDOW_BYTES};
 use crate::kernel::{self, preemption_point, wait, with};
 
 overrides! {
+    // A node compares the number of each new descriptor with this limit.
+    fn getrlimit64(resource: c_uint, limit: *mut libc::rlimit64) -> c_int where (resource == libc::RLIMIT_NOFILE) {
+        let descriptors = 4 * FIRST_FD as u64;
+        limit.write(libc::rlimit64 { rlim_cur: descriptors, rlim_max: descriptors });
+        0
+    }
+
     fn socket(domain: c_int, kind: c_int, protocol: c_int) -> Fd {
         to_c(if domain == libc::AF_INET { Ok(with(|it| it.open_socket())) } else { Err(libc::EAFNOSUPPORT) })
     }

@@ -69,12 +69,11 @@ impl Write {
             .transactional(transaction.is_some());
         *sequence += drafts.len() as i32;
         let (ledger, mut records) = (&mut world.ledger.borrow_mut().records, Vec::new());
-        let (topic, timestamp_ms) = (partition.topic, kernel::true_time_ms());
+        let timestamp_ms = kernel::true_time_ms();
         for &Draft { key, is_tombstone, ref header } in drafts {
             let id = ledger.len();
             records.push(id);
             ledger.push(Record {
-                topic,
                 key,
                 is_tombstone,
                 timestamp_ms,
@@ -161,7 +160,7 @@ fn request(partition: PartitionId, batch: Bytes) -> produce::Request {
 
 /// Returns the ID of a record that a client has produced, and checks its value.
 pub(in crate::run) fn identify(record: &RecordView<'_>) -> Option<RecordId> {
-    let header = { record.headers.clone() }.find(|header| header.key == ID_HEADER)?;
+    let header = { record.headers }.find(|header| header.key == ID_HEADER)?;
     let id = str::from_utf8(header.value?).ok()?.parse().ok()?;
     assert!(record.value.is_none_or(|found| found == value(id)), "record {id} has changed");
     Some(id)
