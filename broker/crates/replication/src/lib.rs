@@ -7,13 +7,13 @@
 //! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
 //! | [`isr_reason`] | the reasons for ISR changes, for the log |
 //! | `changes` | logs leader and ISR changes with their causes |
-//! | [`isr_changes`] | sends ISR changes to the controller |
-//! | [`isr_checks`] | the periodic check for lagging followers |
-//! | [`start_checks`] | finds and repairs replicas that lack old records |
+//! | [`partition::isr_changes`] | sends ISR changes to the controller |
+//! | [`partition::isr_checks`] | the periodic check for lagging followers |
+//! | [`partition::start_checks`] | finds and repairs replicas that lack old records |
 //! | [`fetch_tags`] | the tagged fields of a follower's fetch |
-//! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
-//! | [`fetcher`] | the replica fetchers |
-//! | [`controlled_shutdown`] | moves leadership to other replicas during controlled shutdown |
+//! | [`replica_manager::log_reports`] | reports the logs of leaderless partitions for unclean recovery |
+//! | [`replica_manager::fetcher`] | the replica fetchers |
+//! | [`replica_manager::controlled_shutdown`] | moves leadership to other replicas during controlled shutdown |
 //! | [`deletion`] | a DeleteRecords that waits for the followers |
 //! | [`directory_assignments`] | reports each replica's log directory to the controller |
 //! | [`throttle`] | replication quotas and the rate limit of reassignments |
@@ -32,27 +32,21 @@
 mod changes;
 pub mod connectivity;
 pub mod connectivity_monitor;
-pub mod controlled_shutdown;
 pub mod deletion;
 pub mod directory_assignments;
 pub mod error_mapping;
 pub mod fetch_session;
 pub mod fetch_tags;
-pub mod fetcher;
 pub mod follower;
 pub mod inter_broker;
-pub mod isr_changes;
-pub mod isr_checks;
 pub mod isr_reason;
 pub mod leader;
-pub mod log_reports;
 pub mod node;
 pub mod partition;
 pub mod produce_wait;
 pub mod purgatory;
 pub mod remote_log;
 pub mod replica_manager;
-pub mod start_checks;
 pub mod throttle;
 
 pub use partition::{Leadership, Partition};

@@ -8,8 +8,11 @@ mod completeness;
 mod followers;
 mod initial_copy;
 mod invariants;
+pub mod isr_changes;
+pub mod isr_checks;
 mod remote;
 mod replica_summary;
+pub mod start_checks;
 mod suspension;
 #[cfg(test)]
 mod tests;
@@ -32,12 +35,12 @@ use storage::{
 };
 use tokio::sync::Notify;
 
+use self::isr_changes::IsrChangeQueue;
+use self::isr_checks::IsrChecks;
+use self::start_checks::StartChecks;
 use crate::error_mapping::ToErrorCode;
-use crate::isr_changes::IsrChangeQueue;
-use crate::isr_checks::IsrChecks;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
-use crate::start_checks::StartChecks;
 
 pub(crate) use completeness::StartComparison;
 pub use replica_summary::ReplicaSummary;

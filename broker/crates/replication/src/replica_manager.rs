@@ -4,8 +4,12 @@
 //! completes the command that caused it, so a topic is usable as soon as its creation is acknowledged. Readers take a
 //! lock-free snapshot.
 
+pub mod controlled_shutdown;
+pub mod fetcher;
+pub mod log_reports;
 mod moved;
 mod remote;
+mod start_checks;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -26,14 +30,14 @@ use storage::{
 };
 use tokio::sync::Notify;
 
+use self::controlled_shutdown::LeadershipTransfer;
+use self::fetcher::ReplicaFetchers;
+use self::log_reports::LogReporter;
 use crate::changes::ImageTransition;
-use crate::controlled_shutdown::LeadershipTransfer;
 use crate::directory_assignments::DirectoryAssignments;
-use crate::fetcher::ReplicaFetchers;
-use crate::isr_changes::IsrChangeQueue;
-use crate::isr_checks::IsrChecks;
 use crate::leader::IsrChanged;
-use crate::log_reports::LogReporter;
+use crate::partition::isr_changes::IsrChangeQueue;
+use crate::partition::isr_checks::IsrChecks;
 use crate::partition::{IsrCounters, Partition, ReplicaContext};
 use crate::purgatory::Purgatory;
 use crate::throttle::Throttles;

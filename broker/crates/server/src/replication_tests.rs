@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
-use broker_replication::fetcher::suspected_leaders::SuspectedLeaders;
 use broker_replication::inter_broker::leader_changed;
 use broker_replication::purgatory::{ChangedPartitions, OffsetKind};
+use broker_replication::replica_manager::fetcher::suspected_leaders::SuspectedLeaders;
 use broker_replication::throttle::Transfer;
 use controller::command::{
     AlterConfigs, AlterPartitionReassignments, BrokerIntent, Command, CommandOutcome, ConfigChange,

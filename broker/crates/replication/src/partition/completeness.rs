@@ -2,7 +2,7 @@
 //!
 //! A difference is resolved by the replica that still has the records. If its own retention configs let them expire, it
 //! deletes them and confirms the start offset. Otherwise a follower takes over the leadership, and a leader makes the
-//! follower copy the log again. [`crate::start_checks`] runs the checks, because they read the disk.
+//! follower copy the log again. `replica_manager/start_checks.rs` runs the checks, because they read the disk.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};

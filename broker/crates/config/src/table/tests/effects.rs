@@ -76,7 +76,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "broker/crates/client/src/link.rs",
      "the_connect_timeout_doubles_up_to_the_configured_maximum"),
     ("replica.socket.receive.buffer.bytes",
-     "broker/crates/replication/src/fetcher/task.rs",
+     "broker/crates/replication/src/replica_manager/fetcher/task.rs",
      "fetch_requests_use_configured_limits"),
     ("offsets.load.buffer.size offsets.topic.compression.codec share.coordinator.load.buffer.size \
       share.coordinator.state.topic.compression.codec transaction.state.log.load.buffer.size",
@@ -240,14 +240,14 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("replica.selector.class",
      "tests/tests/it/cluster/follower_fetching.rs", "consumers_read_from_the_replica_in_their_own_rack"),
     ("num.replica.fetchers",
-     "broker/crates/replication/src/fetcher.rs",
+     "broker/crates/replication/src/replica_manager/fetcher.rs",
      "partitions_are_spread_over_as_many_connections_as_configured"),
     ("replica.fetch.backoff.ms",
-     "broker/crates/replication/src/fetcher/task.rs",
+     "broker/crates/replication/src/replica_manager/fetcher/task.rs",
      "backoff_doubles_up_to_the_configured_maximum"),
     ("replica.fetch.max.bytes replica.fetch.min.bytes replica.fetch.response.max.bytes \
       replica.fetch.wait.max.ms replica.socket.timeout.ms",
-     "broker/crates/replication/src/fetcher/task.rs", "fetch_requests_use_configured_limits"),
+     "broker/crates/replication/src/replica_manager/fetcher/task.rs", "fetch_requests_use_configured_limits"),
     ("follower.replication.throttled.rate follower.replication.throttled.replicas \
       leader.replication.throttled.rate leader.replication.throttled.replicas",
      "broker/crates/server/src/replication_tests.rs", "out_of_sync_replicas_are_throttled"),

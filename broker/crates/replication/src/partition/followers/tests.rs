@@ -1,4 +1,4 @@
-//! A race between threads in `update_hwm_and_isr`, which the single-threaded cluster simulation cannot produce, and
+//! A race between threads in `update_hwm_and_isr`, which the cluster simulation cannot produce, and
 //! the tagged fields of a fetch.
 
 use broker_common::broker_epoch::BrokerEpoch;
@@ -14,8 +14,8 @@ use storage::{
 
 use super::*;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
-use crate::fetcher::follow::Followup;
 use crate::partition::ReplicaContext;
+use crate::replica_manager::fetcher::follow::Followup;
 
 const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 

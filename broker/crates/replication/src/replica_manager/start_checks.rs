@@ -3,22 +3,20 @@
 //! A change of a start offset schedules a check, which repeats until the replicas agree. The task sleeps while all do.
 //! The decisions are in `partition/completeness.rs`.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use controller::ControllerHandle;
 use controller::command::{Command, IsrChange};
 use controller::image::tier::PartitionId;
-use parking_lot::Mutex;
-use protocol_codec::BrokerId;
 use simulation_hooks::Defect;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::leader::FollowerStart;
 use crate::partition::StartComparison;
+use crate::partition::start_checks::{StartChecks, id_of};
 use crate::{Partition, ReplicaManager};
 
 /// The bounds of the time between two checks of a partition. It grows with the age of the difference.
@@ -34,18 +32,6 @@ const RECOPIES_MAX: usize = 8;
 /// The maximum number of partitions per command, which keeps a metadata log entry below 1 MB.
 const TAKEOVERS_PER_COMMAND_MAX: usize = 2_000;
 
-/// The partitions whose start offsets must be compared.
-#[derive(Debug, Default)]
-pub struct StartChecks {
-    /// At most one entry per partition.
-    scheduled: Mutex<Vec<Weak<Partition>>>,
-    pushed: Notify,
-    /// The broker epoch in which a follower has last copied a log again. It does so at most once per epoch, so that a
-    /// lasting cause cannot start a loop.
-    recopies: Mutex<HashMap<(PartitionId, BrokerId), i64>>,
-    incomplete: AtomicUsize,
-}
-
 /// A partition whose replicas do not agree yet.
 #[derive(Debug)]
 struct Check {
@@ -58,25 +44,6 @@ struct Check {
 }
 
 impl StartChecks {
-    pub(crate) fn push(&self, partition: Weak<Partition>) {
-        self.scheduled.lock().push(partition);
-        self.pushed.notify_one();
-    }
-
-    pub(crate) fn record_recopy(
-        &self,
-        partition: &Partition,
-        follower: BrokerId,
-        broker_epoch: i64,
-    ) {
-        self.recopies.lock().insert((id_of(partition), follower), broker_epoch);
-    }
-
-    /// Returns the number of local replicas with unexpired records that another replica lacks.
-    pub fn incomplete_count(&self) -> usize {
-        self.incomplete.load(Ordering::Relaxed)
-    }
-
     /// Runs the scheduled checks until the process ends.
     pub async fn run(&self, replicas: &ReplicaManager, controller: &ControllerHandle) {
         let mut checks = BTreeMap::new();
@@ -210,8 +177,4 @@ impl Check {
             }
         }
     }
-}
-
-fn id_of(partition: &Partition) -> PartitionId {
-    (partition.topic_id(), partition.topic_partition().partition)
 }
