@@ -32,7 +32,7 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The size of the due records that a partition may read at once, however many partitions share the memory.
 const READ_AHEAD_BYTES_MIN: usize = 16 << 10;
 
-/// The backoff doubles after each error. It has no random jitter, so that a seed of the simulation determines its run.
+/// The backoff doubles after each error.
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(20);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(500);
 

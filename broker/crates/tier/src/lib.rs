@@ -2,7 +2,7 @@
 //!
 //! [`Tier`] is the one handle that the server holds. Each module adds its own methods to it.
 //!
-//! The crate also runs in the deterministic simulation. It therefore uses only Tokio's time, the injected wall clock and
+//! The unit tests replay seeds on a paused runtime. The crate therefore uses only Tokio's time, the injected wall clock and
 //! random numbers, ordered maps and biased selects. Disk work goes through [`Tier::blocking`].
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 

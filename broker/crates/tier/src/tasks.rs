@@ -1,4 +1,4 @@
-//! Background tasks, blocking work and random numbers, in a form that also runs in a deterministic simulation.
+//! Background tasks, blocking work and random numbers, in a form that is deterministic in unit tests.
 
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, resume_unwind};
