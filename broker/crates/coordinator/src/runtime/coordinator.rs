@@ -226,14 +226,9 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
 
     /// Runs timers and loads until [`CoordinatorRuntime::stop`]. Spawn it once.
     pub async fn run(self) {
-        self.run_with(|load| drop(tokio::task::spawn_blocking(load))).await;
-    }
-
-    /// Like [`CoordinatorRuntime::run`], but passes blocking loads to `spawn`, which must run them later.
-    pub async fn run_with(self, spawn: impl Fn(Box<dyn FnOnce() + Send>)) {
         let shared = self.shared;
         while !shared.is_stopped.load(Ordering::Acquire) {
-            shared.start_loads(&spawn);
+            shared.start_loads();
             let now = shared.now();
             for shard in shared.active_shards() {
                 shard.tick(now);

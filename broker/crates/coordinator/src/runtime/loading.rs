@@ -34,7 +34,7 @@ impl<M: StateMachine> RuntimeState<M> {
     }
 
     /// Queues the retries that are due and starts loader threads.
-    pub(super) fn start_loads(self: &Arc<Self>, spawn: &impl Fn(Box<dyn FnOnce() + Send>)) {
+    pub(super) fn start_loads(self: &Arc<Self>) {
         let now = self.now();
         let mut loads = self.loads.lock();
         while loads.retry.front().is_some_and(|(at_ms, _, _)| *at_ms <= now.ms) {
@@ -45,7 +45,7 @@ impl<M: StateMachine> RuntimeState<M> {
         for _ in 0..idle {
             loads.running += 1;
             let shared = Arc::clone(self);
-            spawn(Box::new(move || shared.run_loads()));
+            tokio::task::spawn_blocking(move || shared.run_loads());
         }
     }
 
