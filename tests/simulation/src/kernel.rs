@@ -76,6 +76,8 @@ struct Kernel {
     machines: BTreeMap<MachineId, Hardware>,
     threads: Vec<Thread>,
     current: ThreadId,
+    /// The preemption points since the last scheduling decision.
+    calls_without_wait: u32,
     ready: Vec<ThreadId>,
     waiting: BTreeSet<(WaitReason, ThreadId)>,
     timers: BTreeMap<TimerKey, Event>,
@@ -119,6 +121,7 @@ pub(crate) fn start(seed: u64) {
         machines: BTreeMap::new(),
         threads: vec![Thread::new(CLIENTS)],
         current: 0,
+        calls_without_wait: 0,
         ready: Vec::new(),
         waiting: BTreeSet::new(),
         timers: BTreeMap::new(),

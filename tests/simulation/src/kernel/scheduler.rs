@@ -11,6 +11,9 @@ const STEP: Duration = Duration::from_micros(2);
 
 const PREEMPTION_MAX: Duration = Duration::from_millis(20);
 
+/// Far more than the recovery of all logs of a run needs.
+const CALLS_WITHOUT_WAIT_MAX: u32 = 100_000;
+
 pub(super) type ThreadId = usize;
 
 /// The deadline of a timer, and a unique number.
@@ -93,6 +96,8 @@ impl Kernel {
 
     /// Returns for how long the current thread is descheduled, if it is.
     pub(super) fn preemption(&mut self) -> Option<Duration> {
+        self.calls_without_wait += 1;
+        assert!(self.calls_without_wait < CALLS_WITHOUT_WAIT_MAX, "a thread is in a busy loop");
         let is_preempted =
             self.machine_id() != CLIENTS && self.rng.f64() < self.conditions.preemption_probability;
         is_preempted.then(|| PREEMPTION_MAX.mul_f64(self.rng.f64()))
@@ -101,6 +106,7 @@ impl Kernel {
     /// Removes and returns a random runnable thread. Advances the time until there is one.
     pub(super) fn next_thread(&mut self) -> ThreadId {
         self.now += STEP;
+        self.calls_without_wait = 0;
         loop {
             self.fire_timers();
             assert!(!self.ready.is_empty(), "all threads wait without a timeout");
