@@ -1,6 +1,6 @@
 //! Schedules partition loads on a bounded number of blocking threads, and retries failed ones.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -15,6 +15,9 @@ use super::shared::RuntimeState;
 /// The backoff after a failed load.
 const RELOAD_DELAY_MS: i64 = 10_000;
 
+/// The backoff while the leader of a partition is suspended, for example because its broker is isolated.
+pub(super) const SUSPENDED_DELAY_MS: i64 = 250;
+
 /// The maximum number of concurrent loads.
 const LOADERS_MAX: usize = 4;
 
@@ -24,7 +27,7 @@ pub(super) struct Loads {
     /// The number of running loader threads.
     pub(super) running: usize,
     /// Failed loads, as retry time, partition and leader epoch.
-    pub(super) retry: VecDeque<(i64, i32, i32)>,
+    pub(super) retry: BTreeSet<(i64, i32, i32)>,
 }
 
 impl<M: StateMachine> RuntimeState<M> {
@@ -37,8 +40,8 @@ impl<M: StateMachine> RuntimeState<M> {
     pub(super) fn start_loads(self: &Arc<Self>) {
         let now = self.now();
         let mut loads = self.loads.lock();
-        while loads.retry.front().is_some_and(|(at_ms, _, _)| *at_ms <= now.ms) {
-            let again = loads.retry.pop_front();
+        while loads.retry.first().is_some_and(|(at_ms, _, _)| *at_ms <= now.ms) {
+            let again = loads.retry.pop_first();
             loads.queue.extend(again.map(|(_, partition, epoch)| (partition, epoch)));
         }
         let idle = loads.queue.len().min(LOADERS_MAX).saturating_sub(loads.running);
@@ -93,8 +96,12 @@ impl<M: StateMachine> RuntimeState<M> {
 
     pub(super) fn schedule_retry(&self, partition: i32, epoch: i32, error: &dyn fmt::Display) {
         error!("Failed to load {}-{partition}: {error}", M::TOPIC);
-        let at_ms = self.now().ms.saturating_add(RELOAD_DELAY_MS);
-        self.loads.lock().retry.push_back((at_ms, partition, epoch));
+        self.load_after(RELOAD_DELAY_MS, partition, epoch);
+    }
+
+    pub(super) fn load_after(&self, delay_ms: i64, partition: i32, epoch: i32) {
+        let at_ms = self.now().ms.saturating_add(delay_ms);
+        self.loads.lock().retry.insert((at_ms, partition, epoch));
         self.wake.notify.notify_one();
     }
 }

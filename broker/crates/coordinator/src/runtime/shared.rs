@@ -10,7 +10,7 @@ use protocol_codec::ErrorCode;
 use tokio::sync::Notify;
 
 use super::coordinator::{CoordinatorClock, TopicLimits};
-use super::loading::Loads;
+use super::loading::{Loads, SUSPENDED_DELAY_MS};
 use super::log::{AppendError, CoordinatorLog};
 use super::machine::{Now, StateMachine};
 use super::shard::{NEVER, Shard, ShardInfo, ShardNumber, ShardOwner};
@@ -124,7 +124,7 @@ impl<M: StateMachine> RuntimeState<M> {
         self.wake.armed_ms.store(NEVER, Ordering::SeqCst);
         let shards = self.active_shards();
         let soonest = shards.iter().map(|shard| shard.deadline_ms()).min().unwrap_or(NEVER);
-        let retry = self.loads.lock().retry.front().map_or(NEVER, |(at_ms, _, _)| *at_ms);
+        let retry = self.loads.lock().retry.first().map_or(NEVER, |(at_ms, _, _)| *at_ms);
         let deadline_ms = soonest.min(retry);
         self.wake.armed_ms.store(deadline_ms, Ordering::SeqCst);
         deadline_ms
@@ -145,7 +145,7 @@ impl<M: StateMachine> RuntimeState<M> {
             Some(AppendError::NotLeader) => {
                 drop(slots);
                 // The load does nothing if another broker is now the leader.
-                return self.queue_load(partition, epoch);
+                return self.load_after(SUSPENDED_DELAY_MS, partition, epoch);
             }
             Some(error) => {
                 drop(slots);

@@ -44,6 +44,7 @@ enum LogFault {
     PanicInAppend,
     /// Drops the callback, as after a panic of the fsync thread.
     DropAppend,
+    Suspended,
 }
 
 /// A log that violates its contract once.
@@ -71,6 +72,9 @@ impl CoordinatorLog for PanickingLog {
     }
 
     fn when_committed(&self, partition: i32, epoch: i32, done: AppendDone) {
+        if self.fails(LogFault::Suspended) {
+            return done(Err(AppendError::NotLeader));
+        }
         self.log.when_committed(partition, epoch, done);
     }
 
@@ -96,6 +100,20 @@ async fn load_is_retried_after_panic() {
     let log = Arc::new(PanickingLog { log, once: Mutex::new(Some(LogFault::PanicInReplay)) });
     let fixture = Fixture::start(&log).await;
     assert!(log.once.lock().is_none());
+    assert_eq!(fixture.fetch().await, 42);
+}
+
+#[tokio::test(start_paused = true)]
+async fn suspended_partition_is_reloaded_after_a_backoff() {
+    let log = Arc::new(PanickingLog { log: new_log(), once: Mutex::new(None) });
+    let fixture = Fixture::start(&log).await;
+    assert_eq!(fixture.commit(42).await, 0);
+    *log.once.lock() = Some(LogFault::Suspended);
+    fixture.coordinator.elected(fixture.partition(), 1);
+    // The paused clock advances only when no load is running.
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    assert_eq!(fixture.list().await.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+    fixture.until_loaded().await;
     assert_eq!(fixture.fetch().await, 42);
 }
 
