@@ -55,21 +55,24 @@ impl SuspectedLeaders {
         self.0.send_if_modified(|suspects| suspects.remove(&leader).is_some());
     }
 
-    /// Returns the metadata image once every suspected leader is fenced, has responded or has timed out.
+    /// Returns the metadata image once every suspected leader is fenced, has responded or has timed out, or once the
+    /// local controller has stopped.
     pub async fn await_resolved(&self, controller: &ControllerHandle) -> Arc<MetadataImage> {
         let mut suspects = self.0.subscribe();
         loop {
             let image = controller.image();
             let until = pending_deadline(&suspects.borrow_and_update(), &image);
             let Some(until) = until.filter(|until| *until > Instant::now()) else { return image };
-            let decided = async {
+            let has_stopped = async {
                 tokio::select! {
-                    _newer = controller.wait_for_applied(image.last_applied.index + 1) => {}
-                    _changed = suspects.changed() => {}
+                    newer = controller.wait_for_applied(image.last_applied.index + 1) => newer.is_err(),
+                    _changed = suspects.changed() => false,
                 }
             };
             // The next iteration detects a timeout.
-            let _in_time = timeout_at(until, decided).await;
+            if timeout_at(until, has_stopped).await == Ok(true) {
+                return image;
+            }
         }
     }
 }
