@@ -18,8 +18,10 @@ pub(super) struct FinishQueue(Mutex<Unfinished>);
 
 #[derive(Debug, Default)]
 struct Unfinished {
-    /// The truncation count and end offset of each log's latest flush, by the address of the log.
-    flushes: BTreeMap<usize, (Arc<Log>, (u64, Offset))>,
+    /// The truncation count and end offset of each log's latest flush, in the order of arrival.
+    flushes: Vec<(Arc<Log>, (u64, Offset))>,
+    /// The positions in `flushes`, by the address of the log.
+    positions: BTreeMap<usize, usize>,
     is_running: bool,
 }
 
@@ -32,15 +34,20 @@ impl FinishQueue {
         let mut queue = self.0.lock();
         let key = Arc::as_ptr(log).addr();
         let flush = (truncations, end);
-        let entry = queue.flushes.entry(key).or_insert_with(|| (Arc::clone(log), flush));
-        entry.1 = entry.1.max(flush);
+        let Unfinished { flushes, positions, .. } = &mut *queue;
+        let position = *positions.entry(key).or_insert(flushes.len());
+        match flushes.get_mut(position) {
+            Some((_, latest)) => *latest = flush.max(*latest),
+            None => flushes.push((Arc::clone(log), flush)),
+        }
         if mem::replace(&mut queue.is_running, true) {
             return;
         }
         while !queue.flushes.is_empty() {
             let flushes = mem::take(&mut queue.flushes);
+            queue.positions.clear();
             drop(queue);
-            for (log, (truncations, end)) in flushes.into_values() {
+            for (log, (truncations, end)) in flushes {
                 log.isolated("flushed", || log.finish_flush(end, truncations));
             }
             queue = self.0.lock();
