@@ -47,13 +47,23 @@ pub(super) struct Thread {
     /// The result of its last wait.
     pub(super) has_timed_out: bool,
     pub(super) has_ended: bool,
+    /// The futex that `parking_lot` uses for this thread, once it is known.
+    parker: Option<usize>,
     wait: Option<(WaitReason, Option<TimerKey>)>,
 }
 
 impl Thread {
     pub(super) fn new(machine: MachineId) -> Self {
         let turn = Box::leak(Box::default());
-        Self { machine, turn, handle: 0, has_timed_out: false, has_ended: false, wait: None }
+        Self {
+            machine,
+            turn,
+            handle: 0,
+            has_timed_out: false,
+            has_ended: false,
+            parker: None,
+            wait: None,
+        }
     }
 }
 
@@ -67,6 +77,9 @@ impl Kernel {
 
     pub(super) fn block(&mut self, id: ThreadId, reason: WaitReason, timeout: Option<Duration>) {
         let timer = timeout.map(|timeout| self.schedule(timeout, Event::Timeout(id)));
+        if let WaitReason::Parked(address) = reason {
+            self.threads[id].parker = Some(address);
+        }
         self.waiting.insert((reason, id));
         self.threads[id].wait = Some((reason, timer));
     }
@@ -88,6 +101,15 @@ impl Kernel {
     /// Appends one thread that waits for `reason` to the runnable ones. Returns `false` if there is none.
     pub(super) fn wake(&mut self, reason: WaitReason) -> bool {
         self.first_waiter(reason).map(|id| self.unblock(id, false)).is_some()
+    }
+
+    /// Returns the thread that a futex of `parking_lot` belongs to, which the caller must run next. The thread may have
+    /// just timed out, or be about to wait.
+    pub(super) fn unpark(&mut self, address: usize) -> Option<ThreadId> {
+        self.wake(WaitReason::Parked(address));
+        let position =
+            self.ready.iter().position(|id| self.threads[*id].parker == Some(address))?;
+        Some(self.ready.remove(position))
     }
 
     pub(super) fn is_idle(&self) -> bool {

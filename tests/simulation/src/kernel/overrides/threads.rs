@@ -162,11 +162,10 @@ fn futex_wait(
 }
 
 fn futex_wake(address: usize, count_max: u32) -> c_long {
-    if with(|kernel| kernel.wake(WaitReason::Parked(address))) {
+    if let Some(woken) = with(|kernel| kernel.unpark(address)) {
         // Whether `parking_lot` hands a lock over or only releases it depends on the lock's address. Both have the same
         // result if the woken thread runs first.
         switch(|kernel| {
-            let woken = kernel.ready.pop().expect("a thread has been woken");
             kernel.ready.push(kernel.current);
             woken
         });
