@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{FOLLOWER, Fixture};
 
 /// Applies to topics with unlimited retention. For each task, it sends a channel that closes when the task is dropped.
-struct Probe(mpsc::UnboundedSender<oneshot::Receiver<()>>);
+struct Probe(mpsc::Sender<oneshot::Receiver<()>>);
 
 impl LeaderTask for Probe {
     fn applies_to(&self, topic: &TopicImage, image: &MetadataImage) -> bool {
@@ -23,7 +23,7 @@ impl LeaderTask for Probe {
 
     fn elected(self: Arc<Self>, _: &Arc<Partition>, _: LeaderEpoch) -> Option<BoxFuture<()>> {
         let (mut running, dropped) = oneshot::channel();
-        self.0.send(dropped).unwrap();
+        self.0.try_send(dropped).unwrap();
         Some(Box::pin(async move { running.closed().await }))
     }
 }
@@ -31,7 +31,7 @@ impl LeaderTask for Probe {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_runs_while_its_topic_is_selected_and_this_broker_leads() {
     let fixture = Fixture::new(&[]).await;
-    let (broker, (sender, mut started)) = (fixture.node.broker(), mpsc::unbounded_channel());
+    let (broker, (sender, mut started)) = (fixture.node.broker(), mpsc::channel(16));
     let tasks = Arc::new(LeaderTasks::new(Arc::new(Probe(sender)), broker.replicas().clone()));
     tasks.clone().on_start().await;
     let mut previous = Arc::default();
