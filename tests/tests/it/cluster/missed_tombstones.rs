@@ -104,6 +104,36 @@ fn a_restored_node_revives_no_key_transaction_or_cancelled_record() {
 }
 
 #[test]
+fn a_restored_node_revives_no_key_if_the_leader_has_an_old_high_watermark() {
+    let mut cluster = Cluster::start(&[("log.cleaner.backoff.ms", "50")]);
+    cluster.wait_until_healthy();
+    // The high watermark cannot advance until the restored node has caught up.
+    let configs = [EAGER_COMPACTION, &[("min.insync.replicas", "3")]].concat();
+    create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "keys", 1, &configs);
+    let mut writer = PartitionClient::new(&cluster.bootstrap(), "keys");
+    writer.write(&[Record::new("x").key("deleted")]);
+    let (data, backup) = (cluster.data_of(3), cluster.directory_of(3).join("backup"));
+    cluster.stop(3);
+    let _ = output_of(Command::new("cp").arg("-a").arg(data.join(".")).arg(&backup), "").ok();
+    cluster.start_all();
+    let tombstone = writer.write(&[Record::tombstone("deleted")]);
+    wait_until("the tombstone is removed", || {
+        writer.write(&[Record::new("x").key("filler")]);
+        [1, 2].into_iter().all(|id| has_removed(&cluster, id, "keys", tombstone)).then_some(())
+    });
+    cluster.stop(3);
+    cluster.stop_together(&[1, 2]);
+    for id in [1, 2] {
+        fs::remove_file(cluster.data_of(id).join("replication-offset-checkpoint")).unwrap();
+    }
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&backup, &data).unwrap();
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert!(has_removed(&cluster, 3, "keys", 0), "node 3 still has the deleted key");
+}
+
+#[test]
 fn a_follower_that_has_missed_no_tombstone_keeps_its_log_after_the_leader_restarts() {
     let mut cluster = Cluster::start(&[("log.cleaner.backoff.ms", "50")]);
     cluster.wait_until_healthy();

@@ -15,6 +15,8 @@ pub struct ReplicaSummary {
     pub in_sync: usize,
     /// Whether this broker's replica is in the ISR.
     pub is_in_sync_here: bool,
+    /// Whether this broker's replica is in the ISR or the ELR.
+    pub(crate) is_electable_here: bool,
     /// Whether a reassignment is adding replicas.
     pub is_adding: bool,
 }
@@ -30,6 +32,8 @@ impl ReplicaSummary {
             has_elr: registration.has_elr(),
             in_sync: isr.len(),
             is_in_sync_here: isr.contains(&node_id),
+            is_electable_here: isr.contains(&node_id)
+                || registration.eligible_leader_replicas.contains(&node_id),
             is_adding: adding > 0,
         }
     }
@@ -49,6 +53,7 @@ impl ReplicaSummary {
         let ([r0, r1], [i0, i1]) = (count(self.replicas), count(self.in_sync));
         let [others, elr, here, adding] =
             [self.has_others, self.has_elr, self.is_in_sync_here, self.is_adding].map(u8::from);
+        let here = here | u8::from(self.is_electable_here) << 1;
         u64::from_be_bytes([r0, r1, i0, i1, others, elr, here, adding])
     }
 
@@ -60,7 +65,8 @@ impl ReplicaSummary {
             has_others: others != 0,
             has_elr: elr != 0,
             in_sync: usize::from(u16::from_be_bytes([i0, i1])),
-            is_in_sync_here: here != 0,
+            is_in_sync_here: here & 1 != 0,
+            is_electable_here: here & 2 != 0,
             is_adding: adding != 0,
         }
     }

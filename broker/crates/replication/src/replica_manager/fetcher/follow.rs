@@ -195,8 +195,11 @@ impl Partition {
             // All local records are from this leader, which has removed no tombstone since the first of them.
             return None;
         }
-        // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it.
-        if log.size() > 0 && log.log_end_offset() < high_watermark {
+        // A log that lacks committed records is in neither the ISR nor the ELR, so no election relies on it. The high
+        // watermark of a restarted leader can be too old to show that, so the metadata counts too.
+        let is_dispensable =
+            log.log_end_offset() < high_watermark || !self.replication().is_electable_here;
+        if log.size() > 0 && is_dispensable {
             RareBranch::FollowerMissedTombstones.reach();
             let cause = format!(
                 "the leader has removed tombstones or transaction markers below offset {removal_offset}"
