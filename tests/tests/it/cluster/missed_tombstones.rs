@@ -124,13 +124,16 @@ fn a_restored_node_revives_no_key_if_the_leader_has_an_old_high_watermark() {
     cluster.stop(3);
     cluster.stop_together(&[1, 2]);
     for id in [1, 2] {
-        fs::remove_file(cluster.data_of(id).join("replication-offset-checkpoint")).unwrap();
+        fs::write(cluster.data_of(id).join("replication-offset-checkpoint"), "0\n0\n").unwrap();
     }
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&backup, &data).unwrap();
     cluster.start_all();
     cluster.wait_until_healthy();
-    assert!(has_removed(&cluster, 3, "keys", 0), "node 3 still has the deleted key");
+    // A follower serves no records until its next fetch returns the new high watermark.
+    wait_until("node 3 lacks the deleted key", || {
+        has_removed(&cluster, 3, "keys", 0).then_some(())
+    });
 }
 
 #[test]
