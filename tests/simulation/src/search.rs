@@ -19,8 +19,9 @@ use crate::run::simulate;
 enum Command {
     /// Runs one seed and prints its log.
     Replay {
+        /// The number that determines the plan and the schedule.
         seed: u64,
-        /// The log levels, such as `info,broker_replication=debug` or `off`.
+        /// The log levels, such as `info,simulate=debug,broker_replication=debug` or `off`.
         #[arg(long, default_value = "info,simulate=debug")]
         log: String,
         /// The index of the core on which the seed runs.
@@ -47,7 +48,7 @@ enum Command {
     },
     /// Finds a seed for each injected defect that fails with it and passes without it.
     Defects {
-        /// The default is all defects.
+        /// The names of the defects, such as `AcknowledgesEarly`. The default is all defects.
         #[arg(value_parser = defects::parse)]
         defects: Vec<Defect>,
         #[command(flatten)]
@@ -110,7 +111,7 @@ fn check(totals: &Totals, all_branches: bool) -> Result<(), String> {
     println!("Rare branches that no seed has reached: {missed:?}");
     if let Some(seed) = totals.failed.first() {
         Err(format!(
-            "{} seeds have failed; run `./test simulation replay {seed}`",
+            "{} seeds have failed; run `./test simulation replay {seed}` with the same --with, --without and --defect options",
             totals.failed.len()
         ))
     } else if all_branches && !missed.is_empty() {

@@ -35,7 +35,7 @@ pub(super) struct Record {
 pub(super) enum Outcome {
     /// The producer has not requested a commit.
     Open,
-    /// The producer has requested a commit, and nobody has seen the result.
+    /// The producer has requested a commit, and no client has seen the result.
     Unknown,
     Committed,
     Aborted,

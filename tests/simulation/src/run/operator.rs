@@ -1,4 +1,4 @@
-//! An operator who changes topics, replicas and voters at random times.
+//! Changes topics, replicas and voters at random times, as an operator would.
 //!
 //! A request may take effect without a response, so the ledger permits a deletion before it is requested.
 

@@ -30,6 +30,7 @@ pub(super) fn count(name: &'static str) {
     *COUNTS.lock().entry(name).or_default() += 1;
 }
 
+/// Prints the counts and the hash of the trace, and exits.
 pub(super) fn pass() -> ! {
     for (name, count) in &*COUNTS.lock() {
         println!("{COUNT}{count} {name}");
@@ -42,6 +43,7 @@ pub(super) fn pass() -> ! {
     kernel::exit(0)
 }
 
+/// Fails the run and exits, even if the plan permits data loss.
 pub(super) fn fail(reason: impl Display) -> ! {
     let origin = if kernel::is_simulated() { origin() } else { "the kernel".to_owned() };
     println!("{FAILED}{}: {}", origin.trim_start(), reason.to_string().replace('\n', " "));

@@ -158,7 +158,7 @@ impl Checker {
     /// Polls, and checks that a random replica has deleted no record before its upload was committed.
     async fn poll_with_local_start(&mut self) {
         let (plan, broker, mut found) = (&self.world.plan, self.world.any_broker(), None);
-        // ListOffsets does not tell which incarnation of a topic has answered.
+        // A ListOffsets response has no topic ID, so it can be for another incarnation of the topic.
         let is_ambiguous = Topic::Tiered.is_transient(plan) && plan.has(Feature::RecreateTopic);
         if !is_ambiguous
             && let Some(id) = sample(partitions(&self.log.image, Topic::Tiered), 1).pop()

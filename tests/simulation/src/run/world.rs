@@ -40,8 +40,11 @@ pub(super) enum Phase {
 /// Determines the phase in which a task must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
+    /// Ends in [`Phase::Recovery`].
     Fault,
+    /// Ends in [`Phase::LastWrites`].
     Writer,
+    /// Ends in [`Phase::Audit`].
     Reader,
 }
 

@@ -1,4 +1,4 @@
-//! An administrator who describes, lists and deletes groups, and changes their offsets.
+//! Describes, lists and deletes groups, and changes their offsets.
 //!
 //! A late request could hit a group while it is empty. During the faults, changes therefore go to a spare group.
 

@@ -85,7 +85,7 @@ impl Deliveries {
         }
     }
 
-    /// Checks that nobody else has acquired a record whose holder has kept its session and its lock up to `until`.
+    /// Checks that no other member has acquired a record whose holder has kept its session and its lock up to `until`.
     pub(super) fn check_exclusive(&self, held: &Delivery, until: Duration) -> Result<(), String> {
         let all = &self.records[&(held.partition, held.offset)].deliveries;
         let has_one_leader = all.is_sorted_by(|a, b| a.count < b.count && a.broker == b.broker);
