@@ -9,7 +9,8 @@ on:
 permissions:
   contents: read
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  # The event is part of the group, so that a push does not cancel the scheduled jobs.
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -94,7 +95,8 @@ jobs:
     steps:
       - uses: actions/checkout@v6.0.2
       - run: ./test simulation search --seconds 3600 --all-branches
-      - run: ./test simulation defects --seeds 3000
+      - if: ${{ !cancelled() }}
+        run: ./test simulation defects --seeds 3000
 
   # Runs `cargo deny check advisories`. It is scheduled because an advisory can appear without a commit.
   advisories:
