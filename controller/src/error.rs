@@ -64,6 +64,7 @@ pub enum ControllerError {
          split the request into smaller ones"
     )]
     TooLarge { bytes: usize, max: usize },
+    /// The controller of this node has stopped, so no later command can succeed.
     #[error("the controller has stopped: {0}")]
     Stopped(Arc<str>),
     #[error("internal controller error: {0}")]

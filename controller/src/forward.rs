@@ -231,8 +231,13 @@ impl ControllerHandle {
             self.peers().forward(leader, encoded)
         };
         match tokio::time::timeout_at(deadline, response).await {
-            Ok(Ok(bytes)) => decode_response(&bytes)
-                .map_err(|error| ControllerError::Internal(error.to_string())),
+            Ok(Ok(bytes)) => match decode_response(&bytes) {
+                // `Stopped` would end the caller's task, although another node will become the leader.
+                Ok(ForwardResponse { result: Err(ControllerError::Stopped(_)), .. }) => {
+                    Err(ControllerError::OutcomeUnknown)
+                }
+                decoded => decoded.map_err(|error| ControllerError::Internal(error.to_string())),
+            },
             Ok(Err(ForwardError::NotSent)) => {
                 let result = Err(ControllerError::NotController { leader: None });
                 Ok(ForwardResponse::new(0, result))
@@ -275,8 +280,31 @@ mod tests {
     use std::sync::{Arc, mpsc};
     use std::thread;
 
+    use protocol_codec::messages::quorum_messages::RaftMessage;
+
     use super::*;
-    use crate::peers::NoPeers;
+    use crate::peers::{BoxFuture, NoPeers, Peers};
+
+    #[derive(Debug)]
+    struct StoppedLeader;
+
+    impl Peers for StoppedLeader {
+        fn send(&self, _: BrokerId, _: Vec<RaftMessage>) {}
+
+        fn forward(&self, _: BrokerId, _: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+            let stopped = ControllerError::Stopped("its disk has failed".into());
+            let response = encode_response(&ForwardResponse::new(0, Err(stopped))).unwrap();
+            Box::pin(std::future::ready(Ok(Bytes::from(response))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stopped_leader_is_not_reported_as_a_stopped_local_controller() {
+        let (handle, _publisher) =
+            ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(StoppedLeader)).unwrap();
+        let result = handle.submit(Command::DescribeQuorum).await;
+        assert_eq!(result, Err(ControllerError::OutcomeUnknown));
+    }
 
     #[test]
     fn waiting_for_a_leader_does_not_deadlock_with_the_raft_thread() {
