@@ -82,6 +82,23 @@ pub(crate) fn release(fs: &dyn Fs, dir: &LogDir) {
     }
 }
 
+/// Runs a step of an operation that cannot stop halfway. If the disk is full, releases the reserve and runs the step
+/// again. The step must write each of its files from the start.
+pub(crate) fn retry_with_reserve<T>(
+    fs: &dyn Fs,
+    dir: &LogDir,
+    mut step: impl FnMut() -> io::Result<T>,
+) -> io::Result<T> {
+    match step() {
+        Err(error) if is_out_of_space(&error) => {
+            dir.set_full(true);
+            release(fs, dir);
+            step()
+        }
+        result => result,
+    }
+}
+
 /// Releases the reserve at startup if the disk is full, because recovery writes files.
 pub(crate) fn release_for_recovery(fs: &dyn Fs, dir: &LogDir) {
     let Ok(space) = fs.space(dir.path()) else { return };

@@ -21,6 +21,7 @@ use thiserror::Error;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::delay::Delay;
 use crate::files::names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX,
@@ -186,7 +187,9 @@ impl Log {
         }
         self.fs().sync_dir(self.path())?;
         for suffix in cleaned.suffixes() {
-            self.fs().rename(&cleaned.path(suffix, SWAP_SUFFIX), &cleaned.path(suffix, ""))?;
+            retry_with_reserve(self.fs(), self.dir(), || {
+                self.fs().rename(&cleaned.path(suffix, SWAP_SUFFIX), &cleaned.path(suffix, ""))
+            })?;
         }
         self.fs().sync_dir(self.path())?;
         if let Some(Ok(modified)) = modified {

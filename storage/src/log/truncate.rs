@@ -19,7 +19,8 @@ use super::high_watermark::NotDurable;
 use super::read::with_next_base;
 use super::writer::{Writer, WriterGuard, WriterPhase};
 use super::{Log, Unwritable, producers};
-use crate::data_dirs::reserve;
+use crate::data_dirs::log_dir::is_out_of_space;
+use crate::data_dirs::reserve::{self, retry_with_reserve};
 use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
@@ -68,8 +69,9 @@ impl Log {
         }
         self.check_space_to_truncate()?;
         self.lower_recovery_point(self.recovery_limit(offset))?;
-        let checksums_guard =
-            self.invalidate_checksums_from(offset).map_err(|error| self.truncate_error(error))?;
+        let checksums_guard = self
+            .invalidate_checksums_from(offset)
+            .map_err(|error| self.preparation_error(error))?;
         self.invalidate_journal()?;
         let file_guard = self.file_lock.lock();
         let mut loss = self.prepare_partial_loss(offset)?;
@@ -195,7 +197,7 @@ impl Log {
             .dir
             .sealed()
             .invalidate(self.fs(), self.path(), |_| true)
-            .map_err(|error| self.truncate_error(error))?;
+            .map_err(|error| self.preparation_error(error))?;
         self.invalidate_journal()?;
         let _file_guard = self.file_lock.lock();
         let mut loss = self.prepare_full_loss(lost_from)?;
@@ -345,7 +347,7 @@ impl Log {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         // From now on, the new file's name records the log end offset.
-        self.create_active_file(writer)?;
+        retry_with_reserve(self.fs(), self.dir(), || self.create_active_file(writer))?;
         self.sync_metadata_and_dir()?;
         for segment in earlier {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
@@ -363,7 +365,17 @@ impl Log {
     }
 
     fn write_epochs_now(&self, writer: &Writer) -> io::Result<()> {
-        replace_file(self.fs(), &self.path().join(LEADER_EPOCH_CHECKPOINT), &writer.epochs.encode())
+        let (path, content) = (self.path().join(LEADER_EPOCH_CHECKPOINT), writer.epochs.encode());
+        retry_with_reserve(self.fs(), self.dir(), || replace_file(self.fs(), &path, &content))
+    }
+
+    /// Handles an error from before the log was changed, when a full disk can still postpone the truncation.
+    fn preparation_error(&self, source: io::Error) -> TruncateError {
+        if !is_out_of_space(&source) {
+            return self.truncate_error(source);
+        }
+        self.dir().set_full(true);
+        TruncateError::NoSpace(self.topic_partition.to_string())
     }
 
     fn truncate_error(&self, source: io::Error) -> TruncateError {

@@ -78,6 +78,25 @@ fn retention_frees_a_full_disk_that_allows_no_new_file_name() {
 }
 
 #[test]
+fn a_truncation_completes_if_the_disk_fills_up_after_it_has_started() {
+    let reserve = Path::new("/logs/barnabas-reserve");
+    for (op, name) in [
+        (Op::Write, "partition.metadata"),
+        (Op::Open, "00000000000000000009.log"),
+        (Op::Write, "leader-epoch-checkpoint"),
+    ] {
+        let mut disk = TestDisk::new();
+        disk.mem.open(reserve, OpenMode::Create).unwrap();
+        let log = disk.create();
+        let rule = FaultRule::next(op, 1, Fault::NoSpace);
+        disk.faulty.add(FaultRule { path_contains: name.to_owned(), ..rule });
+        log.force_truncate_fully(9).unwrap();
+        assert!(!log.dir().is_offline() && !disk.mem.exists(reserve).unwrap(), "{name}");
+        assert_eq!(disk.restart(log).log_end_offset(), Offset(9), "{name}");
+    }
+}
+
+#[test]
 fn a_log_opens_on_a_full_disk() {
     let size = batch(2, 0).size();
     let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);

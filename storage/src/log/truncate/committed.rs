@@ -11,6 +11,7 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::TruncateError;
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
 use crate::log::recover::saved_tail::SavedTail;
@@ -81,7 +82,9 @@ impl Log {
     ) -> io::Result<()> {
         if let Some(loss) = loss.filter(|_| segment.size() > 0) {
             segment.retire();
-            loss.kept.move_file(self.fs(), &segment.path(LOG_SUFFIX), segment.size())?;
+            retry_with_reserve(self.fs(), self.dir(), || {
+                loss.kept.move_file(self.fs(), &segment.path(LOG_SUFFIX), segment.size())
+            })?;
         }
         self.remove_files(segment)
     }

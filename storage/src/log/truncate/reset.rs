@@ -10,6 +10,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::TruncateError;
 use super::committed::CommittedLoss;
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::log::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
 use crate::log::producer_state::{ProducerStateManager, snapshot};
 use crate::log::writer::Writer;
@@ -54,7 +55,7 @@ impl Log {
     ) -> io::Result<()> {
         let (fs, dir, offset) = (self.fs(), self.path(), writer.next_offset);
         if writer.names.is_dir_missing() {
-            self.ensure_dir(writer)?;
+            retry_with_reserve(fs, self.dir(), || self.ensure_dir(writer))?;
         } else {
             // Diverged records after `offset` would look valid without the records before them, so they go first.
             let earlier = old.partition_point(|segment| segment.base_offset() < offset);
@@ -69,10 +70,12 @@ impl Log {
         }
         if !writer.producers.is_empty() {
             let content = snapshot::encode(&writer.producers);
-            producers::persist_snapshot(fs, dir, offset, Some(&content))?;
+            retry_with_reserve(fs, self.dir(), || {
+                producers::persist_snapshot(fs, dir, offset, Some(&content))
+            })?;
         }
         self.write_epochs_now(writer)?;
-        self.create_active_file(writer)?;
+        retry_with_reserve(fs, self.dir(), || self.create_active_file(writer))?;
         self.sync_metadata_and_dir()?;
         fs.sync_dir(self.dir().path())
     }
