@@ -76,6 +76,7 @@ impl Machine {
 
     pub(crate) fn replace_disk(&self, index: usize) {
         self.disks[index].replace(MemFs::new());
+        self.disks[index].faults.lock().full_until = Duration::ZERO;
         if index == 0 {
             *self.metadata.lock() = MemStore::new();
         }

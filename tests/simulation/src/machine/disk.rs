@@ -60,6 +60,11 @@ impl Disk {
         self.files.lock().clone()
     }
 
+    /// Returns whether a node has formatted the log directory.
+    pub(crate) fn is_formatted(&self) -> bool {
+        self.files().exists(&self.path.join("meta.properties")).unwrap_or(false)
+    }
+
     fn mount_point(&self) -> &Path {
         self.path.parent().expect("the log directory is below the mount point")
     }

@@ -129,6 +129,8 @@ fn inject(world: &'static World, node: &'static Node, fault: Feature, duration: 
             (faults.slow_until, faults.slow_fsync_time) = (until, millis(100..=4_000));
         }
         HungDisk => disk.faults.lock().hung_until = until,
+        // A node cannot format a full disk, and exits.
+        FullDisk if !disk.is_formatted() => {}
         FullDisk => {
             let mut faults = disk.faults.lock();
             // Another program must not take the reserve that the node has released.
