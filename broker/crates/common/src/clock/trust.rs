@@ -140,6 +140,15 @@ impl Survey {
         self.peers.iter().flatten()
     }
 
+    /// Returns whether the trusted times of more than half of the other brokers agree with `offset`.
+    fn is_trusted_by_peers(&self, offset: i64) -> bool {
+        2 * self.trusted_offsets().filter(|it| agree(*it, offset)).count() > self.peers.len()
+    }
+
+    fn trusted_offsets(&self) -> impl Iterator<Item = i64> {
+        self.responses().filter_map(|peer| peer.trusted)
+    }
+
     /// Returns the earliest clock that is behind the local one, unless its own broker knows that it has jumped.
     fn slowest_dissent(&self) -> Option<i64> {
         let latest = |peer: &PeerClock| peer.system.max(peer.trusted.unwrap_or(i64::MIN));
@@ -208,21 +217,23 @@ impl Confirmation {
         let finished = self
             .resumed
             .take_if(|(_, since_ms)| survey.boot_ms.saturating_sub(*since_ms) >= confirm_ms);
-        Trust { trusted: finished.map(|(it, _)| it).or(after.trusted), ..after }
+        // After a backward jump, a new broker would otherwise write timestamps that expire when the clocks are corrected.
+        let inherited =
+            survey.trusted_offsets().find(|it| *it > offset && survey.is_trusted_by_peers(*it));
+        Trust { trusted: finished.map(|(it, _)| it).or(after.trusted).or(inherited), ..after }
     }
 }
 
 /// Returns whether the majority's `offset` needs no waiting period.
 fn is_expected(trust: Trust, survey: &Survey, offset: i64) -> bool {
-    let of_peers = || survey.responses().filter_map(|peer| peer.trusted);
     let is_restart =
         |trusted: i64| (-TOLERANCE_MS..=DOWNTIME_MS_MAX).contains(&offset.saturating_sub(trusted));
     let is_continuous = match trust.trusted {
         Some(trusted) if trust.is_confirmed => agree(trusted, offset),
         Some(trusted) => is_restart(trusted),
-        None => of_peers().all(is_restart),
+        None => survey.trusted_offsets().all(is_restart),
     };
-    is_continuous || 2 * of_peers().filter(|it| agree(*it, offset)).count() > survey.peers.len()
+    is_continuous || survey.is_trusted_by_peers(offset)
 }
 
 #[cfg(test)]

@@ -73,6 +73,14 @@ fn jump_of_all_clocks_waits_on_old_and_new_brokers() {
 }
 
 #[test]
+fn backward_jump_of_all_clocks_does_not_move_timestamps() {
+    for mut node in [Node::running(), Node::start(Some(0)), Node::start(None)] {
+        assert_eq!(node.check(0, -WEEK, &[peer(-WEEK, 0); 2]), [-WEEK, 0, 0]);
+        assert_eq!(node.check(1, 0, &[GOOD; 2]), [0; 3]);
+    }
+}
+
+#[test]
 fn long_downtime_waits_unless_other_brokers_kept_running() {
     assert_eq!(Node::start(Some(-HOUR)).check(0, 0, &[]), [0; 3]);
     assert_eq!(Node::start(Some(-WEEK)).check(0, 0, &[GOOD, GOOD]), [0; 3]);
