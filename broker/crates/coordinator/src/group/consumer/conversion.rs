@@ -25,7 +25,7 @@ use crate::group::classic::rebalance;
 use crate::group::context::Context;
 use crate::group::modern::epochs::{Epochs, MemberEpochs};
 use crate::group::modern::protocol::Records;
-use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
+use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs, without_epochs};
 use crate::group::record::GroupRecord;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
@@ -199,7 +199,7 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
             rebalance_timeout: subscription.rebalance_timeout_ms,
             session_timeout: classic.session_timeout_ms,
             subscription: metadata.clone(),
-            assignment: assignment(ctx, &group.target(id), version),
+            assignment: assignment(ctx, &held_partitions(&member.assignment), version),
         })
     });
     let value = GroupMetadataValue {
@@ -227,6 +227,16 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
     let reason = "the last member of the consumer protocol has left";
     rebalance::prepare(ctx, &mut classic, reason);
     Some(classic)
+}
+
+/// Returns the partitions that a member may be consuming. A downgrade stores these instead of the target assignment,
+/// because an upgrade before the end of its rebalance treats all other partitions as free.
+fn held_partitions(current: &CurrentAssignment<Uuid>) -> Partitions {
+    let mut held = without_epochs(&current.assigned);
+    for (topic_id, partitions) in &current.revoking {
+        held.entry(*topic_id).or_default().extend(partitions.keys());
+    }
+    held
 }
 
 /// Returns the first member's most preferred protocol that all members support.

@@ -230,6 +230,35 @@ pub(super) fn all_partitions(image: &MetadataImage) -> BTreeSet<(StrBytes, i32)>
     partitions.collect()
 }
 
+#[test]
+fn upgrade_right_after_a_downgrade_waits_for_the_revocation() {
+    let (classic, modern) = (1, 3);
+    // After a Heartbeat and a JoinGroup, one partition of the classic member is pending revocation.
+    for classic_requests in [0, 2] {
+        let mut world = World::new(true);
+        let join = |world: &mut World| {
+            world.step(&Action::Start(modern, Protocol::Modern));
+            for _ in 0..2 {
+                world.send_next(modern);
+                world.advance(1_000);
+                world.run_tasks();
+            }
+        };
+        world.step(&Action::Start(classic, Protocol::Classic));
+        world.converge();
+        join(&mut world);
+        for _ in 0..classic_requests {
+            world.send_next(classic);
+        }
+        world.step(&Action::Leave(modern));
+        world.run_tasks();
+        assert_eq!(world.machine.groups.get("g").unwrap().state_name(), "PreparingRebalance");
+        join(&mut world);
+        assert_eq!([classic, modern].map(|index| world.consumers[index].owned.len()), [3, 0]);
+        world.converge();
+    }
+}
+
 fn step() -> impl Strategy<Value = Action> {
     let index = 0..5usize;
     let protocol = select(vec![Protocol::Classic, Protocol::Modern]);
