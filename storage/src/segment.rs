@@ -24,7 +24,7 @@ mod tests;
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
@@ -98,8 +98,8 @@ pub(crate) struct Segment {
     checksum: RunningChecksum,
     /// Number of calls of [`Segment::set_size`].
     truncations: AtomicU32,
-    /// When this process first checked whether to roll the segment.
-    created_ms: OnceLock<i64>,
+    /// The earliest time at which this process checked whether to roll the segment, or `i64::MAX`.
+    created_ms: AtomicI64,
     indexes: RwLock<LazyBox<Indexes>>,
     aborted: RwLock<TxnIndexState>,
 }
@@ -127,7 +127,7 @@ impl Segment {
             size: AtomicU64::new(0),
             checksum: RunningChecksum::default(),
             truncations: AtomicU32::new(0),
-            created_ms: OnceLock::new(),
+            created_ms: AtomicI64::new(i64::MAX),
             indexes: RwLock::new(indexes),
             aborted: RwLock::new(TxnIndexState::NONE),
         }
@@ -264,9 +264,14 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns the segment's creation time, approximated by `now_ms` of the first call.
+    /// Returns the segment's creation time, approximated by the lowest `now_ms` of all calls. The first one may come
+    /// from a clock that was ahead.
     pub(crate) fn created_ms(&self, now_ms: i64) -> i64 {
-        *self.created_ms.get_or_init(|| now_ms)
+        let created_ms = self.created_ms.load(Ordering::Relaxed);
+        if created_ms <= now_ms {
+            return created_ms;
+        }
+        self.created_ms.fetch_min(now_ms, Ordering::Relaxed).min(now_ms)
     }
 
     /// Fsyncs the bytes that this process wrote before the call.

@@ -1,7 +1,7 @@
 //! The segment that takes over when a log switches to its copy in another log directory.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
@@ -22,7 +22,7 @@ impl Segment {
         let mut copy = Self::new(dir, self.base_offset);
         copy.size = AtomicU64::new(self.size());
         copy.has_file = AtomicBool::new(self.has_file());
-        copy.created_ms = self.created_ms.clone();
+        copy.created_ms = AtomicI64::new(self.created_ms.load(Ordering::Relaxed));
         if is_sealed {
             copy.set_indexes(Indexes::empty(self.base_offset, false));
             copy.aborted = RwLock::new(TxnIndexState::OnDisk);

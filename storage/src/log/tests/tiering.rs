@@ -168,6 +168,18 @@ fn idle_active_segment_rolls_and_future_timestamps_do_not_delay_deletion() {
 }
 
 #[test]
+fn segment_created_while_the_clock_was_ahead_rolls_for_upload() {
+    const AHEAD_MS: i64 = 1_000_000;
+    let log = tiered(|config| config.tier_max_lag_ms = 100).create();
+    let (batch, acks) = (batch(1, AHEAD_MS), RequiredAcks::Leader);
+    log.lead_alone(0).append_as_leader(&batch, LeaderEpoch(0), acks, AHEAD_MS).unwrap();
+    for (now_ms, segments) in [(AHEAD_MS, 1), (0, 1), (100, 1), (101, 2)] {
+        log.delete_old_segments(now_ms).unwrap();
+        assert_eq!(log.segment_count(), segments, "at {now_ms} ms");
+    }
+}
+
+#[test]
 fn export_starts_inside_a_segment_and_outlives_retention() {
     let disk = tiered(|_| {});
     let log = three_segments(&disk);
