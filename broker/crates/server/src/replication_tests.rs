@@ -439,6 +439,19 @@ async fn metadata_waits_while_a_leader_is_suspected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn metadata_does_not_wait_after_the_controller_has_stopped() {
+    let node = TestNode::start(&["controlled.shutdown.enable=false"]).await;
+    let (broker, suspects) = (node.broker(), SuspectedLeaders::default());
+    broker.controller().shutdown().await;
+    suspects.suspect(broker.node_id(), &broker.image());
+    // A busy loop would use up Tokio's cooperative budget and return `Pending`.
+    let first_poll = pin!(suspects.await_resolved(broker.controller()))
+        .poll(&mut Context::from_waker(Waker::noop()));
+    assert!(first_poll.is_ready());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn wait_ends_when_the_leader_changes() {
     let node = TestNode::start(&[]).await;
     let (broker, partitions) = (node.broker(), [("t".into(), 0)]);
