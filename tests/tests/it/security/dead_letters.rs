@@ -205,6 +205,23 @@ fn a_single_sasl_node_writes_dead_letter_records() {
     broker.stop();
 }
 
+#[test]
+fn the_warning_explains_why_a_dead_letter_topic_cannot_be_created() {
+    let node = SMALL_INTERNAL_TOPICS.iter().fold(Node::new(), |node, (key, n)| node.with(key, n));
+    let node = node.with("errors.deadletterqueue.auto.create.topics.enable", "true");
+    let mut broker = node.start();
+    let admin = &mut Client::connect(&broker.bootstrap());
+    create_queue(admin, "q");
+    let _ = create_topic(admin, "dlq_new", 1, &[]);
+    configs::set(admin, (GROUP, "q"), &[(TOPIC_KEY, "dlq.new")]);
+    append(admin, "q", plain_batch(&[b"poison"]));
+    let _member = reject(admin, Client::connect(&broker.bootstrap()), "q", 1);
+    let warning = broker.process().wait_for_line("Cannot write to the dead-letter topic");
+    assert!(warning.contains("collides"), "{warning}");
+    configs::set(admin, (GROUP, "q"), &[(TOPIC_KEY, "dlq.q")]);
+    assert_eq!(read_dead_letters(admin, "dlq.q", 1), [(0, Some(6))]);
+}
+
 /// The other request that a node used to send to itself. Its failure made every open transaction look like it hangs.
 #[test]
 fn a_single_sasl_node_finds_the_transaction_that_blocks_a_group() {

@@ -14,7 +14,7 @@ use broker_common::backoff::Backoff;
 use broker_common::{blocking, watchdog};
 use broker_coordinator::share::partition::ArchivedRange;
 use broker_replication::inter_broker::{LocalProducer, produce_batch};
-use controller::command::NewTopic;
+use controller::command::{CommandOutcome, NewTopic};
 use controller::image::configs::ConfigResource;
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -83,6 +83,8 @@ enum DlqError {
     Missing(String),
     #[error("{0} is not a dead-letter topic: its errors.deadletterqueue.group.enable is false")]
     NotEnabled(String),
+    #[error("it cannot be created ({0})")]
+    NotCreated(String),
     #[error("the write failed: {0}")]
     Rejected(ErrorCode),
     #[error("the partition has a new leader, which will write the records")]
@@ -149,7 +151,8 @@ async fn write_with_retry(
         let copies = group.copies_dead_letters;
         let error = match write(context, local, leader, topic, *range, copies).await {
             // Each attempt builds a new batch for the topic's current configs, so no rejection is permanent.
-            Err(DlqError::Rejected(error)) => error,
+            Err(DlqError::Rejected(error)) => error.to_string(),
+            Err(error @ DlqError::NotCreated(_)) => error.to_string(),
             done => return done,
         };
         if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
@@ -274,6 +277,13 @@ async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
         ..NewTopic::default()
     };
     let command = create_command(vec![new], &context.node.config());
-    let created = context.node.controller.submit(command).await;
-    created.map(|_| ()).map_err(|_| DlqError::Rejected(ErrorCode::LeaderNotAvailable))
+    let outcome = context.node.controller.submit(command).await;
+    let outcome = outcome.map_err(|error| DlqError::NotCreated(error.to_string()))?;
+    if let CommandOutcome::CreateTopics(topics) = outcome
+        && let Some(error) = topics.into_iter().find_map(|topic| topic.result.err())
+        && error.code != ErrorCode::TopicAlreadyExists
+    {
+        return Err(DlqError::NotCreated(error.message.unwrap_or_else(|| error.code.to_string())));
+    }
+    Ok(())
 }
