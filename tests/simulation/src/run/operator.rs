@@ -2,6 +2,7 @@
 //!
 //! A request may take effect without a response, so the ledger permits a deletion before it is requested.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use broker_client::json_api::balancer::{BalancerRequest, DrainOptions};
@@ -46,6 +47,8 @@ pub(super) struct Operator {
     /// The only voter that is ever removed, so that a late request cannot leave fewer than three.
     removable_voter: MachineId,
     draining: Option<MachineId>,
+    /// The brokers that may still be draining, because a cancellation can fail.
+    ever_drained: BTreeSet<MachineId>,
 }
 
 pub(super) async fn create_topics(world: &'static World) {
@@ -64,12 +67,19 @@ pub(super) async fn run(world: &'static World) {
             tracing::info!("The operator's action has failed: {reason}");
         }
     }
+    operator.cancel_excess_drains().await;
 }
 
 impl Operator {
     pub(super) fn new(world: &'static World) -> Self {
         let removable_voter = fastrand::i32(world.plan.controllers.clone());
-        Self { world, client: Client::new(4_000), removable_voter, draining: None }
+        Self {
+            world,
+            client: Client::new(4_000),
+            removable_voter,
+            draining: None,
+            ever_drained: BTreeSet::new(),
+        }
     }
 
     /// Sends the newest version of a request to a broker, or to a random one.
@@ -296,10 +306,26 @@ impl Operator {
             Some(broker) => BalancerRequest::CancelDrain { broker },
             None => {
                 let broker = *self.draining.insert(self.world.any_broker());
+                self.ever_drained.insert(broker);
                 self.world.ledger.borrow_mut().discount_replicas_of(broker);
                 BalancerRequest::StartDrain { broker, options: DrainOptions::default() }
             }
         };
+        self.send_to_balancer(request).await
+    }
+
+    /// Leaves enough brokers for new topics. Groups wait until their internal and dead-letter topics can be created.
+    async fn cancel_excess_drains(&mut self) {
+        let spare = self.world.plan.brokers.clone().count() - self.world.plan.replication_factor;
+        for broker in self.ever_drained.clone().into_iter().skip(spare) {
+            eventually(async || {
+                self.send_to_balancer(BalancerRequest::CancelDrain { broker }).await
+            })
+            .await;
+        }
+    }
+
+    async fn send_to_balancer(&mut self, request: BalancerRequest) -> Result<(), String> {
         let request = encode_request(&request).expect("the request is valid");
         succeeded("Balancer", self.send(None, request).await?.error_code)
     }
