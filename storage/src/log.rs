@@ -399,6 +399,12 @@ impl Log {
         self.check_writable().err()
     }
 
+    /// Returns whether this log rejects writes regardless of the state of its directory.
+    #[inline]
+    pub fn has_failed(&self) -> bool {
+        self.failed.get().is_some()
+    }
+
     /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
     /// producers or leader epochs would block. Reading records does not take the lock.
     pub fn is_blocked(&self) -> bool {

@@ -72,6 +72,10 @@ pub struct IsrChange {
     /// then ignored. A controller that does not know this field rejects the change, because the sender is not the leader.
     #[serde(default)]
     pub take_over: bool,
+    /// The leader's log has failed, and a member of `isr` must replace it. `isr` is a part of the current ISR without the
+    /// leader, so a controller that does not know this field rejects the change.
+    #[serde(default)]
+    pub resign: bool,
 }
 
 /// An ISR member with the broker epoch of its fetches (KIP-903). A broker that has restarted since may have lost

@@ -1,6 +1,6 @@
 //! AlterPartition: a partition leader changes the ISR (KIP-497). The checks and error codes are Kafka's. A replica is
 //! eligible only with the broker epoch in which it fetched (KIP-903). Unlike in Kafka, an in-sync follower can also
-//! request the leadership ([`IsrChange::take_over`]).
+//! request the leadership ([`IsrChange::take_over`]), and a leader can give it up ([`IsrChange::resign`]).
 
 use protocol_codec::{BrokerId, ErrorCode};
 use simulation_hooks::RareBranch;
@@ -86,12 +86,15 @@ fn alter(
             Ok(())
         };
     };
+    if change.resign && update.leader.flatten().is_none() {
+        return Err(ApiError::bare(ErrorCode::IneligibleReplica));
+    }
     let stays_leader = update.leader.is_none_or(|leader| leader == Some(broker_id));
     out.push(MetadataRecord::PartitionChange(update));
     if stays_leader {
         return Ok(());
     }
-    // The change completed a reassignment that removes the sender. It is applied but returns an error, so that the
+    // The sender has resigned, or a reassignment has removed it. The change is applied but returns an error, so that the
     // sender refreshes its metadata before it continues.
     Err(ApiError::bare(ErrorCode::NewLeaderElected))
 }
@@ -130,7 +133,12 @@ fn check(
     ids.sort_unstable();
     let is_repeated = ids.windows(2).any(|pair| pair[0] == pair[1]);
     let are_replicas = ids.iter().all(|id| partition.has_replica(*id));
-    if is_repeated || !are_replicas || !ids.contains(&broker_id) {
+    let has_valid_leader = if change.resign {
+        !ids.is_empty() && ids.iter().all(|id| *id != broker_id && partition.isr.contains(id))
+    } else {
+        ids.contains(&broker_id)
+    };
+    if is_repeated || !are_replicas || !has_valid_leader {
         return reject(ErrorCode::InvalidRequest);
     }
     Ok(())

@@ -34,6 +34,7 @@ mod full_disks;
 mod idle_fetch;
 mod invariants;
 mod recopy;
+mod resignation;
 mod view;
 
 pub use idle_fetch::{IdleFetch, LastFetch};
@@ -73,6 +74,8 @@ pub(crate) struct LeaderState {
     proposal_reasons: Vec<IsrReason>,
     /// No change is proposed before this time.
     backoff_until_ms: i64,
+    /// The time of the first call of [`LeaderState::resign`].
+    failed_ms: Option<i64>,
 }
 
 /// An ISR change that the metadata does not show yet.
@@ -164,6 +167,8 @@ pub(crate) struct IsrProposal {
     pub isr: Vec<InSyncReplica>,
     /// The leader has fsynced every committed record, so it no longer needs the ELR or the replicas being removed.
     pub flushed: bool,
+    /// `isr` omits this broker, so that another member becomes the leader.
+    pub resign: bool,
 }
 
 /// An ISR change that has arrived with the metadata.
@@ -266,6 +271,7 @@ impl LeaderState {
             change: PendingIsr::None,
             proposal_reasons: Vec::new(),
             backoff_until_ms: now_ms,
+            failed_ms: None,
         };
         leader.apply_metadata(registered, now_ms);
         leader
@@ -420,7 +426,10 @@ impl LeaderState {
 
     fn proposal(&self, isr: Vec<InSyncReplica>) -> IsrProposal {
         let (leader_epoch, partition_epoch) = (self.epoch, self.partition_epoch);
-        IsrProposal { leader_epoch, partition_epoch, isr, flushed: self.is_flushed }
+        let resign = isr.iter().all(|member| member.broker_id != self.node_id);
+        // This broker's fsync does not make the log of its successor durable.
+        let flushed = self.is_flushed && !resign;
+        IsrProposal { leader_epoch, partition_epoch, isr, flushed, resign }
     }
 
     /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or

@@ -428,7 +428,8 @@ impl Partition {
         append: impl FnOnce() -> Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, AppendError> {
         let before = log.high_watermark();
-        let appended = append()?;
+        // The check makes the leader of a failed log resign.
+        let appended = append().inspect_err(|_| self.schedule_isr_check())?;
         let is_committed = log.high_watermark() != before;
         self.waiters.wake(if is_committed { OffsetKind::All } else { OffsetKind::LogEnd });
         self.schedule_isr_check();

@@ -203,6 +203,7 @@ async fn reassigned_replica_is_removed() {
         isr: vec![InSyncReplica { broker_id, broker_epoch }],
         flushed: true,
         take_over: false,
+        resign: false,
     }];
     let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
     fixture.node.broker().controller().submit(command).await.unwrap();

@@ -400,8 +400,8 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command 
     }
 }
 
-/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [take-over] [leader-epoch=+N] [partition-epoch=-N]`, the epochs being
-/// relative to the current ones.
+/// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [take-over] [resign] [leader-epoch=+N] [partition-epoch=-N]`, the
+/// epochs being relative to the current ones.
 fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
     let (name, partition_id) = words[0].rsplit_once('-').unwrap();
     let topic = image.topics.by_name(name);
@@ -421,8 +421,11 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
         isr: words[1].split(',').map(replica).collect(),
         flushed: words.contains(&"flushed"),
         take_over: words.contains(&"take-over"),
+        resign: words.contains(&"resign"),
     };
-    for word in words[2..].iter().filter(|word| !["stale", "flushed", "take-over"].contains(word)) {
+    for word in
+        words[2..].iter().filter(|word| !["stale", "flushed", "take-over", "resign"].contains(word))
+    {
         match word.split_once('=').unwrap() {
             ("leader-epoch", by) => change.leader_epoch.0 += number::<i32>(by),
             ("partition-epoch", by) => change.partition_epoch += number::<i32>(by),

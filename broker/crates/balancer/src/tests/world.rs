@@ -284,6 +284,7 @@ impl World {
             isr: isr.iter().map(member).collect(),
             flushed: true,
             take_over: false,
+            resign: false,
         };
         let broker_id = state.leader.unwrap();
         let broker_epoch = self.epoch(broker_id);

@@ -44,7 +44,9 @@ impl LeaderState {
         let committed = log.high_watermark.max(self.epoch_start);
         for id in proposal.isr.iter().map(|member| member.broker_id) {
             if is_new && !self.isr.contains(&id) {
-                self.check_has_records(partition, id, committed)?;
+                let checked = self.check_has_records(partition, id, committed);
+                // A proposal that is never sent gets no result, and would block the resignation.
+                checked.inspect_err(|_| self.change = PendingIsr::None)?;
             }
         }
         Ok(Some(proposal))

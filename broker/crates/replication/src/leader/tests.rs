@@ -433,4 +433,43 @@ fn only_a_new_proposal_of_a_lagging_follower_is_a_violation() {
     // This state is impossible outside the ISR, and makes the leader propose the follower.
     scenario.leader.followers[0].recopy = Recopy::LeavingIsr;
     assert!(scenario.leader.propose_checked(&name, scenario.log, 2_000).is_err());
+    assert_eq!(scenario.leader.change, PendingIsr::None);
+}
+
+#[test]
+fn a_failed_leader_resigns_only_if_its_followers_can_commit_without_it() {
+    for (isr, fetching, min_isr, resigns) in [
+        (&[0, 1, 2][..], &[1, 2][..], 2, true),
+        (&[0, 1][..], &[1][..], 1, true),
+        (&[0, 1, 2][..], &[1][..], 2, false),
+        (&[0, 1, 2][..], &[][..], 1, false),
+        (&[0, 1][..], &[1, 2][..], 2, false),
+        (&[0][..], &[1, 2][..], 1, false),
+    ] {
+        let mut scenario = Scenario::with_isr(isr);
+        scenario.fetch(1, 10, 1);
+        assert_eq!(scenario.leader.resign(scenario.log, min_isr, 1), None);
+        for id in fetching {
+            scenario.fetch(*id, 10, 2);
+        }
+        let proposal = scenario.leader.resign(scenario.log, min_isr, 2);
+        assert_eq!(proposal.is_some(), resigns, "{isr:?} {fetching:?} {min_isr}");
+    }
+}
+
+#[test]
+fn a_resignation_reports_no_fsync_and_is_repeated_after_a_backoff() {
+    for result in [ProposalResult::Lost, ProposalResult::Rejected] {
+        let mut scenario = Scenario::with_isr(&[0, 1]);
+        scenario.leader.flushed();
+        assert_eq!(scenario.leader.resign(scenario.log, 1, 0), None);
+        scenario.fetch(1, 10, 1);
+        let proposal = scenario.leader.resign(scenario.log, 1, 1).unwrap();
+        assert!(proposal.resign && !proposal.flushed);
+        assert_eq!(proposal.isr, [InSyncReplica { broker_id: BrokerId(1), broker_epoch: 7 }]);
+        assert_eq!(scenario.leader.resign(scenario.log, 1, 2), None);
+        scenario.leader.on_proposal_result(1, result, 2);
+        assert_eq!(scenario.leader.resign(scenario.log, 1, 3), None);
+        assert_eq!(scenario.leader.resign(scenario.log, 1, 2 + RETRY_BACKOFF_MS), Some(proposal));
+    }
 }

@@ -192,10 +192,17 @@ impl Partition {
         let min_isr = self.min_isr(log);
         self.depends_on_full_disks.store(state.depends_on_full_disks(min_isr), Ordering::Relaxed);
         let before = offsets(log);
+        if log.has_failed()
+            && let Some(proposal) = state.resign(before, min_isr, now_ms)
+        {
+            drop(followers);
+            self.shared.isr_changes.push(self.clone(), proposal);
+            return false;
+        }
         let limit = state.committed(before, min_isr, now_ms);
         if let Err(violation) = state.check_commit(&self.topic_partition, limit, before) {
             log.stop(&violation);
-            return true;
+            return false;
         }
         log.set_committed(match limit {
             leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
@@ -225,10 +232,10 @@ impl Partition {
         // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
         let proposal = match state.propose_checked(&self.topic_partition, offsets(log), now_ms) {
             Ok(Some(proposal)) => proposal,
-            Ok(None) => return state.is_stable(offsets(log), now_ms),
+            Ok(None) => return state.is_stable(offsets(log), now_ms) && !log.has_failed(),
             Err(violation) => {
                 log.stop(&violation);
-                return true;
+                return false;
             }
         };
         drop(followers);

@@ -100,6 +100,7 @@ impl QueuedProposal {
             isr: isr.collect(),
             flushed: self.proposal.flushed,
             take_over: false,
+            resign: self.proposal.resign,
         }
     }
 }

@@ -284,3 +284,40 @@ async fn metadata_that_violates_an_invariant_fails_the_log() {
         assert_eq!(partition.log().unwrap().failure().is_none(), is_valid);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_append_makes_the_idle_leader_of_a_failed_log_resign() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let (log, session) = (partition.log().unwrap(), LastFetch::default());
+    let run_checks = || {
+        let is_scheduled = !partition.shared.isr_checks.take().is_empty();
+        partition.check_isr();
+        is_scheduled
+    };
+    let fetch = FollowerFetch {
+        broker_id: BrokerId(1),
+        broker_epoch: 1,
+        offset: Offset::ZERO,
+        is_disk_full: false,
+        log_start: Some(Offset::ZERO),
+        tags: FollowerTags::default(),
+        is_isr_eligible: true,
+    };
+    let _idle = partition.follower_fetched(log, fetch, &session).unwrap();
+    run_checks();
+    assert!(!run_checks());
+
+    log.stop(&storage::Violation::report(&"t-0", format_args!("expected 1, but found 2")));
+    let mut builder = BatchBuilder::new();
+    builder.append(0, None, Some(b"value"), &[]).unwrap();
+    let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+    assert!(
+        partition.append_as_coordinator(log, &batch, LEADER_EPOCH, RequiredAcks::All, 0).is_err()
+    );
+    assert!(run_checks());
+    assert!(!partition.shared.isr_changes.has_pending());
+    session.set(partition.shared.clock.monotonic_ms() + 1);
+    assert!(run_checks());
+    assert!(partition.shared.isr_changes.has_pending());
+}
