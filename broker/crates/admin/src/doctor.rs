@@ -10,6 +10,7 @@ mod config_drift;
 mod disks;
 mod finding;
 mod groups;
+mod invariants;
 mod leadership;
 mod partitions;
 mod schedule;
@@ -24,7 +25,7 @@ pub use self::finding::{Check, Finding, Level, NotChecked, Report};
 use super::status::{self, ClusterView};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 7] = [
+pub const BROKER_CHECKS: [Check; 8] = [
     Check::Config,
     Check::Disks,
     Check::Balancer,
@@ -32,6 +33,7 @@ pub const BROKER_CHECKS: [Check; 7] = [
     Check::Schedule,
     Check::Groups,
     Check::Clocks,
+    Check::Invariants,
 ];
 
 /// Runs all checks. `timeout` limits the description of the cluster, and then the remaining checks, which run
@@ -77,9 +79,10 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
         limited(Check::Schedule, timeout, Box::pin(schedule::check(cluster))),
         limited(Check::Groups, timeout, Box::pin(groups::check(cluster))),
         limited(Check::Clocks, timeout, Box::pin(clocks::check(cluster))),
+        limited(Check::Invariants, timeout, Box::pin(invariants::check(cluster))),
     );
     let mut report = Report::default();
-    for part in <[Report; 7]>::from(parts) {
+    for part in <[Report; 8]>::from(parts) {
         report.merge(part);
     }
     report

@@ -36,6 +36,7 @@ pub enum Check {
     Balancer,
     Tier,
     Schedule,
+    Invariants,
 }
 
 /// The findings of a set of checks, and the checks that could not run.
@@ -120,6 +121,7 @@ impl From<Check> for &'static str {
             Check::Balancer => "balancer",
             Check::Tier => "tier",
             Check::Schedule => "schedule",
+            Check::Invariants => "invariants",
         }
     }
 }

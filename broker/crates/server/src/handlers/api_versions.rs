@@ -9,6 +9,7 @@ use protocol_codec::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, Request, Response, SupportedFeatureKey,
 };
 use protocol_codec::{ApiKey, ErrorCode, StrBytes};
+use storage::Violation;
 
 use crate::api::{APIS, Api, Serves};
 use crate::broker::{Broker, is_own_tool};
@@ -62,6 +63,7 @@ pub(crate) async fn handle(
     };
     let not_ready = request.barnabas_check_ready.then(|| broker.check_ready().err()).flatten();
     let clock = request.barnabas_check_clock.then(|| broker.clock());
+    let violations = request.barnabas_check_state.then(Violation::count);
     Response {
         barnabas_system_time_ms: clock.map_or(-1, |_| system_ms()),
         barnabas_trusted_time_ms: clock
@@ -69,6 +71,7 @@ pub(crate) async fn handle(
             .unwrap_or(-1),
         barnabas_clock_problem: clock.and_then(|it| it.problem()).map(StrBytes::from),
         barnabas_not_ready: not_ready.map(|reason| StrBytes::from(reason.to_string())),
+        barnabas_violations: violations.map_or(-1, u64::cast_signed),
         api_keys: api_keys(context),
         supported_features: features::SUPPORTED.iter().filter(may_name).map(supported).collect(),
         finalized_features_epoch: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),
