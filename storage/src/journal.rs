@@ -62,6 +62,7 @@ use thiserror::Error;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
+use crate::fs::watch::IoMutex;
 use crate::random_id::random_uuid;
 use dirty_table::DirtyTable;
 use format::JournalHeader;
@@ -120,7 +121,7 @@ pub struct Journal {
     dir: Arc<LogDir>,
     path: PathBuf,
     /// Held while a frame is written and fsynced. Taken before `dirty_table`.
-    file: Mutex<JournalFile>,
+    file: IoMutex<JournalFile>,
     dirty_table: Mutex<DirtyTable>,
 }
 
@@ -171,7 +172,7 @@ impl Journal {
                 fs: Arc::clone(fs),
                 dir: Arc::clone(dir),
                 path: path.clone(),
-                file: Mutex::new(JournalFile::new(generation, was_open)),
+                file: IoMutex::new(JournalFile::new(generation, was_open)),
                 dirty_table: Mutex::new(table),
             })
         });

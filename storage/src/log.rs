@@ -199,12 +199,12 @@ pub struct Log {
     is_changed: AtomicBool,
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
     /// Taken before `sync_lock`.
-    maintenance_lock: Mutex<()>,
+    maintenance_lock: IoMutex<()>,
     /// Held during an fsync and by operations that must not overlap one. Taken before `writer`.
-    sync_lock: Mutex<()>,
+    sync_lock: IoMutex<()>,
     /// Held while segment files are fsynced, because the kernel reports an error to only one caller. Taken after
     /// `sync_lock` and before `writer`.
-    file_lock: Mutex<()>,
+    file_lock: IoMutex<()>,
     writer: IoMutex<Writer>,
     waiters: Mutex<CommitWaiters>,
     queue_state: QueueState,
@@ -304,9 +304,9 @@ impl Log {
             first_dirty_offset: AtomicI64::new(-1),
             replicas_in_sync: AtomicBool::new(true),
             is_changed: AtomicBool::new(false),
-            maintenance_lock: Mutex::new(()),
-            sync_lock: Mutex::new(()),
-            file_lock: Mutex::new(()),
+            maintenance_lock: IoMutex::new(()),
+            sync_lock: IoMutex::new(()),
+            file_lock: IoMutex::new(()),
             writer: IoMutex::new(writer),
             waiters: Mutex::default(),
             queue_state: QueueState::default(),

@@ -21,7 +21,7 @@ use crate::data_dirs::reserve::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::Fs;
-use crate::fs::watch::IoWatch;
+use crate::fs::watch::{IoMutex, IoWatch};
 
 pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 
@@ -38,13 +38,13 @@ pub struct LogDir {
     /// The number of partition directories that were created. Those that existed at startup count as one.
     created_dirs: AtomicU64,
     /// The value of `created_dirs` that the last fsync of this directory has covered.
-    synced_dirs: Mutex<u64>,
+    synced_dirs: IoMutex<u64>,
     truncations_below_high_watermark: AtomicU64,
     /// The first reason for which the directory went offline.
     offline_reason: OnceLock<String>,
     sealed: SealedFiles,
     /// The current contents of the checkpoint files, by file name.
-    checkpoints: Mutex<HashMap<&'static str, Offsets>>,
+    checkpoints: IoMutex<HashMap<&'static str, Offsets>>,
     /// The logs that the next tick must visit. A flag in each log prevents duplicates.
     changed_logs: Mutex<Vec<TopicPartition>>,
 }
@@ -59,12 +59,12 @@ impl LogDir {
             cordoned: AtomicBool::new(false),
             io: Arc::default(),
             created_dirs: AtomicU64::new(1),
-            synced_dirs: Mutex::new(0),
+            synced_dirs: IoMutex::new(0),
             appended: AtomicU64::new(0),
             truncations_below_high_watermark: AtomicU64::new(0),
             offline_reason: OnceLock::new(),
             sealed: SealedFiles::default(),
-            checkpoints: Mutex::default(),
+            checkpoints: IoMutex::default(),
             changed_logs: Mutex::default(),
         }
     }
@@ -96,7 +96,7 @@ impl LogDir {
         &self.changed_logs
     }
 
-    pub(crate) fn checkpoints(&self) -> &Mutex<HashMap<&'static str, Offsets>> {
+    pub(crate) fn checkpoints(&self) -> &IoMutex<HashMap<&'static str, Offsets>> {
         &self.checkpoints
     }
 

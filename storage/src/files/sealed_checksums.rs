@@ -35,6 +35,7 @@ use thiserror::Error;
 use crate::TopicPartition;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, base_offset, path};
 use crate::fs::WindowReader;
+use crate::fs::watch::IoMutex;
 use crate::fs::{Fs, read_file, replace_file};
 
 /// The name of the file in a partition directory.
@@ -270,7 +271,7 @@ pub(crate) fn checksum_segment_with(
 pub(crate) struct SealedFiles {
     /// Held while writing `barnabas-sealed` or changing a file that it covers; both are rare and brief. Taken before a
     /// log's writer lock.
-    lock: Mutex<()>,
+    lock: IoMutex<()>,
     /// Base offsets of the sealed segments that have no checksums yet.
     pending: Mutex<BTreeMap<TopicPartition, Vec<Offset>>>,
     /// Files that were found to be corrupt.

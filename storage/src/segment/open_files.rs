@@ -34,7 +34,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 
 use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
-use crate::fs::watch::IoWatch;
+use crate::fs::watch::{IoMutex, IoWatch};
 use crate::fs::{File, WritebackMode};
 use clock::ClockRing;
 
@@ -89,7 +89,7 @@ pub(crate) struct OpenFile {
     file: Arc<dyn File>,
     slot: Arc<Slot>,
     /// Held during an fsync or a writeback.
-    has_sync_failed: Mutex<bool>,
+    has_sync_failed: IoMutex<bool>,
 }
 
 impl Default for OpenFiles {
@@ -341,7 +341,7 @@ impl Slot {
 impl OpenFile {
     fn new(file: Arc<dyn File>, slot: &Arc<Slot>) -> Arc<Self> {
         slot.files.open.fetch_add(1, Ordering::Relaxed);
-        Arc::new(Self { file, slot: Arc::clone(slot), has_sync_failed: Mutex::new(false) })
+        Arc::new(Self { file, slot: Arc::clone(slot), has_sync_failed: IoMutex::new(false) })
     }
 
     fn sync_locked(&self, has_failed: &mut bool) -> io::Result<()> {

@@ -1,6 +1,8 @@
 //! Tests that count the disk calls of reads, and check which of them an async runtime would run on a worker thread.
+//! A wait for the fsync of another thread must not run there either.
 
 use std::cell::RefCell;
+use std::sync::mpsc;
 
 use super::*;
 use crate::fs::watch::{Latency, set_blocking_hook};
@@ -96,5 +98,33 @@ fn finding_a_small_or_large_batch_takes_one_read() {
             assert_eq!(disk.faulty.count(Op::Read) - before, 1, "offset {offset}");
             assert!(slices.to_bytes().unwrap().starts_with(&offset.to_be_bytes()));
         }
+    }
+}
+
+#[test]
+fn a_wait_for_another_flush_is_a_long_call() {
+    thread_local!(static LONG_CALLS: RefCell<Option<mpsc::Sender<()>>> = const { RefCell::new(None) });
+    fn report(latency: Latency, call: &mut dyn FnMut()) {
+        if latency == Latency::Long {
+            LONG_CALLS.with_borrow(|sender| sender.as_ref().unwrap().send(()).unwrap());
+        }
+        call();
+    }
+    // This file system is not watched, so the fsyncs themselves do not reach the hook.
+    let disk = TestDisk::with(|_| {});
+    let log = disk.create();
+    append(&log, &batch(3, 0));
+    log.flush().unwrap();
+    for lock in [&log.sync_lock, &log.file_lock, &log.maintenance_lock] {
+        let (sender, long_calls) = mpsc::channel();
+        std::thread::scope(|scope| {
+            let _flushing = lock.lock();
+            scope.spawn(|| {
+                LONG_CALLS.set(Some(sender));
+                set_blocking_hook(Some(report));
+                log.flush().unwrap();
+            });
+            long_calls.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
+        });
     }
 }

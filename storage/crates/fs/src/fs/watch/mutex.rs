@@ -31,6 +31,11 @@ impl<T> IoMutex<T> {
         guard.unwrap_or_else(|| run_blocking(Latency::Long, || self.0.lock()))
     }
 
+    /// Returns whether any thread holds the mutex.
+    pub fn is_locked(&self) -> bool {
+        self.0.is_locked()
+    }
+
     /// Acquires the mutex if it is free.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         self.0.try_lock()
