@@ -3,6 +3,8 @@
 //! Fetch responses already prove that a leader is reachable. Any other broker receives an ApiVersions request on a
 //! separate connection. The probe distinguishes a slow fetch from a broken link, and it notices the end of a fault
 //! when the unreachable broker no longer leads anything.
+//!
+//! While heartbeats have no response, each probe also asks the peer whether this broker has been fenced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use std::time::Duration;
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use controller::MetadataImage;
-use protocol_codec::messages::api_versions;
+use protocol_codec::messages::{api_versions, describe_cluster};
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -118,7 +120,17 @@ impl Probe {
             let response = client.call(PROBE_VERSION, &request).await;
             if response.is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
                 node.connectivity.broker_responded(broker_id);
+                let lost_controller = node.connectivity.status.borrow().lost_controller;
+                if lost_controller && reports_fenced(&client, node.node_id).await {
+                    node.connectivity.detector.lock().peer_reported_fencing(broker_id);
+                }
             }
         }));
     }
+}
+
+/// Returns whether the peer responds with a list of unfenced brokers that lacks `node_id`.
+async fn reports_fenced(peer: &Client, node_id: BrokerId) -> bool {
+    let response = peer.call(0, &describe_cluster::Request::default()).await;
+    response.is_ok_and(|cluster| cluster.brokers.iter().all(|listed| listed.broker_id != node_id.0))
 }

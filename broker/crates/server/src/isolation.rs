@@ -6,6 +6,9 @@
 //! NOT_LEADER_OR_FOLLOWER, or with NOT_COORDINATOR for an internal topic. Followers can still fetch, and the partition
 //! resumes when they do or when the controller responds.
 //!
+//! Slow disks also delay both heartbeat responses and fetches. A follower therefore does not count while it responds to
+//! probes and lists this broker as unfenced.
+//!
 //! Suspension is for availability only. Safety rests on leader epochs and the ISR, never on these timeouts.
 
 use std::sync::Arc;
@@ -61,7 +64,7 @@ fn update(broker: &Broker, status: &ConnectivityStatus) {
     for partition in topics.partitions() {
         let suspends = status.lost_controller
             && if partition.is_leader() {
-                partition.has_lost_successor(fetch_timeout_ms)
+                partition.has_lost_successor(fetch_timeout_ms, &status.witnesses)
             } else {
                 partition.leadership().leader.is_some_and(|id| status.unreachable.contains(&id))
             };

@@ -27,6 +27,8 @@ pub struct ConnectivityStatus {
     pub lost_controller: bool,
     /// The active brokers whose inter-broker listener does not respond.
     pub unreachable: BTreeSet<BrokerId>,
+    /// The reachable brokers that have not reported this broker as fenced. It is empty unless `lost_controller` is true.
+    pub witnesses: BTreeSet<BrokerId>,
 }
 
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(crate) struct FailureDetector {
     controller_timeout_ticks: i64,
     controller_silent_ticks: i64,
     silent_ticks: BTreeMap<BrokerId, i64>,
+    /// The peers that have reported this broker as fenced since the last heartbeat response.
+    fenced_for: BTreeSet<BrokerId>,
 }
 
 impl FailureDetector {
@@ -45,6 +49,7 @@ impl FailureDetector {
             controller_timeout_ticks: timeout_ms.max(heartbeat_interval_ms + REACTION_MS) / TICK_MS,
             controller_silent_ticks: 0,
             silent_ticks: BTreeMap::new(),
+            fenced_for: BTreeSet::new(),
         }
     }
 
@@ -53,11 +58,18 @@ impl FailureDetector {
         self.controller_silent_ticks += 1;
         let ticks = |id| self.silent_ticks.get(&id).map_or(1, |ticks| ticks + 1);
         self.silent_ticks = peers.map(|id| (id, ticks(id))).collect();
-        self.silent_for(PROBE_AFTER_TICKS + 1).collect()
+        // Without a controller, only the peers can tell whether this broker has been fenced.
+        self.silent_for(if self.has_lost_controller() { 0 } else { PROBE_AFTER_TICKS + 1 })
+            .collect()
     }
 
     pub(crate) fn broker_responded(&mut self, broker_id: BrokerId) {
-        self.silent_ticks.remove(&broker_id);
+        self.silent_ticks.insert(broker_id, 0);
+    }
+
+    /// Records that this broker is fenced in the metadata of `peer`.
+    pub(crate) fn peer_reported_fencing(&mut self, peer: BrokerId) {
+        self.fenced_for.insert(peer);
     }
 
     pub(crate) fn controller_responded(&mut self, is_fenced: bool) {
@@ -66,11 +78,17 @@ impl FailureDetector {
             self.silent_ticks.clear();
         }
         self.controller_silent_ticks = 0;
+        self.fenced_for.clear();
     }
 
     pub(crate) fn status(&self) -> ConnectivityStatus {
-        let unreachable = self.silent_for(self.broker_timeout_ticks).collect();
-        ConnectivityStatus { lost_controller: self.has_lost_controller(), unreachable }
+        let lost_controller = self.has_lost_controller();
+        let unreachable: BTreeSet<_> = self.silent_for(self.broker_timeout_ticks).collect();
+        let is_witness = |id: &BrokerId| {
+            lost_controller && !unreachable.contains(id) && !self.fenced_for.contains(id)
+        };
+        let witnesses = self.silent_ticks.keys().copied().filter(is_witness).collect();
+        ConnectivityStatus { lost_controller, unreachable, witnesses }
     }
 
     /// Returns the unreachable brokers to report. The first heartbeat after an outage must not blame the peers.
@@ -134,10 +152,30 @@ mod tests {
         }
         assert_eq!(
             detector.status(),
-            ConnectivityStatus { lost_controller: true, unreachable: PEERS.into() }
+            ConnectivityStatus {
+                lost_controller: true,
+                unreachable: PEERS.into(),
+                witnesses: [].into()
+            }
         );
         assert!(detector.reportable().is_empty());
         detector.controller_responded(false);
         assert_eq!(detector.status(), ConnectivityStatus::default());
+    }
+
+    #[test]
+    fn a_reachable_peer_is_a_witness_until_it_reports_the_fencing() {
+        let mut detector = FailureDetector::new(6_000, 1_000);
+        for _outage in 0..2 {
+            for _ in 0..8 {
+                detector.tick(PEERS.into_iter());
+                detector.broker_responded(BrokerId(2));
+            }
+            assert_eq!(detector.tick(PEERS.into_iter()), PEERS);
+            assert_eq!(detector.status().witnesses, BTreeSet::from([BrokerId(2)]));
+            detector.peer_reported_fencing(BrokerId(2));
+            assert!(detector.status().witnesses.is_empty());
+            detector.controller_responded(false);
+        }
     }
 }

@@ -298,13 +298,14 @@ fn idle_partition_keeps_its_isr() {
 fn only_an_electable_replica_without_fetches_is_a_lost_successor() {
     let mut scenario = Scenario::with_isr(&[0, 1, 2]);
     scenario.fetch(1, 10, 5_000);
-    assert!(scenario.leader.has_lost_successor(4_000));
+    assert!(scenario.leader.has_lost_successor(4_000, &[].into()));
+    assert!(!scenario.leader.has_lost_successor(4_000, &[BrokerId(2)].into()));
     scenario.confirm(2, &[0, 1], 5_000);
-    assert!(!scenario.leader.has_lost_successor(4_000));
+    assert!(!scenario.leader.has_lost_successor(4_000, &[].into()));
     scenario.confirm(3, &[0], 5_000);
-    assert!(!scenario.leader.has_lost_successor(9_000));
+    assert!(!scenario.leader.has_lost_successor(9_000, &[].into()));
     scenario.leader.apply_metadata(registered(4, &[BrokerId(0)], &[BrokerId(1)]), 5_000);
-    assert!(scenario.leader.has_lost_successor(9_000));
+    assert!(scenario.leader.has_lost_successor(9_000, &[].into()));
 }
 
 /// KIP-903: a late fetch from a dead process does not describe the follower's current log.
@@ -358,8 +359,8 @@ fn requests_after_the_end_of_an_idle_fetch_do_not_count() {
     drop(idle);
     session.set(9_000);
     scenario.leader.apply_idle_fetches();
-    assert!(!scenario.leader.has_lost_successor(4_000));
-    assert!(scenario.leader.has_lost_successor(4_001));
+    assert!(!scenario.leader.has_lost_successor(4_000, &[].into()));
+    assert!(scenario.leader.has_lost_successor(4_001, &[].into()));
     assert!(scenario.leader.idle_fetches.is_empty());
 }
 

@@ -1,5 +1,7 @@
 //! Read-only queries on the leader's state.
 
+use std::collections::BTreeSet;
+
 use protocol_codec::{BrokerId, Offset};
 
 use super::{FollowerState, LeaderOffsets, LeaderState, PendingIsr, Recopy};
@@ -16,10 +18,14 @@ pub struct ReadableReplica {
 impl LeaderState {
     /// Returns whether a replica that the controller could elect has not fetched since `since_ms`. As long as all such
     /// replicas fetch in this leader epoch, none of them has become the leader.
-    pub(crate) fn has_lost_successor(&self, since_ms: i64) -> bool {
+    /// The followers in `except` do not count.
+    pub(crate) fn has_lost_successor(&self, since_ms: i64, except: &BTreeSet<BrokerId>) -> bool {
         let is_electable =
             |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
-        self.followers.iter().filter(is_electable).any(|follower| follower.fetched_ms < since_ms)
+        self.followers
+            .iter()
+            .filter(is_electable)
+            .any(|follower| follower.fetched_ms < since_ms && !except.contains(&follower.id))
     }
 
     /// Returns whether the ISR and the commit limit cannot change until the next append, fetch or metadata update.

@@ -3,9 +3,11 @@
 //! A suspended leader keeps its [`crate::leader::LeaderState`], because a proposed ISR change may still
 //! take effect. It commits nothing and serves only its followers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::BrokerId;
 use simulation_hooks::RareBranch;
 
 use super::{Partition, PartitionError};
@@ -27,11 +29,12 @@ impl Partition {
     }
 
     /// Returns whether this broker leads, and a replica that could replace it has not fetched for `timeout_ms`.
-    pub fn has_lost_successor(&self, timeout_ms: i64) -> bool {
+    /// The replicas in `except` do not count.
+    pub fn has_lost_successor(&self, timeout_ms: i64, except: &BTreeSet<BrokerId>) -> bool {
         let since_ms = self.shared.clock.monotonic_ms() - timeout_ms;
         self.followers.lock().as_mut().is_some_and(|state| {
             state.apply_idle_fetches();
-            state.has_lost_successor(since_ms)
+            state.has_lost_successor(since_ms, except)
         })
     }
 
