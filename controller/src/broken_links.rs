@@ -26,6 +26,8 @@ pub struct BrokenLinks {
     reports: BTreeMap<BrokerId, LinkReport>,
     links: BTreeSet<BrokenLink>,
     demoted: Vec<BrokerId>,
+    /// The brokers that have sent no heartbeat since a link to them broke. They may be down or isolated.
+    unconfirmed: BTreeSet<BrokerId>,
     /// The links have changed since the last response.
     is_debouncing: bool,
     due_ms: i64,
@@ -35,6 +37,7 @@ impl BrokenLinks {
     /// Replaces the previous report of a broker.
     pub fn report(&mut self, broker_id: BrokerId, report: &LinkReport) {
         self.reports.insert(broker_id, report.clone());
+        self.unconfirmed.remove(&broker_id);
     }
 
     /// Returns whether all active brokers reached each other at the last [`BrokenLinks::tick`].
@@ -51,6 +54,8 @@ impl BrokenLinks {
         let links: BTreeSet<BrokenLink> =
             reported.filter(|link| link.from != link.to && brokers.is_active(link.to)).collect();
         if links != self.links {
+            self.unconfirmed.extend(links.difference(&self.links).map(|link| link.to));
+            self.unconfirmed.retain(|id| links.iter().any(|link| link.to == *id));
             self.demoted = choose_demoted(&links, &self.demoted);
             self.links = links;
             // Later changes do not extend the delay, so a flapping link cannot postpone the response forever.
@@ -62,6 +67,10 @@ impl BrokenLinks {
             self.is_debouncing = false;
         }
         if self.links.is_empty() || now_ms < self.due_ms {
+            return None;
+        }
+        // The reporter may be the only healthy broker, so wait for the other end's next heartbeat or for its fencing.
+        if self.unconfirmed.iter().any(|id| !self.demoted.contains(id)) {
             return None;
         }
         (self.is_debouncing, self.due_ms) = (false, now_ms + REPEAT_MS);
@@ -153,6 +162,8 @@ mod tests {
         assert_eq!(demoted(&mut links, 0), None);
         report(&mut links, 1, &[2, 3]);
         assert_eq!(demoted(&mut links, DEBOUNCE_MS - 1), None);
+        report(&mut links, 2, &[]);
+        report(&mut links, 3, &[]);
         assert_eq!(demoted(&mut links, DEBOUNCE_MS), Some(vec![1]));
         report(&mut links, 1, &[3]);
         assert_eq!(demoted(&mut links, 5_000), None);
@@ -169,5 +180,27 @@ mod tests {
         report(&mut links, 2, &[1, 3]);
         assert_eq!(links.tick(&brokers(2), 0), None);
         assert!(links.is_empty());
+    }
+
+    #[test]
+    fn a_broker_is_not_demoted_in_favour_of_peers_without_heartbeats() {
+        let mut links = BrokenLinks::default();
+        report(&mut links, 2, &[]);
+        report(&mut links, 3, &[]);
+        report(&mut links, 1, &[2, 3]);
+        assert_eq!(demoted(&mut links, 0), None);
+        assert_eq!(demoted(&mut links, DEBOUNCE_MS), None);
+        assert_eq!(links.tick(&brokers(2), 2 * DEBOUNCE_MS), None);
+        report(&mut links, 3, &[]);
+        assert!(links.tick(&brokers(2), 3 * DEBOUNCE_MS).is_some());
+    }
+
+    #[test]
+    fn a_broker_without_heartbeats_is_demoted_without_further_delay() {
+        let mut links = BrokenLinks::default();
+        report(&mut links, 1, &[3]);
+        report(&mut links, 2, &[3]);
+        assert_eq!(demoted(&mut links, 0), None);
+        assert_eq!(demoted(&mut links, DEBOUNCE_MS), Some(vec![3]));
     }
 }
