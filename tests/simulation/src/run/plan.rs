@@ -101,6 +101,10 @@ const SHORT_INTERVALS: &[&str] = &[
     "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
 ];
 
+/// Configs whose defaults depend on the memory of the real machine.
+const MEMORY: &[&str] =
+    &["queued.max.request.bytes=1073741824", "barnabas.state.max.bytes=1073741824"];
+
 const GROUPS: &[&str] = &[
     "group.initial.rebalance.delay.ms=500",
     "offsets.retention.check.interval.ms=10000",
@@ -224,8 +228,11 @@ impl Plan {
             Feature::DataLoss => &["unclean.leader.election.enable=true"],
             _ => &[],
         };
-        let common =
-            SHORT_INTERVALS.iter().chain(GROUPS).chain(self.features.iter().flat_map(of_feature));
+        let common = SHORT_INTERVALS
+            .iter()
+            .chain(MEMORY)
+            .chain(GROUPS)
+            .chain(self.features.iter().flat_map(of_feature));
         configs.extend(common.map(ToString::to_string).chain(self.configs.clone()));
         configs
     }

@@ -45,7 +45,8 @@ pub(crate) fn prepare_process(core: usize) {
     pin_to_core(core);
     // SAFETY: The process has one thread, and the pointer refers to a temporary value.
     unsafe {
-        std::env::remove_var("TOKIO_WORKER_THREADS");
+        // Variables such as TOKIO_WORKER_THREADS and NOTIFY_SOCKET would change the run.
+        libc::clearenv();
         libc::setrlimit(
             libc::RLIMIT_CPU,
             &libc::rlimit { rlim_cur: CPU_SECONDS_MAX, rlim_max: CPU_SECONDS_MAX + 1 },
@@ -64,8 +65,10 @@ fn pin_to_core(index: usize) {
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
         assert_eq!(libc::sched_getaffinity(0, size_of_val(&set), &mut set), 0);
-        let permitted = (0..libc::CPU_SETSIZE as usize).filter(|core| libc::CPU_ISSET(*core, &set));
-        let core = permitted.cycle().nth(index).expect("a core is permitted");
+        let mut permitted =
+            (0..libc::CPU_SETSIZE as usize).filter(|core| libc::CPU_ISSET(*core, &set));
+        let core =
+            permitted.nth(index % libc::CPU_COUNT(&set) as usize).expect("a core is permitted");
         libc::CPU_ZERO(&mut set);
         libc::CPU_SET(core, &mut set);
         assert_eq!(libc::sched_setaffinity(0, size_of_val(&set), &set), 0);
