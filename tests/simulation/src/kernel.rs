@@ -50,6 +50,8 @@ pub(crate) struct Conditions {
     pub(crate) delay_probability: f64,
     /// The probability that a segment resets its connection.
     pub(crate) reset_probability: f64,
+    /// Some requests between nodes arrive seconds after their sender has seen a reset, as they can behind a proxy.
+    pub(crate) has_late_requests: bool,
     /// The probability that a thread is descheduled for milliseconds at a [`preemption_point`].
     pub(crate) preemption_probability: f64,
 }
@@ -84,6 +86,8 @@ struct Kernel {
     timers_created: u64,
     descriptors: Vec<Descriptor>,
     listeners: BTreeMap<(MachineId, u16), Fd>,
+    /// For each API key, the time after which the next request is late.
+    next_late_request: BTreeMap<[u8; 2], Duration>,
 }
 
 impl Kernel {
@@ -128,6 +132,7 @@ pub(crate) fn start(seed: u64) {
         timers_created: 0,
         descriptors: Vec::new(),
         listeners: BTreeMap::new(),
+        next_late_request: BTreeMap::new(),
     });
     IS_SIMULATED.set(true);
 }

@@ -12,7 +12,7 @@ use libc::{EAGAIN, EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP, c_int};
 
 use super::descriptors::{FIRST_FD, Fd, Kind};
 use super::scheduler::Event;
-use super::{Kernel, MachineId};
+use super::{CLIENTS, Kernel, MachineId};
 
 /// The bytes that a socket can send before its peer reads. It is small, so that large messages need several writes.
 pub(super) const WINDOW_BYTES: usize = 16 << 10;
@@ -22,6 +22,9 @@ const RETRANSMISSION_MAX: Duration = Duration::from_secs(2);
 
 /// Longer than the timeouts of requests between nodes.
 const DELAY_MAX: Duration = Duration::from_secs(40);
+
+/// The longest delay of a late request, and the longest time until the next one of its API.
+const LATE_REQUEST_MAX: Duration = Duration::from_secs(6);
 
 pub(super) type Endpoint = (MachineId, u16);
 
@@ -195,12 +198,36 @@ impl Kernel {
         let segments = mem::take(&mut self.socket(fd).outgoing);
         match peer {
             None => self.receive_syn(fd, local, remote),
+            Some(_) if self.is_late_request(fd, &segments) => {
+                self.deliver(fd, Segment::Reset);
+                self.socket(fd).outgoing = segments;
+                let delay = LATE_REQUEST_MAX.mul_f64(self.rng.f64());
+                self.schedule(delay, Event::Transmit(fd));
+            }
             Some(peer) if self.rng.f64() < self.conditions.reset_probability => {
                 self.deliver(fd, Segment::Reset);
                 self.deliver(peer, Segment::Reset);
             }
             Some(peer) => segments.into_iter().for_each(|segment| self.deliver(peer, segment)),
         }
+    }
+
+    /// Selects requests by time for each API. With a fixed probability, nearly all would be fetches and heartbeats.
+    fn is_late_request(&mut self, fd: Fd, segments: &[Segment]) -> bool {
+        let &mut Socket { local, remote, is_write_closed, .. } = self.socket(fd);
+        let [Segment::Data(bytes), ..] = segments else { return false };
+        // A request starts with its size in four bytes, and its API key.
+        let [0, 0, _, _, high, low, ..] = bytes[..] else { return false };
+        let is_late = self.conditions.has_late_requests
+            && local.0 != CLIENTS
+            && !is_write_closed
+            && self.listeners.contains_key(&remote)
+            && self.next_late_request.get(&[high, low]).is_none_or(|time| *time < self.now);
+        if is_late {
+            let next = self.now + LATE_REQUEST_MAX.mul_f64(self.rng.f64());
+            self.next_late_request.insert([high, low], next);
+        }
+        is_late
     }
 
     fn receive_syn(&mut self, client: Fd, remote: Endpoint, local: Endpoint) {

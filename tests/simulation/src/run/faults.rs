@@ -49,6 +49,7 @@ pub(super) async fn run(world: &'static World) {
         latency: world.plan.latency,
         delay_probability: probability(UnreliableNetwork, &[0.001, 0.01]),
         reset_probability: probability(UnreliableNetwork, &[0.001, 0.01]),
+        has_late_requests: world.plan.has(UnreliableNetwork) && one_in(2),
         preemption_probability: probability(Preemption, &[0.01, 0.1]),
     });
     let faults =

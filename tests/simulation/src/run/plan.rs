@@ -68,7 +68,7 @@ pub(crate) enum Feature {
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) features: BTreeSet<Feature>,
-    pub(super) brokers: RangeInclusive<MachineId>,
+    pub(crate) brokers: RangeInclusive<MachineId>,
     pub(super) controllers: RangeInclusive<MachineId>,
     /// The initial voters, which are the first controllers.
     pub(super) voters: RangeInclusive<MachineId>,

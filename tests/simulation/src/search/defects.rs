@@ -39,6 +39,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
     use Defect::*;
     use Feature::*;
     let (replicas, min_insync) = (plan.replication_factor, plan.min_insync_replicas);
+    let is_cluster = *plan.brokers.end() > 1;
     let (is_possible, features): (bool, &[Feature]) = match defect {
         ElectsLastLeader | TrustsPowerCut => (replicas == 2, &[PowerFailure]),
         WaitsForWipedReplica | FormsSecondCluster => (min_insync > 1, &[ReplaceNode]),
@@ -54,9 +55,8 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         ForgetsProducers | IdlePartitionSleeps => (replicas > 1, &[IdlePartitions]),
         SnapshotKeepsLastBatch => (replicas == 1, &[Shutdown]),
         IgnoresRemovalOffset => (min_insync > 1, &[Compaction, RestoreNode]),
-        UnfencedMarkers | SkipsVerification | EndsAnyTransaction => {
-            (true, &[Transactions, UnreliableNetwork])
-        }
+        UnfencedMarkers => (is_cluster, &[Transactions, UnreliableNetwork]),
+        SkipsVerification | EndsAnyTransaction => (true, &[Transactions, UnreliableNetwork]),
         SendsMarkersOnce | CompletesEarly | RespondsBeforeCommit => {
             (replicas > 1, &[Transactions, NetworkPartition])
         }
