@@ -22,6 +22,7 @@ use storage::fs::{Fs, MemFs, PowerFailure, read_file};
 use self::disk::Disks;
 pub(crate) use self::disk::{Disk, DiskFaults};
 use self::raft_store::DiskStore;
+pub(crate) use self::raft_store::NEWEST_ENTRY;
 use crate::kernel;
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! An in-memory Raft store that has the delays and the faults of a disk. The real store has its own crash tests.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use controller::LogPosition;
 use controller::raft::mem_store::MemStore;
@@ -9,11 +9,16 @@ use controller::raft::store::{Entry, RaftStore, SnapshotWriter, StoreError};
 use raft::eraftpb::HardState;
 use storage::data_dirs::METADATA_FOLDER;
 use storage::fs::Fs;
+use tokio::sync::watch;
 
 use super::Disk;
 
 /// With less free space, the store accepts only the commands that may use its reserve.
 const FREE_BYTES_MIN: u64 = 8 << 20;
+
+/// The newest entry that any node has stored. It may not be committed yet.
+pub(crate) static NEWEST_ENTRY: LazyLock<watch::Sender<Entry>> =
+    LazyLock::new(watch::Sender::default);
 
 #[derive(Clone, Debug)]
 pub(super) struct DiskStore {
@@ -65,7 +70,13 @@ impl RaftStore for DiskStore {
     }
 
     fn append(&mut self, entries: &[Entry], state: Option<&HardState>) -> Result<(), StoreError> {
-        self.persist(|store| store.append(entries, state))
+        self.persist(|store| store.append(entries, state))?;
+        let rank = |entry: &Entry| (entry.term, entry.index);
+        let newest = rank(&NEWEST_ENTRY.borrow());
+        if let Some(last) = entries.last().filter(|last| rank(last) > newest) {
+            NEWEST_ENTRY.send_replace(last.clone());
+        }
+        Ok(())
     }
 
     fn read_snapshot(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError> {

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use controller::MetadataRecord;
+use controller::record::encoding::decode_entry;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
@@ -16,7 +18,7 @@ use super::random::{millis, one_in, pick, sample};
 use super::report::LAST_LOGGER;
 use super::world::{Phase, World};
 use crate::kernel::{self, CLIENTS, Conditions, MachineId};
-use crate::machine::{BucketFaults as BucketState, DiskFaults};
+use crate::machine::{BucketFaults as BucketState, DiskFaults, NEWEST_ENTRY};
 
 const FAULT_TIME: Duration = Duration::from_secs(60);
 
@@ -52,8 +54,14 @@ pub(super) async fn run(world: &'static World) {
         has_late_requests: world.plan.has(UnreliableNetwork) && one_in(2),
         preemption_probability: probability(Preemption, &[0.01, 0.1]),
     });
-    let faults =
-        async { tokio::join!(inject_all(world), track_degraded_node(world), take_backups(world)) };
+    let faults = async {
+        tokio::join!(
+            inject_all(world),
+            disturb_new_leaders(world),
+            track_degraded_node(world),
+            take_backups(world)
+        )
+    };
     _ = timeout(FAULT_TIME, faults).await;
 }
 
@@ -113,6 +121,30 @@ async fn next_opportunity(world: &World) -> MachineId {
     }
     sleep((2 * world.plan.latency + world.plan.fsync_time).mul_f64(fastrand::f64())).await;
     victim
+}
+
+/// Interrupts brokers while they take over a partition. That takes milliseconds, so faults at random times miss it.
+async fn disturb_new_leaders(world: &'static World) {
+    let faults = world.plan.enabled(&[Kill, PowerFailure, PowerFailure, Pause, NetworkPartition]);
+    if faults.is_empty() || one_in(2) {
+        return;
+    }
+    let mut entries = NEWEST_ENTRY.subscribe();
+    while entries.changed().await.is_ok() {
+        let records = decode_entry(&entries.borrow().data).unwrap_or_default();
+        let leaders = records.iter().filter_map(|record| match record {
+            // Most elections follow from other faults, and would crowd out those of reassignments.
+            MetadataRecord::PartitionChange(it) if it.replicas.is_some() || one_in(20) => {
+                it.leader?
+            }
+            _ => None,
+        });
+        let Some(leader) = sample(leaders, 1).pop() else { continue };
+        sleep(world.plan.latency.mul_f64(fastrand::f64() * fastrand::f64())).await;
+        inject(world, world.node(leader.0), pick(&faults), millis(0..=4_000));
+        sleep(millis(0..=world.plan.fault_interval_ms)).await;
+        entries.mark_unchanged();
+    }
 }
 
 fn inject(world: &'static World, node: &'static Node, fault: Feature, duration: Duration) {

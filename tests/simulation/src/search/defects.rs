@@ -81,7 +81,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
             (min_insync > 1 && plan.local_retention_ms < 0, &[Tiering, ToggleTiering, ReplaceNode])
         }
         ExpiresBySystemClock => (true, &[ClockJump]),
-        ReassignsBeforeFsync => (replicas == 1, &[Reassign, PowerFailure]),
+        ReassignsBeforeFsync => (is_cluster && replicas == 1, &[Reassign, PowerFailure]),
         SlowDiskCountsAsHung => (replicas > 1, &[SlowDisk]),
         FullFollowersStopFetching | FullReplicasLeaveIsr => {
             (min_insync > 1, &[FullDisk, DeleteRecords])
