@@ -85,7 +85,11 @@ pub(super) fn end_all(world: &World) {
 }
 
 async fn inject_all(world: &'static World) {
-    let faults = world.plan.enabled(FAULTS);
+    let mut faults = world.plan.enabled(FAULTS);
+    if world.plan.has(DataLoss) {
+        // These runs skip most checks, so they are useful only if they do lose data.
+        faults.extend(world.plan.enabled(&[ReplaceNode, RestoreNode]).repeat(faults.len()));
+    }
     if faults.is_empty() {
         return;
     }

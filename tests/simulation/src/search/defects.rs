@@ -66,7 +66,10 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         AcceptsStaleCommits => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
         CollectsUploadsInProgress | LeaksObjects => (true, &[Tiering]),
         CollectsOnlyAfterBackup => (plan.mixes_tiering, &[Tiering, BucketFaults]),
-        LeaderIgnoresBucket => (replicas == 1, &[Tiering, DataLoss, RestoreNode]),
+        LeaderIgnoresBucket => (
+            is_cluster && replicas == 1 && plan.local_retention_ms < 0,
+            &[Tiering, DataLoss, RestoreNode],
+        ),
         BootstrapForgetsProducers => {
             (min_insync > 1 && !plan.mixes_tiering, &[Tiering, ReplaceNode])
         }
