@@ -2,7 +2,7 @@
 
 use simulation_hooks::Defect;
 
-use super::seeds::{Search, run_seed};
+use super::seeds::Search;
 use super::{Changes, Range};
 use crate::run::plan::{Feature, Plan};
 
@@ -21,15 +21,12 @@ fn find(defect: Defect, range: Range) -> bool {
     let changes = Changes { defect: Some(defect), ..Changes::default() };
     let totals =
         Search { range, changes, time: None, failures_max: 1 }.run(|plan| can_show(defect, plan));
-    let found = totals.failed.iter().find(|seed| run_seed(**seed, &Changes::default(), 0).is_ok());
-    match (found, totals.failed.first()) {
-        (Some(seed), _) => {
+    let found = totals.failed.first();
+    match found {
+        Some(seed) => {
             println!("{defect:?} is found by seed {seed}, after {} others", totals.passed)
         }
-        (None, Some(seed)) => {
-            println!("{defect:?} is NOT found, because seed {seed} also fails without it")
-        }
-        (None, None) => println!("{defect:?} is NOT found by {} seeds", totals.passed),
+        None => println!("{defect:?} is NOT found by {} seeds", totals.passed),
     }
     found.is_some()
 }

@@ -52,7 +52,17 @@ impl Search {
         let work = |job| {
             while let Some(seed) = next_seed() {
                 let mut result = run_seed(seed, &self.changes, job);
-                if seed.is_multiple_of(REPLAY_INTERVAL)
+                if self.changes.defect.is_some() {
+                    let correct = Changes { defect: None, ..self.changes.clone() };
+                    if result.is_err()
+                        && let Err(reason) = run_seed(seed, &correct, job)
+                    {
+                        println!(
+                            "seed {seed} is skipped, because it fails without the defect: {reason}"
+                        );
+                        continue;
+                    }
+                } else if seed.is_multiple_of(REPLAY_INTERVAL)
                     && run_seed(seed, &self.changes, job) != result
                 {
                     result = Err("two runs of this seed differ".to_owned());
@@ -68,7 +78,7 @@ impl Search {
 }
 
 /// Returns the output of a seed, or the reason for its failure.
-pub(super) fn run_seed(seed: u64, changes: &Changes, job: usize) -> Result<String, String> {
+fn run_seed(seed: u64, changes: &Changes, job: usize) -> Result<String, String> {
     let core = std::process::id() as usize + job;
     // This path still names the running program after a new build has replaced its file.
     let mut command = Command::new("/proc/self/exe");
