@@ -19,7 +19,7 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use broker_common::principal::Principal;
 use broker_common::scram::{ScramKeys, ScramMechanism};
-use broker_common::simulation::{first_failure, short_or_long};
+use broker_common::test_seeds::{first_failure, short_or_long};
 use broker_config::LoginModules;
 use broker_rng::SeededRng;
 use broker_security::oauth::initial_response::InitialResponse;

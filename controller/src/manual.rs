@@ -1,4 +1,4 @@
-//! A [`ControllerHandle`] without threads or a raft node, for deterministic simulations.
+//! A [`ControllerHandle`] without threads or a raft node, for the unit tests of other crates.
 //!
 //! The handle forwards every command through [`Peers::forward`], as it does on a node that is not the active
 //! controller. The caller decides when each metadata image becomes visible.

@@ -1,6 +1,4 @@
 //! Exponential backoff with jitter for retry loops.
-//!
-//! The jitter is not seeded, so deterministic simulations must draw their delays from their own generator.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;

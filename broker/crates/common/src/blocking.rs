@@ -139,7 +139,7 @@ pub fn allow<T>(work: impl FnOnce() -> T) -> T {
     if threaded_runtime().is_some() { tokio::task::block_in_place(work) } else { work() }
 }
 
-/// Returns the current runtime, unless it has only one thread, as in simulations and some tests.
+/// Returns the current runtime, unless it has only one thread, as in some tests.
 pub fn threaded_runtime() -> Option<Handle> {
     Handle::try_current()
         .ok()

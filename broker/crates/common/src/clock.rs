@@ -40,7 +40,7 @@ pub fn boot_ms() -> i64 {
 /// The single source of time for request handling.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    /// Tokio's type, so that the monotonic time follows a paused runtime in simulations.
+    /// Tokio's type, so that the monotonic time follows a paused runtime in tests.
     started: tokio::time::Instant,
     /// `None` if the system clock is not checked.
     trust: Option<&'static SharedTrust>,

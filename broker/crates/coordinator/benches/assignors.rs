@@ -1,6 +1,6 @@
 //! Measures the time to compute a group assignment, and how many partitions move when a member joins.
 //!
-//!     cargo bench -p broker --bench assignors [-- MEMBERS PARTITIONS]
+//!     cargo bench -p broker-coordinator --bench assignors [-- MEMBERS PARTITIONS]
 //!
 //! The default is 1,000 members and 1,000 partitions in ten topics. Each assignor runs with equal subscriptions, and
 //! with each member subscribed to a different half of the topics.

@@ -1,6 +1,6 @@
 //! Tests of the group state machine: scripts with golden output, and properties of random histories.
 //!
-//! `UPDATE_SCRIPTS=1 cargo test -p broker scripts` regenerates the expected output. Review the diff before committing
+//! `UPDATE_SCRIPTS=1 ./test coordinator scripts` regenerates the expected output. Review the diff before committing
 //! it.
 
 mod consumer;

@@ -7,7 +7,7 @@ use std::panic::catch_unwind;
 use std::time::Duration;
 
 use broker_bucket::testing::{Fault, Request};
-use broker_common::simulation::{first_failure, short_or_long};
+use broker_common::test_seeds::{first_failure, short_or_long};
 use broker_rng::SeededRng;
 use protocol_codec::records::Compression;
 use storage::RemoteRange;

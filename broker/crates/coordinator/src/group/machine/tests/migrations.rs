@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_common::simulation;
+use broker_common::test_seeds;
 use controller::MetadataImage;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -278,7 +278,7 @@ fn step() -> impl Strategy<Value = Action> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: u32::try_from(simulation::short_or_long(200)).unwrap(),
+        cases: u32::try_from(test_seeds::short_or_long(200)).unwrap(),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
