@@ -75,7 +75,8 @@ impl AutoTopicCreator {
     ) {
         let config = self.config.load();
         let image = self.controller.image();
-        let brokers = image.brokers.unfenced();
+        // Fenced brokers count, because an outage must not lower the replication factor or the effective minimum ISR.
+        let brokers = image.brokers.iter();
         let brokers = brokers.filter(|broker| image.brokers.accepts_replicas(broker.id)).count();
         let user = client.as_ref().map(|client| client.user.clone());
         let topics: Vec<NewTopic> = {
@@ -157,8 +158,8 @@ async fn submit(controller: ControllerHandle, command: Command, pending: Pending
     }
 }
 
-/// Builds the request for one topic. An internal topic's replication factor is capped at the current number of brokers,
-/// and grows when more join.
+/// Builds the request for one topic. An internal topic's replication factor is capped at the number of registered
+/// brokers, and grows when more join.
 pub(crate) fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic {
     let (offsets, transactions, share) = (&config.offsets, &config.transactions, &config.share);
     let mut configs = vec![("cleanup.policy", "compact".to_owned())];

@@ -23,8 +23,8 @@ fn wait_for_replicas(cluster: &Cluster, expected: usize) {
 }
 
 /// Makes the cluster create the topic.
-fn find_transaction_coordinator(cluster: &Cluster) {
-    wait_for_brokers(cluster, 1, &NODES);
+fn find_transaction_coordinator(cluster: &Cluster, running: &[i32]) {
+    wait_for_brokers(cluster, 1, running);
     let coordinator_keys = vec!["id".into()];
     let request = find_coordinator::Request { key_type: 1, coordinator_keys, ..Default::default() };
     let _ = Client::connect(&cluster.bootstrap_of(1)).call(4, &request);
@@ -46,8 +46,21 @@ fn nodes_configured_by_environment_variables_replicate_internal_topics() {
         Process::start("barnabas", &mut command)
     });
     nodes.iter().for_each(|node| drop(node.wait_for_line("Kafka Server started")));
-    find_transaction_coordinator(&cluster);
+    find_transaction_coordinator(&cluster, &NODES);
     wait_for_replicas(&cluster, 3);
+}
+
+#[test]
+fn an_outage_does_not_lower_the_replication_factor() {
+    let mut cluster =
+        Cluster::start(&[ONE_PARTITION, ("transaction.state.log.replication.factor", "3")]);
+    cluster.wait_until_healthy();
+    cluster.stop(3);
+    let replicas = wait_until("the topic exists", || {
+        find_transaction_coordinator(&cluster, &[1, 2]);
+        Some(cluster.metadata(1, Some(TOPIC))?.topics.pop()?.partitions.pop()?.replica_nodes)
+    });
+    assert_eq!(replicas.len(), 3);
 }
 
 #[test]
@@ -56,7 +69,7 @@ fn too_few_replicas_are_reported_with_a_fix_that_works() {
     let mut cluster = Cluster::start(&[ONE_PARTITION, (KEY, "1")]);
     let fix = format!("Set {KEY}=3 on all nodes");
     let _ = cluster.broker(1).process().wait_for_line(&fix);
-    find_transaction_coordinator(&cluster);
+    find_transaction_coordinator(&cluster, &NODES);
     wait_for_replicas(&cluster, 1);
     let report = run_cli_until(&cluster.bootstrap(), "doctor", TOPIC);
     assert!(report.contains(&fix), "{report}");
