@@ -28,8 +28,13 @@ impl Partition {
     pub(crate) fn reset_to_remote(self: &Arc<Self>, registration: &PartitionRegistration) {
         let Some(log) = self.log.as_ref().filter(|log| log.failure().is_none()) else { return };
         let (own, leader_epoch) = (Arc::clone(log), registration.leader_epoch);
+        let expected = log.remote();
         let job = move || -> Result<(), TruncateError> {
+            // A hung disk can delay this job until a later leader has uploaded records, which this log may simply fetch.
             let Some(remote) = own.remote() else { return Ok(()) };
+            if Some(remote) != expected || remote.commit_epoch > Some(leader_epoch) {
+                return Ok(());
+            }
             if !needs_reset(own.check_remote(&remote)?) {
                 return own.release_uploaded_transactions(leader_epoch);
             }

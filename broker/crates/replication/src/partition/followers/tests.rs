@@ -321,3 +321,30 @@ async fn a_rejected_append_makes_the_idle_leader_of_a_failed_log_resign() {
     assert!(run_checks());
     assert!(partition.shared.isr_changes.has_pending());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_is_not_reset_to_the_uploads_of_a_later_leader() {
+    let epoch = LeaderEpoch(1);
+    for (commit_epoch, expected_end) in [(0, 5), (2, 1)] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        let log = partition.log().unwrap();
+        append_one_record(log);
+        log.become_follower(epoch);
+        log.set_remote(Some(storage::RemoteRange {
+            start_offset: Offset::ZERO,
+            end_offset: Offset(5),
+            last_epoch: Some(LEADER_EPOCH),
+            min_local_offset: Offset::ZERO,
+            commit_epoch: Some(LeaderEpoch(commit_epoch)),
+        }));
+        partition.reset_to_remote(&PartitionRegistration {
+            replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+            isr: BrokerId::list_from_wire(&[0, 1]),
+            leader: Some(BrokerId(0)),
+            leader_epoch: epoch,
+            ..PartitionRegistration::default()
+        });
+        assert_eq!(log.log_end_offset(), Offset(expected_end));
+    }
+}
