@@ -71,7 +71,12 @@ fn first_startup_needs_eight_fsyncs() {
         let path = Path::new(path).strip_prefix(&scratch).expect("a path of this node");
         Some(path.display().to_string())
     };
-    let fsyncs = startup.lines().filter(|line| !line.contains("write("));
+    // The startup does not wait for the thread that saves the time. Each line begins with a thread ID.
+    let clock_call = startup.lines().find(|line| line.contains("/barnabas-clock>"));
+    let clock_thread = clock_call.and_then(|line| line.split(' ').next());
+    let fsyncs = startup
+        .lines()
+        .filter(|line| !line.contains("write(") && line.split(' ').next() != clock_thread);
     let paths: Vec<_> = fsyncs.filter_map(synced_path).collect();
     let expected = [
         "data/meta.properties.tmp",

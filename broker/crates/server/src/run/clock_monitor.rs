@@ -215,9 +215,39 @@ fn load(fs: &dyn Fs, path: &Path) -> io::Result<(i64, Option<Waiting>)> {
         .ok_or_else(|| io::Error::other("the file is incomplete or has an unknown version"))
 }
 
-/// Overwrites one sector in place, which is atomic and needs no free space. An old value is safe, so it is not fsynced.
+/// Overwrites one sector in place, which is atomic and needs no free space.
+///
+/// Only the first value is fsynced. An old value is safe, but a single broker without one accepts any system time.
 fn save(fs: &dyn Fs, path: &Path, trusted_ms: i64, waiting: Option<Waiting>) -> io::Result<()> {
     let Waiting { time_ms, waited_ms } = waiting.unwrap_or_default();
     let content = format!("{FILE_HEADER}{trusted_ms:020}\n{time_ms:020}\n{waited_ms:020}\n");
-    write_all_at(&*fs.open(path, OpenMode::Create)?, &mut [IoSlice::new(content.as_bytes())], 0)
+    let is_first = load(fs, path).is_err();
+    let file = fs.open(path, OpenMode::Create)?;
+    write_all_at(&*file, &mut [IoSlice::new(content.as_bytes())], 0)?;
+    if is_first && let Some(dir) = path.parent() {
+        file.sync_data()?;
+        fs.sync_dir(dir)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::fs::MemFs;
+
+    use super::*;
+
+    #[test]
+    fn first_saved_time_survives_a_power_failure() {
+        for has_empty_file in [false, true] {
+            let (fs, path) = (MemFs::new(), Path::new("/").join(FILE));
+            if has_empty_file {
+                fs.open(&path, OpenMode::Create).unwrap();
+            }
+            save(&fs, &path, 1_000, None).unwrap();
+            save(&fs, &path, 2_000, None).unwrap();
+            fs.crash();
+            assert_eq!(load(&fs, &path).unwrap(), (1_000, None));
+        }
+    }
 }
