@@ -26,7 +26,7 @@ use self::scheduler::{Event, Thread, ThreadId, TimerKey, WaitReason};
 pub(crate) use self::overrides::turn::{exit, prepare_process};
 
 /// The true time at the start of every run, in milliseconds since the Unix epoch.
-const START_MS: i64 = 1_800_000_000_000;
+pub(crate) const START_MS: i64 = 1_800_000_000_000;
 
 /// A node's ID, or [`CLIENTS`].
 pub(crate) type MachineId = i32;

@@ -188,7 +188,8 @@ impl Fs for Disks {
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        self.access(path)?.metadata(path)
+        // `MemFs` dates all files to 1970, so retention by the age of a file would delete it at once.
+        Ok(Metadata { modified_ms: kernel::START_MS, ..self.access(path)?.metadata(path)? })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
