@@ -44,10 +44,14 @@ pub(crate) fn measure(run: &mut Run<'_>) {
 fn count_fsyncs(binary: &Path) -> usize {
     let trace = tempfile::NamedTempFile::new().expect("the temporary directory is writable");
     let output = format!("--output={}", trace.path().display());
-    let strace = ["strace", "-D", "-f", "-s4096", "-etrace=fsync,fdatasync,write,writev", &output];
+    let strace = ["strace", "-D", "-fy", "-s4096", "-etrace=fsync,fdatasync,write,writev", &output];
     let node = Node::new().with_binary(binary).run_by(&strace);
     node.start().stop();
     let trace = std::fs::read_to_string(trace.path()).expect("strace wrote its output");
     let (startup, _) = trace.split_once("Kafka Server started").expect("the trace has the log");
-    startup.matches(" fsync(").count() + startup.matches(" fdatasync(").count()
+    // The startup does not wait for the thread that saves the time. Each line begins with a thread ID.
+    let clock_call = startup.lines().find(|line| line.contains("/barnabas-clock>"));
+    let clock_thread = clock_call.and_then(|line| line.split(' ').next());
+    let calls = startup.lines().filter(|line| line.split(' ').next() != clock_thread);
+    calls.filter(|line| line.contains(" fsync(") || line.contains(" fdatasync(")).count()
 }
