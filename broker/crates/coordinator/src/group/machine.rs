@@ -44,7 +44,7 @@ use super::classic::{rebalance, session};
 use super::consumer::group::ConsumerGroup;
 use super::event::{Event, GroupResponse, Now, Outcome};
 use super::kind::Group;
-use super::modern::leaving::start_timers;
+use super::modern::leaving::resume;
 use super::offsets::producers::ProducerCache;
 use super::offsets::{self, Offsets};
 use super::record::GroupRecord;
@@ -152,14 +152,15 @@ impl StateMachine for GroupMachine {
     fn on_loaded(&mut self, now: Now) -> Outcome {
         let mut out = Outcome::default();
         let mut ctx = context!(self, now, &mut out);
-        for group in self.groups.values() {
+        for group in self.groups.values_mut() {
             match group {
-                Group::Consumer(group) => start_timers(&mut ctx, group),
-                Group::Streams(group) => start_timers(&mut ctx, group),
-                Group::Share(group) => start_timers(&mut ctx, group),
+                Group::Consumer(group) => resume(&mut ctx, group),
+                Group::Streams(group) => resume(&mut ctx, group),
+                Group::Share(group) => resume(&mut ctx, group),
                 Group::Classic(_) => {}
             }
         }
+        let replayed = ctx.out.records.len();
         for group in self.groups.values_mut().filter_map(Group::classic_mut) {
             for member in group.members.values() {
                 ctx.renew_session(&group.id, member);
@@ -172,7 +173,7 @@ impl StateMachine for GroupMachine {
                 rebalance::prepare(&mut ctx, group, reason);
             }
         }
-        let out = self.finish(now, out, 0);
+        let out = self.finish(now, out, replayed);
         self.mark_all_groups();
         self.update_charges(out)
     }

@@ -120,7 +120,7 @@ impl Protocol for Consumer {
         assigning::reject_pending(ctx, member_id, pending, error);
     }
 
-    fn check(group: &ConsumerGroup) {
+    fn has_consistent_owners(group: &ConsumerGroup) -> bool {
         let mut owned = 0;
         for (id, member) in &group.members {
             let current = &member.assignment;
@@ -128,10 +128,12 @@ impl Protocol for Consumer {
                 for partition in partitions.keys() {
                     owned += 1;
                     let owner = group.specific.owners.get(&(*topic_id, *partition));
-                    assert_eq!(owner, Some(id), "{topic_id}-{partition} has one owner");
+                    if owner != Some(id) {
+                        return false;
+                    }
                 }
             }
         }
-        assert_eq!(owned, group.specific.owners.len(), "only members own partitions");
+        owned == group.specific.owners.len()
     }
 }

@@ -129,17 +129,29 @@ impl<P: Protocol> ModernGroup<P> {
         Self { live: LiveState::default(), ..self.clone() }
     }
 
-    pub(crate) fn check(&self) {
+    /// Returns the first invariant that the persistent state violates, if any.
+    pub(crate) fn inconsistency(&self) -> Option<&'static str> {
+        if self.epochs.assignment > self.epochs.group {
+            return Some("the assignment epoch exceeds the group epoch");
+        }
         for (id, member) in &self.members {
-            assert!(member.assignment.epochs.current <= self.epochs.assignment);
-            if let Some(instance_id) = P::instance_id(&member.metadata) {
-                assert_eq!(self.static_members.get(instance_id), Some(id));
+            if member.assignment.epochs.current > self.epochs.assignment {
+                return Some("a member epoch exceeds the assignment epoch");
+            }
+            if let Some(instance_id) = P::instance_id(&member.metadata)
+                && self.static_members.get(instance_id) != Some(id)
+            {
+                return Some("a static member does not own its instance ID");
             }
         }
+        (!P::has_consistent_owners(self)).then_some("the members' assignments conflict")
+    }
+
+    pub(crate) fn check(&self) {
+        assert_eq!(self.inconsistency(), None, "group {}", self.id);
         let is_member = |id: &StrBytes| self.members.contains_key(id);
         assert!(self.static_members.values().all(is_member));
         assert!(self.live.pending.keys().all(is_member));
         assert!(self.live.pending.is_empty() || self.live.task_epoch.is_some());
-        P::check(self);
     }
 }

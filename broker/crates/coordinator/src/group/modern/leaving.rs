@@ -3,7 +3,7 @@
 use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes};
 use simulation_hooks::RareBranch;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::assigning::schedule_assignment;
 use super::epochs::{MemberEpochs, STATIC_LEAVE_EPOCH};
@@ -92,6 +92,24 @@ pub(crate) fn remove<P: Protocol>(
     }
     P::on_members_removed(ctx, group);
     schedule_assignment(ctx, group);
+}
+
+/// Resumes a loaded group, or removes all its members if its records contradict each other.
+///
+/// An unclean election can select a replica that has copied only the start of a compacted log. It lacks the records
+/// that the lost ones had superseded, so the group may be in a state that never existed.
+pub(crate) fn resume<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
+    let Some(reason) = group.inconsistency() else { return start_timers(ctx, group) };
+    warn!(
+        "[GroupId {}] The loaded group is inconsistent: {reason}. An unclean leader election may have lost some of \
+         its records. Removing all members, which rejoin automatically",
+        group.id
+    );
+    // The removal writes the next group epoch, which must exceed all known epochs.
+    let epochs = group.members.values().map(|member| member.assignment.epochs.current);
+    group.epochs.group = epochs.fold(group.epochs.group.max(group.epochs.assignment), i32::max);
+    let member_ids: Vec<StrBytes> = group.members.keys().cloned().collect();
+    remove(ctx, group, &member_ids);
 }
 
 /// Starts the session and revocation timers of a newly loaded group.

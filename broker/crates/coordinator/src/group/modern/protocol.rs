@@ -178,6 +178,8 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     fn state(group: &ModernGroup<Self>) -> ModernGroupState {
         group.reconciliation()
     }
-    /// Checks the protocol-specific invariants.
-    fn check(_group: &ModernGroup<Self>) {}
+    /// Returns whether the index of owners matches the members' assignments, and no exclusive partition has two owners.
+    fn has_consistent_owners(_group: &ModernGroup<Self>) -> bool {
+        true
+    }
 }

@@ -146,10 +146,12 @@ impl Protocol for Streams {
         }
     }
 
-    fn check(group: &StreamsGroup) {
-        for (task, owners) in &group.specific.owners {
+    fn has_consistent_owners(group: &StreamsGroup) -> bool {
+        for owners in group.specific.owners.values() {
             let running = owners.values().filter(|role| **role == TaskRole::Active).count();
-            assert!(running <= 1, "{task:?} is active on at most one member");
+            if running > 1 {
+                return false;
+            }
         }
         let held = |member: &Member| {
             let current = &member.assignment;
@@ -157,6 +159,6 @@ impl Protocol for Streams {
             held.map(BTreeMap::len).sum::<usize>()
         };
         let owners: usize = group.specific.owners.values().map(BTreeMap::len).sum();
-        assert_eq!(group.members.values().map(held).sum::<usize>(), owners);
+        group.members.values().map(held).sum::<usize>() == owners
     }
 }
