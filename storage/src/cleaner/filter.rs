@@ -10,7 +10,11 @@
 //! dropped, except that the last batch of an active producer remains as a header, so that a restart recovers the
 //! sequence. A fully retained batch is not rewritten.
 //!
-//! The output matches Kafka's byte for byte, except for compressed records, which depend on the compressor.
+//! Unlike in Kafka, the headers of an idempotent producer's four preceding batches remain too. They may still be in
+//! flight, and a replica that copies the compacted log must recognize their retries.
+//!
+//! Otherwise the output matches Kafka's byte for byte, except for compressed records, which depend on the
+//! compressor.
 
 use std::collections::HashMap;
 
@@ -54,13 +58,21 @@ pub(crate) struct FilterRules<'a> {
 impl FilterRules<'_> {
     /// Returns whether the batch must be retained even if it has no records.
     fn retains_empty(&self, header: &BatchHeader) -> bool {
-        let is_last = self.last_records.get(&ProducerId(header.producer_id)).is_some_and(|last| {
-            last.last_data_offset.map_or_else(
-                || header.attributes.is_control() && header.producer_epoch == last.producer_epoch,
-                |offset| Offset(header.last_offset()) == offset,
-            )
-        });
-        header.has_producer_id() && is_last || Offset(header.next_offset()) == self.high_watermark
+        let is_needed =
+            self.last_records.get(&ProducerId(header.producer_id)).is_some_and(|last| {
+                // Only completed transactions are cleaned, and their batches are no longer retried.
+                let is_retriable = !header.attributes.is_transactional()
+                    && last.retriable_from.is_some_and(|from| Offset(header.base_offset) >= from);
+                is_retriable
+                    || last.last_data_offset.map_or_else(
+                        || {
+                            header.attributes.is_control()
+                                && header.producer_epoch == last.producer_epoch
+                        },
+                        |offset| Offset(header.last_offset()) == offset,
+                    )
+            });
+        header.has_producer_id() && is_needed || Offset(header.next_offset()) == self.high_watermark
     }
 
     /// Returns whether the tombstones or the marker of the batch may be deleted.

@@ -48,6 +48,8 @@ pub(crate) struct LogSummary {
 pub(crate) struct LastRecord {
     /// `None` if the producer has only a transaction marker.
     pub(crate) last_data_offset: Option<Offset>,
+    /// The base offset of the oldest batch whose retry is recognized as a duplicate, if any.
+    pub(crate) retriable_from: Option<Offset>,
     pub(crate) producer_epoch: i16,
 }
 
@@ -171,7 +173,8 @@ impl Log {
         let last = |entry: &ProducerStateEntry| {
             let last_data_offset = entry.last_data_offset();
             let producer_epoch = entry.producer_epoch();
-            (entry.producer_id(), LastRecord { last_data_offset, producer_epoch })
+            let retriable_from = entry.batches().first().map(|batch| batch.base_offset());
+            (entry.producer_id(), LastRecord { last_data_offset, retriable_from, producer_epoch })
         };
         self.writer.lock().producers.active_producers().map(last).collect()
     }

@@ -119,7 +119,10 @@ fn correct_inputs(model: &LogModel) -> FilterInputs {
     let last_of = |producer: i64| {
         let last = model.batches.iter().rev().find(|batch| batch.producer() == Some(producer));
         let last_data_offset = last.map(|batch| batch.end() - 1);
-        (ProducerId(producer), LastRecord { last_data_offset, producer_epoch: 0 })
+        (
+            ProducerId(producer),
+            LastRecord { last_data_offset, retriable_from: None, producer_epoch: 0 },
+        )
     };
     let txn = |(first_offset, last_offset): &(Offset, Offset)| AbortedTxn {
         first_offset: *first_offset,

@@ -166,6 +166,22 @@ fn assert_same(ours: &[String], kafkas: &[String], context: &str) {
     assert_eq!(ours.len(), kafkas.len(), "{context}");
 }
 
+/// Rewrites the producer snapshots with one entry per producer, as Kafka writes them. A cleaner keeps the header of each
+/// batch in its producer state, so both must start from the same state.
+fn convert_snapshots(dir: &Path) {
+    for (name, file) in segment_files(dir, &["snapshot"]) {
+        // A 10-byte header precedes the 46-byte entries, which start with the producer ID.
+        let mut last = BTreeMap::new();
+        for entry in file[10..].chunks(46) {
+            last.insert(&entry[..8], entry);
+        }
+        let mut body = i32::try_from(last.len()).unwrap().to_be_bytes().to_vec();
+        body.extend(last.into_values().flatten());
+        let crc = protocol_codec::records::header::crc32c(&body).to_be_bytes();
+        std::fs::write(dir.join(name), [&file[..2], &crc[..], &body[..]].concat()).unwrap();
+    }
+}
+
 /// Cleans three times with both cleaners: with `clean` as the first dirty offset, after the delete horizon has passed,
 /// and once more.
 fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
@@ -180,6 +196,7 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     let (ours_log, kafkas_log) = (ours.join("compacted-0"), kafkas.join("compacted-0"));
     copy(&ours_log, &kafkas_log);
     drop((log, manager));
+    convert_snapshots(&ours_log);
 
     let manager = open(&ours);
     let log = manager.get_or_create(&partition(), Uuid::ONE, config(), Placement::Any).unwrap();

@@ -222,7 +222,11 @@ fn drops_empty_batch_unless_last_of_producer() {
         (FilterResult { records_read: 2, ..FilterResult::default() }, Bytes::new())
     );
 
-    let last = |offset| LastRecord { last_data_offset: Some(offset), producer_epoch: 3 };
+    let last = |offset| LastRecord {
+        last_data_offset: Some(offset),
+        retriable_from: None,
+        producer_epoch: 3,
+    };
     fixture.last_records.insert(ProducerId(9), last(Offset(200)));
     assert!(fixture.run(&original).1.is_empty(), "the producer has a later batch");
     fixture.last_records.insert(ProducerId(9), last(Offset(101)));
@@ -281,9 +285,10 @@ fn drops_aborted_data_and_retains_marker_until_horizon() {
     fixture.now_ms = NOW_MS + RETENTION_MS;
     assert!(fixture.run(&once).1.is_empty());
     // The header is retained if the marker is the producer's only batch.
-    fixture
-        .last_records
-        .insert(ProducerId(9), LastRecord { last_data_offset: None, producer_epoch: 0 });
+    fixture.last_records.insert(
+        ProducerId(9),
+        LastRecord { last_data_offset: None, retriable_from: None, producer_epoch: 0 },
+    );
     let header = rewritten_header(&fixture.run(&once).0);
     assert!(header.attributes.is_control() && header.attributes.is_transactional());
     assert_eq!((header.records_count, header.max_timestamp), (0, 900));

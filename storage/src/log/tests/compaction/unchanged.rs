@@ -135,10 +135,10 @@ fn discarded_segment_keeps_only_producer_headers() {
 }
 
 #[test]
-fn superseded_producer_keeps_last_batch_as_header() {
+fn superseded_producer_keeps_last_five_batches_as_headers() {
     let mut disk = without_groups();
     let log = disk.create();
-    for sequence in 0..2 {
+    for sequence in 0..6 {
         put(&log, BatchBuilder::new().producer(5, 0, sequence), &[("a", Some("value"))]);
     }
     log.roll().unwrap();
@@ -153,9 +153,9 @@ fn superseded_producer_keeps_last_batch_as_header() {
         .iter()
         .map(|batch| (batch.header().base_offset, batch.header().records_count))
         .collect();
-    assert_eq!(left, [(1, 0), (2, 1), (3, 1)]);
+    assert_eq!(left, [(1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 1), (7, 1)]);
     let log = disk.restart(log);
-    put(&log, BatchBuilder::new().producer(5, 0, 2), &[("b", Some("value"))]);
+    put(&log, BatchBuilder::new().producer(5, 0, 6), &[("b", Some("value"))]);
 }
 
 #[test]

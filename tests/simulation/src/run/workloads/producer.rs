@@ -98,9 +98,7 @@ impl Producer {
 
     /// Acts as if the response to an earlier batch had been lost.
     fn repeat_earlier_batch(&mut self) {
-        // Compaction keeps only the last batch of a producer.
-        let earlier = if self.partition.topic.is_compacted() { None } else { self.recent.back() };
-        self.pending.extend(earlier.cloned());
+        self.pending.extend(self.recent.back().cloned());
     }
 
     fn is_topic_deleted(&self) -> bool {
