@@ -23,7 +23,8 @@ pub enum BalancerChange {
 pub enum MoveChange {
     /// Sets the target. The partition must have no external reassignment, and the `expected` replicas if they are set.
     Queue { queued: QueuedMove, expected: Option<Vec<BrokerId>> },
-    /// Starts the reassignment to these replicas, as one step towards the target.
+    /// Starts the reassignment to these replicas, as one step towards the target. It can replace a step whose added
+    /// replicas are in sync.
     Start(Vec<BrokerId>),
     /// Cancels the running step and keeps the target.
     Revert,

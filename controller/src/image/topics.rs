@@ -81,6 +81,11 @@ impl PartitionRegistration {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
+    /// Returns whether a reassignment is adding a replica that is not in the ISR.
+    pub fn awaits_added_replica(&self) -> bool {
+        self.adding_replicas.iter().any(|id| !self.isr.contains(id))
+    }
+
     /// Returns whether the broker's replica is in the ISR or the ELR, and therefore has all committed records.
     pub fn is_in_isr_or_elr(&self, broker_id: BrokerId) -> bool {
         self.isr.contains(&broker_id) || self.eligible_leader_replicas.contains(&broker_id)
@@ -156,7 +161,8 @@ pub(crate) fn effective_min_isr(
 
 /// Returns the ISR that remains when a reassignment completes, or `None` if there is no reassignment or a replica still
 /// has to catch up. Every added replica must be in the ISR. A reassignment that reduces the replication factor also
-/// waits for all remaining replicas, so that the ISR does not shrink more than necessary.
+/// waits for all remaining replicas, so that the ISR does not shrink more than necessary. So does one whose removals would
+/// leave the committed records on a single disk.
 pub(crate) fn isr_after_reassignment(
     replicas: &[BrokerId],
     isr: &[BrokerId],
@@ -167,8 +173,9 @@ pub(crate) fn isr_after_reassignment(
         return None;
     }
     let stays = |id: &&BrokerId| !removing.contains(id);
-    let awaited = if adding.len() < removing.len() { replicas } else { adding };
     let isr: Vec<BrokerId> = isr.iter().filter(stays).copied().collect();
+    let leaves_one_copy = isr.len() == 1 && !removing.is_empty();
+    let awaited = if adding.len() < removing.len() || leaves_one_copy { replicas } else { adding };
     (!isr.is_empty() && awaited.iter().filter(stays).all(|id| isr.contains(id))).then_some(isr)
 }
 

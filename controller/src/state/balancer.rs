@@ -71,7 +71,7 @@ fn change_move(
             Ok(Some(BalancerRecord::Move { partition: id, queued: Some(queued.clone()) }))
         }
         MoveChange::Start(replicas) => {
-            if !is_queued || partition.is_reassigning() {
+            if !is_queued || partition.awaits_added_replica() {
                 return Err(conflict());
             }
             if let Some(id) = replicas

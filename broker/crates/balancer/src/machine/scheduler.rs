@@ -92,6 +92,23 @@ fn is_relieved(model: &Model<'_>, partition: &Partition<'_>) -> bool {
     })
 }
 
+/// Returns the replicas that remain after the running step, if any.
+fn remaining<'a>(
+    partition: &'a Partition<'_>,
+) -> impl Iterator<Item = protocol_codec::BrokerId> + 'a {
+    let state = partition.state;
+    state.replicas.iter().copied().filter(move |id| !state.removing_replicas.contains(id))
+}
+
+/// Returns whether the running step has finished its copy, and waits for a replica that the target does not include.
+/// That replica may never return, so the next step replaces this one.
+fn awaits_surplus(partition: &Partition<'_>) -> bool {
+    !partition.state.awaits_added_replica()
+        && remaining(partition).any(|id| {
+            !partition.state.isr.contains(&id) && partition.target().all(|other| other != id)
+        })
+}
+
 impl Scheduler<'_> {
     fn decide(&mut self, index: usize, is_stalled: bool) -> Decision {
         let partition = &self.model.partitions[index];
@@ -116,7 +133,7 @@ impl Scheduler<'_> {
                 return Decision { change: Some(MoveChange::Revert), blocked: error, ..decision };
             }
         }
-        if state.is_reassigning() {
+        if state.is_reassigning() && !awaits_surplus(partition) {
             decision.blocked = self.continue_step(partition, is_stalled).err();
         } else {
             match self.start_step(partition) {
@@ -190,11 +207,8 @@ impl Scheduler<'_> {
         state.leader.ok_or(Blocked::NoLeader)?;
         let is_missing = |id: &_| !state.isr.contains(id) && !state.removing_replicas.contains(id);
         // A step that adds no missing replica waits for the replicas that stay.
-        let awaited = if state.adding_replicas.iter().any(is_missing) {
-            &state.adding_replicas
-        } else {
-            &state.replicas
-        };
+        let awaited =
+            if state.awaits_added_replica() { &state.adding_replicas } else { &state.replicas };
         let awaited = model.slots(awaited.iter().copied().filter(is_missing));
         let brokers = || awaited.iter().map(|slot| &model.brokers[*slot]);
         if let Some(offline) = brokers().find(|broker| broker.presence != Presence::Online) {
@@ -214,7 +228,7 @@ impl Scheduler<'_> {
         }
         let leader = model.slot(partition.state.leader.ok_or(Blocked::NoLeader)?);
         let (current, target) =
-            (model.slots(partition.established()), model.slots(partition.target()));
+            (model.slots(remaining(partition)), model.slots(partition.target()));
         let missing: Replicas =
             target.iter().copied().filter(|slot| !current.contains(slot)).collect();
         if missing.is_empty() {

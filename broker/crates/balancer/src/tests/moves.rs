@@ -229,3 +229,25 @@ fn a_drain_is_redirected_when_an_online_destination_copies_nothing() {
     world.pass_minutes(6);
     assert_eq!(world.replicas("orders"), [[1, 4]]);
 }
+
+#[test]
+fn a_move_keeps_the_second_copy_until_an_offline_replica_returns_or_is_replaced() {
+    for returns in [true, false] {
+        let mut world = World::new(&[""; 4]);
+        world.create_on("orders", &[1, 2], &[GIB]);
+        world.assign("orders", &[3, 2]);
+        world.stop(2);
+        world.pass_minutes(3);
+        assert_eq!(world.replicas("orders"), [[3, 2, 1]]);
+        assert_eq!(world.blocked(), [Blocked::BrokerOffline { broker: 2 }]);
+        if returns {
+            world.start(2);
+        } else {
+            world.drain(1);
+            world.drain(2);
+        }
+        world.pass_minutes(2);
+        let expected = if returns { [0, 1, 1, 0] } else { [0, 0, 1, 1] };
+        assert_eq!([1, 2, 3, 4].map(|id| world.count(id)), expected);
+    }
+}
