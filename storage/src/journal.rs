@@ -61,6 +61,7 @@ use protocol_codec::Offset;
 use thiserror::Error;
 
 use crate::data_dirs::log_dir::LogDir;
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
 use crate::random_id::random_uuid;
@@ -146,7 +147,7 @@ impl Journal {
         let mut replayed = ReplayResult { next_sequence: 1, ..ReplayResult::default() };
         let generation = match found.filter(|_| was_open && !was_clean_shutdown) {
             Some(header) => {
-                replayed = replay::replay(&**fs, dir.path(), &path, header)?;
+                replayed = replay::replay(&**fs, dir, &path, header)?;
                 header.generation
             }
             None => new_generation().map_err(failed)?,
@@ -156,7 +157,8 @@ impl Journal {
             // stay valid across another power failure.
             let bytes_from = replayed.next_sequence;
             let header = JournalHeader { is_open: capacity.is_some(), generation, bytes_from };
-            write::rewrite_header(&**fs, &path, header).map_err(failed)?;
+            retry_with_reserve(&**fs, dir, || write::rewrite_header(&**fs, &path, header))
+                .map_err(failed)?;
         }
         let durable_ends = replayed.durable_ends();
         let ReplayResult { ends, removed, frames, next_sequence, segments, bytes_written } =

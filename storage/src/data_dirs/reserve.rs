@@ -83,7 +83,7 @@ pub(crate) fn release(fs: &dyn Fs, dir: &LogDir) {
 }
 
 /// Runs a step of an operation that cannot stop halfway. If the disk is full, releases the reserve and runs the step
-/// again. The step must write each of its files from the start.
+/// again. The step must repeat all writes that its fsyncs cover.
 pub(crate) fn retry_with_reserve<T>(
     fs: &dyn Fs,
     dir: &LogDir,
@@ -99,10 +99,11 @@ pub(crate) fn retry_with_reserve<T>(
     }
 }
 
-/// Releases the reserve at startup if the disk is full, because recovery writes files.
+/// Releases the reserve at startup if little space is left, because recovery writes files. The disk can also fill up
+/// later, so the writes that recovery cannot skip use [`retry_with_reserve`].
 pub(crate) fn release_for_recovery(fs: &dyn Fs, dir: &LogDir) {
     let Ok(space) = fs.space(dir.path()) else { return };
-    if space.usable < headroom(space) {
+    if space.usable < RESERVE_BYTES {
         release(fs, dir);
     }
     if space.usable == 0 {

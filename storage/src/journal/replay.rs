@@ -26,6 +26,8 @@ use super::format::{
     JournalHeaderError, in_blocks,
 };
 use super::ring::FrameLocation;
+use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, write_all_at};
@@ -122,16 +124,16 @@ pub(super) fn filled_bytes(fs: &dyn Fs, path: &Path) -> u64 {
 /// Replays the live frames of this generation into the partitions in `dir`.
 pub(super) fn replay(
     fs: &dyn Fs,
-    dir: &Path,
+    dir: &LogDir,
     path: &Path,
     header: JournalHeader,
 ) -> Result<ReplayResult, JournalError> {
-    let replay = JournalReader::open(fs, dir, path)?;
+    let replay = JournalReader::open(fs, dir.path(), path)?;
     let frames = replay.live_frames(header.generation)?;
     let (segments, ends, removed) = replay.ranges_to_replay(&frames, header.bytes_from)?;
     // Make the deletion or replacement of partition directories durable.
-    fs.sync_dir(dir).map_err(|error| replay.io_error(error))?;
-    let bytes_written = replay.write_back(&segments)?;
+    fs.sync_dir(dir.path()).map_err(|error| replay.io_error(error))?;
+    let bytes_written = replay.write_back(dir, &segments)?;
     let to_slot = |found: &ScannedFrame| FrameLocation {
         sequence: found.head.sequence,
         position: found.position - BLOCK_BYTES,
@@ -180,6 +182,15 @@ impl<'a> JournalReader<'a> {
 
     fn io_error(&self, source: io::Error) -> JournalError {
         JournalError::Io { path: self.path.to_owned(), source }
+    }
+
+    fn segment_error(&self, segment: &Path, source: io::Error) -> JournalError {
+        let mut text = format!("cannot restore the records of {}: {source}", segment.display());
+        if is_out_of_space(&source) {
+            text += ". Add space and restart the node. Do not delete the journal: it may hold the \
+                     only copy of acknowledged records";
+        }
+        self.io_error(io::Error::new(source.kind(), text))
     }
 
     pub(super) fn corrupt(&self, position: u64) -> JournalError {
@@ -321,24 +332,29 @@ impl<'a> JournalReader<'a> {
     }
 
     /// Writes the missing bytes to the segments and fsyncs them. Returns the number of bytes written.
-    fn write_back(&self, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
+    fn write_back(&self, dir: &LogDir, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
         let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all();
-        let written = self.write_segments(segments, !sync_all)?;
+        let written = self.write_segments(dir, segments, !sync_all)?;
         if sync_all {
             self.fs.sync_all(self.dir).map_err(|error| self.io_error(error))?;
         }
         Ok(written)
     }
 
-    fn write_segments(&self, segments: &[SegmentRanges], sync: bool) -> Result<u64, JournalError> {
+    fn write_segments(
+        &self,
+        dir: &LogDir,
+        segments: &[SegmentRanges],
+        sync: bool,
+    ) -> Result<u64, JournalError> {
         let queue = Mutex::new(segments.iter());
         let work = || {
             let mut written = 0;
             loop {
                 // A separate statement, so that the lock is released before the I/O.
                 let Some((path, pieces)) = queue.lock().next() else { return Ok(written) };
-                let failed = |source| JournalError::Io { path: path.clone(), source };
-                written += self.write_segment(path, pieces, sync).map_err(failed)?;
+                let failed = |source| self.segment_error(path, source);
+                written += self.write_segment(dir, path, pieces, sync).map_err(failed)?;
             }
         };
         let threads = (segments.len() / SEGMENTS_PER_THREAD).clamp(1, THREADS_MAX);
@@ -355,7 +371,13 @@ impl<'a> JournalReader<'a> {
     }
 
     /// Fsyncs the segment even if it is complete, because after `kill -9` its data may be only in the page cache.
-    fn write_segment(&self, path: &Path, pieces: &[JournaledRange], sync: bool) -> io::Result<u64> {
+    fn write_segment(
+        &self,
+        dir: &LogDir,
+        path: &Path,
+        pieces: &[JournaledRange],
+        sync: bool,
+    ) -> io::Result<u64> {
         let file = match self.fs.open(path, OpenMode::ReadWrite) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -372,7 +394,9 @@ impl<'a> JournalReader<'a> {
             let read = read_at_most(&*file, &mut existing, piece.position)?;
             if read < piece.bytes || expected_bytes != existing {
                 RareBranch::JournalRestoresBytes.reach();
-                write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)?;
+                retry_with_reserve(self.fs, dir, || {
+                    write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)
+                })?;
                 written += piece.bytes as u64;
             }
         }

@@ -19,6 +19,8 @@ use protocol_codec::Offset;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
 
 use super::recover::OpenLogError;
+use crate::data_dirs::log_dir::LogDir;
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX,
     TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, base_offset,
@@ -27,8 +29,12 @@ use crate::fs::{Fs, OpenMode, read_at_most};
 use crate::segment::SegmentError;
 
 /// Cleans up `dir` and returns the sorted names of the remaining files.
-pub(super) fn clean_up(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogError> {
-    let cleanup = DirCleanup { fs, dir };
+pub(super) fn clean_up(
+    fs: &dyn Fs,
+    log_dir: &LogDir,
+    dir: &Path,
+) -> Result<Vec<String>, OpenLogError> {
+    let cleanup = DirCleanup { fs, log_dir, dir };
     let names = cleanup.names()?;
     let is_unknown =
         |name: &&String| name.ends_with(SWAP_SUFFIX) && segment_of(name, SWAP_SUFFIX).is_none();
@@ -62,6 +68,7 @@ pub(super) fn clean_up(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogEr
 /// A partition directory being cleaned up.
 struct DirCleanup<'a> {
     fs: &'a dyn Fs,
+    log_dir: &'a LogDir,
     dir: &'a Path,
 }
 
@@ -112,7 +119,8 @@ impl DirCleanup<'_> {
         self.sync()?;
         for (swap, name) in &swaps {
             let (from, to) = (self.dir.join(swap), self.dir.join(name));
-            self.fs.rename(&from, &to).map_err(|error| self.failed(&from, error))?;
+            retry_with_reserve(self.fs, self.log_dir, || self.fs.rename(&from, &to))
+                .map_err(|error| self.failed(&from, error))?;
         }
         self.sync()?;
         self.names()

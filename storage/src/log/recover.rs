@@ -36,6 +36,8 @@ use super::uploaded_transactions::{
     MIN_LOCAL_OFFSET_FILE, UNKNOWN_MIN_LOCAL_OFFSET, read_min_local_offset,
 };
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
+use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
@@ -120,6 +122,7 @@ pub enum OpenLogError {
 #[derive(Debug)]
 struct LogLoader<'a> {
     fs: &'a dyn Fs,
+    log_dir: &'a LogDir,
     open: &'a OpenLogParams,
     segment_dir: Arc<SegmentDir>,
     path: Arc<Path>,
@@ -142,9 +145,10 @@ impl Log {
     ) -> Result<(Arc<Self>, LogRecovery), OpenLogError> {
         let context: Arc<LogContext> = context.into();
         let path: Arc<Path> = Arc::from(open.path.as_path());
-        let fs = Arc::clone(&context.fs);
+        let (fs, log_dir) = (Arc::clone(&context.fs), Arc::clone(&context.dir));
         let mut loader = LogLoader {
             fs: &*fs,
+            log_dir: &log_dir,
             open,
             segment_dir: context.segment_dir(&path),
             path: Arc::clone(&path),
@@ -154,7 +158,7 @@ impl Log {
             epochs_lost: false,
             recovery: LogRecovery::default(),
         };
-        let names = leftovers::clean_up(&*fs, &path)?;
+        let names = leftovers::clean_up(&*fs, &log_dir, &path)?;
         loader.find_segments(&names)?;
         if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
             loader.check_no_segment_is_lost()?;
@@ -329,8 +333,19 @@ impl LogLoader<'_> {
         let Some(from) = self.segments.get(number).map(|segment| segment.base_offset()) else {
             return Ok(());
         };
-        sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from)
-            .map_err(|error| self.io_error(&self.path.join(SEALED_CHECKSUMS_FILE), error))
+        let path = self.path.join(SEALED_CHECKSUMS_FILE);
+        let invalidate = || sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from);
+        let invalidated = match retry_with_reserve(self.fs, self.log_dir, invalidate) {
+            Err(error) if is_out_of_space(&error) => {
+                tracing::warn!(
+                    path = %path.display(),
+                    "Removing the checksums of sealed files because the disk is full: a later scrub recreates them"
+                );
+                self.fs.remove_file(&path).and_then(|()| self.fs.sync_dir(&self.path))
+            }
+            result => result,
+        };
+        invalidated.map_err(|error| self.io_error(&path, error))
     }
 
     /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.

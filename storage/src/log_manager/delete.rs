@@ -16,6 +16,7 @@ use super::dir_names::{deleted_name, stray_name};
 use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::is_out_of_space;
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
@@ -295,7 +296,7 @@ impl ManagedDir {
                 return Ok(None);
             }
             let renamed = self.log_dir().path().join(name(random_uuid()?));
-            self.fs().rename(path, &renamed)?;
+            retry_with_reserve(self.fs(), self.log_dir(), || self.fs().rename(path, &renamed))?;
             self.has_unsynced_rename.store(true, Ordering::SeqCst);
             Ok(Some(renamed))
         };

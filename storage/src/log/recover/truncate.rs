@@ -11,6 +11,7 @@ use simulation_hooks::RareBranch;
 use super::saved_tail::{self, SavedTail};
 use super::scan::LogCorruption;
 use super::{LogLoader, OpenLogError};
+use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::LOG_SUFFIX;
 use crate::segment::SegmentError;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
@@ -80,7 +81,9 @@ impl LogLoader<'_> {
             .map_err(|error| segment.io_error(error))?;
         for later in &self.segments[number + 1..] {
             let path = later.path(LOG_SUFFIX);
-            let moved = tail.move_file(self.fs, &path, later.size());
+            let moved = retry_with_reserve(self.fs, self.log_dir, || {
+                tail.move_file(self.fs, &path, later.size())
+            });
             moved.map_err(|source| OpenLogError::Io { path, source })?;
         }
         self.fs.sync_dir(&self.path).map_err(|error| self.io_error(&self.path, error))?;

@@ -3,6 +3,7 @@
 use std::io::IoSlice;
 
 use super::*;
+use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, OpenMode, write_all_at};
 use crate::log::recover::saved_tail;
 
@@ -417,4 +418,41 @@ fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
         ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
     assert_eq!(disk.open().recovery_point(), Offset(0));
+}
+
+#[test]
+fn a_sealed_segment_becomes_active_on_a_full_disk() {
+    // The other checksums are kept only if the reserve provides the space.
+    for (failures, kept) in [(1, 1), (usize::MAX, 0)] {
+        let disk = TestDisk::new();
+        let log = disk.create();
+        append(&log, &batch(10, 0));
+        log.roll().unwrap();
+        append(&log, &batch(2, 0));
+        let mut checksums = SealedChecksums::default();
+        for base in [0, 10] {
+            checksums.set(format!("{base:020}.log"), FileChecksum { bytes: 1, crc: 0 });
+        }
+        checksums.write(&disk.mem, TestDisk::path()).unwrap();
+        disk.faulty.add(FaultRule::next(Op::Write, failures, Fault::NoSpace));
+        assert_eq!(disk.open().log_end_offset(), Offset(12));
+        disk.mem.crash();
+        let checksums = SealedChecksums::read(&disk.mem, TestDisk::path()).unwrap();
+        assert_eq!(checksums.iter().count(), kept);
+    }
+}
+
+#[test]
+fn the_renames_of_a_recovery_use_the_reserve() {
+    let reserve = Path::new("/logs/barnabas-reserve");
+    // The first file belongs to an interrupted swap, and the second one is a segment after a gap.
+    for name in ["00000000000000000000.log.swap", "00000000000000000020.log"] {
+        let (disk, _) = killed();
+        let records = crate::fs::read_file(&disk.mem, Path::new(LOG), u64::MAX).unwrap();
+        crate::fs::replace_file(&disk.mem, &TestDisk::path().join(name), &records).unwrap();
+        disk.mem.open(reserve, OpenMode::Create).unwrap();
+        disk.faulty.add(FaultRule::next(Op::Rename, 1, Fault::NoSpace));
+        assert_eq!(disk.open().log_end_offset(), Offset(10), "{name}");
+        assert!(!disk.mem.exists(reserve).unwrap(), "{name}");
+    }
 }

@@ -59,7 +59,8 @@ fn full_disk_that_prevents_the_rename_does_not_prevent_the_deletion() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 3);
-    let rule = FaultRule::next(Op::Rename, 1, Fault::NoSpace);
+    // The retry with the reserve fails too.
+    let rule = FaultRule::next(Op::Rename, 2, Fault::NoSpace);
     manager.get(&partition(0)).unwrap().flush().unwrap();
     machine.faulty.add(rule);
     assert!(manager.delete(&partition(0), 0).unwrap());

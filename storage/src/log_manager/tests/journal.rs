@@ -425,3 +425,22 @@ fn power_failure_at_any_write_or_fsync_loses_no_ack() {
     }
     assert!(interrupted > 100, "only {interrupted} histories were interrupted");
 }
+
+#[test]
+fn replay_retries_a_write_with_the_reserve_and_keeps_the_journal_if_that_fails() {
+    for (name, failures) in [(".log", 1), ("barnabas-journal", 1), (".log", 2)] {
+        let machine = machine();
+        let (manager, _) = machine.start();
+        let log = journaled_logs(&manager, 1).remove(0);
+        drop(append_acks_all(&log, 2));
+        run(&log);
+        machine.crash(manager);
+        let rule = FaultRule::next(Op::Write, failures, Fault::NoSpace);
+        machine.faulty.add(FaultRule { path_contains: name.to_owned(), ..rule });
+        if failures > 1 {
+            let error = machine.try_start().map(drop).unwrap_err().to_string();
+            assert!(error.contains("Do not delete the journal"), "{error}");
+        }
+        assert_eq!(log_of(&machine.start().0, 0).log_end_offset(), Offset(3), "{name}");
+    }
+}
