@@ -28,7 +28,8 @@ pub(crate) struct Disk {
     /// The longest fsync without a fault.
     fsync_time: Duration,
     files: Mutex<MemFs>,
-    /// The sizes of preallocated files, whose contents take no memory.
+    /// The sizes of preallocated files, whose contents take no memory. An entry outlives its file, because a power
+    /// failure can undo the removal.
     preallocated: Mutex<BTreeMap<PathBuf, u64>>,
 }
 
@@ -65,6 +66,13 @@ impl Disk {
         self.files().exists(&self.path.join("meta.properties")).unwrap_or(false)
     }
 
+    /// Returns the size in bytes of the reserve if a node has released it and not yet recreated it, and otherwise 0.
+    pub(crate) fn released_bytes(&self) -> u64 {
+        let reserve = self.path.join("barnabas-reserve");
+        let bytes = self.preallocated.lock().get(&reserve).copied().unwrap_or(0);
+        if self.files().exists(&reserve).unwrap_or(false) { 0 } else { bytes }
+    }
+
     fn mount_point(&self) -> &Path {
         self.path.parent().expect("the log directory is below the mount point")
     }
@@ -90,7 +98,7 @@ impl Disk {
     fn release(&self, path: &Path) {
         if let Ok(metadata) = self.files().metadata(path) {
             self.faults.lock().free_bytes +=
-                self.preallocated.lock().remove(path).unwrap_or(metadata.len);
+                self.preallocated.lock().get(path).copied().unwrap_or(metadata.len);
         }
         for entry in self.files().list(path).unwrap_or_default() {
             self.release(&path.join(entry.name));
@@ -212,6 +220,7 @@ impl Fs for Disks {
 
     fn reserve(&self, path: &Path, bytes: u64) -> io::Result<()> {
         self.release(path)?.open(path, OpenMode::Create)?;
+        self.of(path).preallocated.lock().remove(path);
         self.of(path).allocate(bytes)?;
         self.of(path).preallocated.lock().insert(path.to_owned(), bytes);
         Ok(())

@@ -172,7 +172,7 @@ fn inject(world: &'static World, node: &'static Node, fault: Feature, duration: 
             let mut faults = disk.faults.lock();
             // Another program must not take the reserve that the node has released.
             if faults.full_until < kernel::now() {
-                faults.free_bytes = pick(&[0, 2_000, 3 << 20, 20 << 20]);
+                faults.free_bytes = disk.released_bytes().max(pick(&[0, 2_000, 3 << 20, 20 << 20]));
             }
             faults.full_until = until + duration;
         }
