@@ -10,6 +10,7 @@ use thiserror::Error;
 
 use super::{FailedLog, LogEntry, LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
+use crate::data_dirs::reserve;
 use crate::files::partition_metadata;
 use crate::journal::{CommitError, PartitionKey};
 use crate::log::Log;
@@ -41,7 +42,7 @@ pub enum CreateLogError {
     #[error("The directory of {partition} belongs to the topic id {found}, not {expected}")]
     InconsistentTopicId { partition: TopicPartition, found: Uuid, expected: Uuid },
     /// The entries of an earlier log with this name could not be removed from the checkpoint files.
-    #[error("The checkpoints in {} cannot be written", dir.display())]
+    #[error("The checkpoints in {} cannot be written: free some space and restart the broker", dir.display())]
     NotCheckpointed { dir: PathBuf },
     /// The journal entries of an earlier log of this partition could not be invalidated.
     #[error("The journal in {} cannot be written: free some space and restart the broker", dir.display())]
@@ -235,7 +236,15 @@ impl LogManager {
             }
         }
         if dir.checkpoints_contain(partition) && !self.write_checkpoints(index, dir) {
-            return Err(CreateLogError::NotCheckpointed { dir: dir.log_dir().path().to_owned() });
+            // The replica would stay offline until a restart.
+            if dir.log_dir().is_full() {
+                reserve::release(dir.fs(), dir.log_dir());
+            }
+            if !self.write_checkpoints(index, dir) {
+                return Err(CreateLogError::NotCheckpointed {
+                    dir: dir.log_dir().path().to_owned(),
+                });
+            }
         }
         let key = PartitionKey { topic_id, partition: partition.partition };
         let Some(journal) = dir.context.sync_queue.journal() else { return Ok(()) };

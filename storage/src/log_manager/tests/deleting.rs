@@ -68,6 +68,21 @@ fn full_disk_that_prevents_the_rename_does_not_prevent_the_deletion() {
     assert_eq!((count_dirs(&machine, "-delete"), count_dirs(&machine, "orders-0")), (0, 0));
 }
 
+#[test]
+fn a_reused_name_gets_its_log_if_the_disk_has_just_filled_up() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    append_durably(&create(&manager, 0), 3);
+    manager.checkpoint_recovery_points();
+    manager.delete(&partition(0), 0).unwrap();
+    machine.faulty.add(FaultRule {
+        path_contains: "/a/recovery-point-offset-checkpoint".to_owned(),
+        ..FaultRule::next(Op::Open, 1, Fault::NoSpace)
+    });
+    with_id(&manager, 9).unwrap();
+    assert!(manager.dirs[0].log_dir().is_full());
+}
+
 /// Writing the checkpoints needs the space that the deleted files occupy.
 #[test]
 fn full_disk_removes_files_before_writing_checkpoints() {
