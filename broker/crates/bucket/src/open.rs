@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_common::bounded_file;
 use broker_config::bucket::{
     AzureConfig, BucketConfig, GcsConfig, S3Config, Store, parse_endpoint,
 };
@@ -191,7 +192,11 @@ fn open_gcs(
     let endpoint = endpoint.unwrap_or_else(|| "https://storage.googleapis.com".to_owned());
     let builder = GoogleCloudStorageBuilder::new();
     let builder = match (&gcs.credentials_file, &gcs.credentials_json) {
-        (Some(file), _) => builder.with_service_account_path(file),
+        (Some(file), _) => {
+            let key = bounded_file::read_to_string(file)
+                .map_err(|error| format!("cannot read the credentials file {file}: {error}"))?;
+            builder.with_service_account_key(key)
+        }
         (_, Some(json)) => builder.with_service_account_key(json.reveal()),
         _ => options(env, "GOOGLE_").fold(builder, |it, (key, value)| it.with_config(key, value)),
     };
@@ -299,8 +304,8 @@ fn build<T>(
 
 fn read_certificates(file: &Path) -> Result<Vec<Certificate>, String> {
     let shown = file.display();
-    let pem =
-        std::fs::read(file).map_err(|error| format!("cannot read the CA file {shown}: {error}"))?;
+    let pem = bounded_file::read(file)
+        .map_err(|error| format!("cannot read the CA file {shown}: {error}"))?;
     let certificates = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
     certificates.ok_or_else(|| format!("the CA file {shown} contains no certificate in PEM format"))
 }

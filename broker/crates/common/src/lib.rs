@@ -5,6 +5,7 @@
 pub mod address;
 pub mod backoff;
 pub mod blocking;
+pub mod bounded_file;
 pub mod broker_epoch;
 pub mod callback;
 pub mod clock;

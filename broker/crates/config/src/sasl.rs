@@ -371,7 +371,7 @@ mod tests;
 pub(super) fn read_jaas_file(layers: &Layers) -> Result<JaasFile, ConfigError> {
     let Some(setting) = layers.get(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
     let reject = |reason: String| ConfigError::rejected(JAAS_FILE, Some(setting), reason);
-    let text = std::fs::read_to_string(&setting.value)
+    let text = broker_common::bounded_file::read_to_string(&setting.value)
         .map_err(|error| reject(format!("cannot read the file: {error}")))?;
     LoginModules::parse_file(&text).map(JaasFile).map_err(|error| reject(error.to_string()))
 }

@@ -3,7 +3,6 @@
 //!
 //! As in the image, they apply only if a listener uses TLS, and they override the corresponding configs.
 
-use std::fs;
 use std::path::Path;
 
 use super::error::ConfigError;
@@ -41,7 +40,7 @@ pub(super) fn resolve(settings: &mut Settings, directory: &Path) -> Result<(), C
     for (variable, key) in PASSWORDS {
         if let Some(Setting { value, origin }) = take(settings, variable) {
             let path = directory.join(value);
-            let password = fs::read_to_string(&path);
+            let password = broker_common::bounded_file::read_to_string(&path);
             let password = password.map_err(|source| ConfigError::Unreadable { path, source })?;
             let value = password.trim_end_matches(['\r', '\n']).to_owned();
             settings.insert(key.to_owned(), Setting { value, origin });
@@ -64,7 +63,7 @@ mod tests {
     #[test]
     fn resolves_secret_files_to_locations_and_passwords() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("secret"), "pass word\n").unwrap();
+        std::fs::write(directory.path().join("secret"), "pass word\n").unwrap();
         let resolved = |listeners: &str, credentials: &str| {
             let variables = [
                 ("KAFKA_LISTENERS", listeners),

@@ -1,8 +1,8 @@
 //! The TLS material of one listener (its configs and the contents of its stores), and the rustls configs built from it.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::{fmt, fs};
 
 use broker_config::ConfigError;
 use broker_config::secret::Secret;
@@ -241,7 +241,7 @@ impl TlsMaterial {
 impl StoreContents {
     fn read(config: StoreConfig) -> Result<Self, TlsSetupError> {
         let bytes = match &config.source {
-            StoreSource::File(path) => fs::read(path)
+            StoreSource::File(path) => broker_common::bounded_file::read(path)
                 .map_err(|source| TlsSetupError::Unreadable { path: path.clone(), source })?,
             StoreSource::Text { pem, .. } => pem.reveal().as_bytes().to_vec(),
         };

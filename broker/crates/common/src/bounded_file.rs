@@ -1,0 +1,92 @@
+//! Reads the files that configs name, such as keystores and password files, with bounded memory.
+//!
+//! A client with the AlterConfigs permission chooses some of these paths. `/dev/zero` must not exhaust the memory, and a
+//! FIFO must not block the thread that applies configs.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use rustix::fs::{Mode, OFlags};
+
+/// The maximum size of a file, in bytes.
+pub const BYTES_MAX: u64 = 16 << 20;
+
+/// Returns the contents of a regular file. Symbolic links are followed.
+///
+/// # Errors
+/// The file cannot be read, is not a regular file, or is larger than [`BYTES_MAX`]. The message omits the path.
+pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_limited(open(path.as_ref())?)
+}
+
+/// Returns the contents of a regular file as text.
+///
+/// # Errors
+/// [`read`] fails, or the file is not valid UTF-8.
+pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
+    io::read_to_string(read(path)?.as_slice())
+}
+
+/// Returns the contents of a file that the command line names. It may be a pipe, such as `/dev/stdin` or `<(command)`.
+///
+/// # Errors
+/// The file cannot be read, or is larger than [`BYTES_MAX`].
+pub fn read_argument(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    read_limited(File::open(path)?)
+}
+
+/// Checks the type and the size of a file that a library will read.
+///
+/// # Errors
+/// The file does not exist, is not a regular file, or is larger than [`BYTES_MAX`].
+pub fn check(path: impl AsRef<Path>) -> io::Result<()> {
+    check_metadata(&fs::metadata(path)?)
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    // Opening a device can have side effects. The flags and the second check cover a file that is replaced meanwhile.
+    check(path)?;
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
+    let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    check_metadata(&file.metadata()?)?;
+    Ok(file)
+}
+
+fn check_metadata(metadata: &Metadata) -> io::Result<()> {
+    if !metadata.is_file() {
+        let found = if metadata.is_dir() { "a directory" } else { "a device, a pipe or a socket" };
+        let message = format!("expected a regular file, but found {found}");
+        return Err(io::Error::new(ErrorKind::InvalidInput, message));
+    }
+    check_size(metadata.len())
+}
+
+fn check_size(bytes: u64) -> io::Result<()> {
+    if bytes > BYTES_MAX {
+        let message = format!("the file is larger than the limit of {} MiB", BYTES_MAX >> 20);
+        return Err(io::Error::new(ErrorKind::FileTooLarge, message));
+    }
+    Ok(())
+}
+
+fn read_limited(file: File) -> io::Result<Vec<u8>> {
+    // The size in the metadata is not a bound, because the files in /proc report 0.
+    let mut bytes = Vec::new();
+    file.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    check_size(bytes.len() as u64)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_devices_directories_and_endless_input() {
+        assert_eq!(read("/dev/zero").unwrap_err().kind(), ErrorKind::InvalidInput);
+        assert_eq!(read("/").unwrap_err().kind(), ErrorKind::InvalidInput);
+        assert_eq!(read_argument("/dev/zero").unwrap_err().kind(), ErrorKind::FileTooLarge);
+        assert!(read_argument("/dev/null").unwrap().is_empty());
+    }
+}
