@@ -21,6 +21,7 @@ pub mod hint;
 mod image_console;
 mod initial_topics;
 mod jaas;
+pub mod jvm;
 mod listener_keys;
 pub mod listeners;
 mod live;
@@ -423,6 +424,7 @@ impl BrokerConfig {
         load::mirror_node_id(&mut settings);
         let mut layers =
             Layers { static_configs: Arc::new(settings), in_image, ..Layers::default() };
+        layers.jvm = Arc::new(jvm::SystemProperties::parse(&sources.environment));
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
         if layers.get("log.dirs").or(layers.get("log.dir")).is_none() {
             let default = "/tmp/kafka-logs, which may be erased when the machine restarts";
@@ -447,6 +449,11 @@ impl BrokerConfig {
     /// Returns the raw configs that this configuration was built from, with their origins.
     pub fn layers(&self) -> &Layers {
         &self.layers
+    }
+
+    /// Returns the JVM system properties from `KAFKA_OPTS` and similar variables.
+    pub fn jvm(&self) -> &jvm::SystemProperties {
+        &self.layers.jvm
     }
 
     /// Returns the `ssl.*` configs of a listener. It may be a listener of other nodes that this node connects to.

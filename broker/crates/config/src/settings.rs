@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::jaas::JaasFile;
+use super::jvm::SystemProperties;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, HIDDEN, InvalidValue, Value};
 
@@ -85,6 +86,8 @@ pub struct Layers {
     pub dynamic_default: Arc<Settings>,
     /// The static configs: built-in values, file, environment and command line, already merged.
     pub static_configs: Arc<Settings>,
+    /// The JVM system properties from `KAFKA_OPTS` and similar variables.
+    pub jvm: Arc<SystemProperties>,
     /// The contents of `barnabas.jaas.file`. It is read once, so that validating a change does no file I/O.
     pub(super) jaas_file: Arc<JaasFile>,
     /// Whether the process runs in the container image.
