@@ -111,6 +111,7 @@ impl<R: messages::Response> IntoReply for MaybeLast<R> {
             SaslReply::KeepOpen(response) | SaslReply::Close(response) => {
                 response.throttle_time_ms()
             }
+            SaslReply::Disconnect => None,
         }
     }
 
@@ -121,6 +122,7 @@ impl<R: messages::Response> IntoReply for MaybeLast<R> {
                 let last = Response::encode(context, &response, Vec::new())?;
                 Err(Fault::Rejected(Some(last)))
             }
+            SaslReply::Disconnect => Err(Fault::Rejected(None)),
         }
     }
 }

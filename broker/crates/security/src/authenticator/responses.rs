@@ -23,6 +23,8 @@ pub enum SaslReply<R> {
     KeepOpen(R),
     /// The connection is closed once the response is sent.
     Close(R),
+    /// The connection is closed without a response.
+    Disconnect,
 }
 
 /// Handles a SaslHandshake request, in which the client selects a mechanism.
@@ -89,6 +91,7 @@ pub async fn authenticate(
             auth_bytes: progress.response.into(),
             ..Default::default()
         }),
+        Some(Err(AuthenticationFailed::Transient)) => SaslReply::Disconnect,
         Some(Err(error)) => SaslReply::Close(sasl_authenticate::Response {
             error_code: ErrorCode::SaslAuthenticationFailed.into(),
             error_message: Some(error.to_string().into()),
@@ -114,6 +117,8 @@ pub async fn bare_message(
 enum AuthenticationFailed {
     #[error("{0}")]
     Explained(String),
+    #[error("The credentials cannot be verified at the moment")]
+    Transient,
     #[error(
         "Authentication failed during {phase} due to invalid credentials with SASL mechanism \
          {mechanism}"
@@ -141,6 +146,7 @@ async fn step(
     authenticator.delay_failure().await;
     let phase = if is_authenticated { "re-authentication" } else { "authentication" };
     Some(Err(match rejection.client_message {
+        _ if rejection.is_transient => AuthenticationFailed::Transient,
         Some(message) => AuthenticationFailed::Explained(message),
         None => AuthenticationFailed::InvalidCredentials { phase, mechanism },
     }))

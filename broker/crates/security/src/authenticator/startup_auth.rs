@@ -23,7 +23,7 @@ pub enum FrameOutcome {
     Request(Bytes),
     /// The frame was part of the exchange. Send this response.
     Respond(Bytes),
-    /// Authentication failed. Send this response and close the connection.
+    /// Authentication failed. Send this response, which may be empty, and close the connection.
     Reject(Bytes),
 }
 
@@ -81,5 +81,6 @@ fn encode<R: Request>(
     Ok(match reply {
         SaslReply::KeepOpen(response) => FrameOutcome::Respond(encode(response)?),
         SaslReply::Close(last) => FrameOutcome::Reject(encode(last)?),
+        SaslReply::Disconnect => FrameOutcome::Reject(Bytes::new()),
     })
 }

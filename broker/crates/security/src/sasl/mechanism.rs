@@ -59,18 +59,15 @@ pub struct AuthFailure {
     pub user: String,
     /// Whether the user exists, in which case this may be password guessing. Only the log uses it.
     pub user_exists: bool,
+    /// Whether the credentials may be valid. See [`Self::transient`].
+    pub is_transient: bool,
 }
 
 impl AuthFailure {
     /// Creates a failure whose reason is sent to the client.
     pub fn public(reason: impl Into<String>) -> Self {
         let reason = reason.into();
-        Self {
-            client_message: Some(reason.clone()),
-            reason,
-            user: String::new(),
-            user_exists: false,
-        }
+        Self { client_message: Some(reason.clone()), ..Self::private(reason) }
     }
 
     /// Creates a failure whose reason is only logged, because it could reveal which users exist.
@@ -80,7 +77,14 @@ impl AuthFailure {
             reason: reason.into(),
             user: String::new(),
             user_exists: false,
+            is_transient: false,
         }
+    }
+
+    /// Creates a failure for credentials that cannot be verified at the moment. The connection is closed without a
+    /// response, because clients retry after a disconnection, but treat every error code as fatal.
+    pub fn transient(reason: impl Into<String>) -> Self {
+        Self { is_transient: true, ..Self::private(reason) }
     }
 
     /// Sets whether the claimed user exists.
