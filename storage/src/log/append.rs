@@ -19,7 +19,7 @@ use super::{Log, Unwritable, Writer};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, AppendPriority};
 use crate::files::partition_metadata;
-use crate::log::producer_state::admission::{Admission, AdmissionError, admit};
+use crate::log::producer_state::admission::{Admission, AdmissionError, ProducerCharge, admit};
 use crate::log::producer_state::verification::{Verification, VerificationGuard};
 use crate::log::producer_state::{AppendDecision, ProducerStateError};
 use crate::log::producer_state::{AppendOrigin, BatchMetadata, ProducerBatch};
@@ -211,7 +211,8 @@ impl Log {
             return Err(AppendError::NotLeader { log, epoch: leader_epoch });
         }
         let producer = ProducerBatch::from(batch.header());
-        if let Some(original) = writer.check_producer(&producer, origin)? {
+        let mut charge = None;
+        if let Some(original) = writer.check_producer(&producer, origin, &mut charge)? {
             return Ok(self.duplicate(&original));
         }
 
@@ -241,6 +242,9 @@ impl Log {
         }
 
         writer.apply_batch(batch.header(), origin.end, leader_epoch, &info, acks, now_ms);
+        if let Some(charge) = charge {
+            writer.producers.set_charge(producer.producer_id, charge);
+        }
         let position = writer.active.size() - info.size;
         self.publish_end(&mut writer, Some((base_offset, position)));
         let flush = self.after_append(&mut writer, info.size, &config, now_ms);
@@ -412,13 +416,14 @@ impl Writer {
         &mut self,
         producer: &ProducerBatch,
         origin: AppendSource<'_>,
+        charge: &mut Option<ProducerCharge>,
     ) -> Result<Option<BatchMetadata>, AppendError> {
         if let Some(end) = origin.end {
             self.check_marker(end)?;
             return Ok(None);
         }
         let (producers, verifications) = (&self.producers, &mut self.verifications);
-        match admit(producers, verifications, producer, origin.kind, origin.admission)? {
+        match admit(producers, verifications, producer, origin.kind, origin.admission, charge)? {
             AppendDecision::Append => Ok(None),
             AppendDecision::Duplicate(original) => Ok(Some(original)),
         }

@@ -8,6 +8,7 @@
 //! - A producer ID has one epoch, and all its retained batches belong to that epoch.
 //! - At most [`BATCHES_RETAINED`] batches are retained per producer, in sequence order.
 //! - At most [`PRODUCERS_MAX`] producers are retained, not counting those with an open transaction.
+//! - [`admission`] keeps the producers with retained batches so far below that limit that eviction does not reach them.
 //! - A transaction is `ongoing` from its first batch to its marker, and then `unreplicated` until the high watermark
 //!   passes the marker. The lowest first offset of all these is the first unstable offset.
 
@@ -29,13 +30,19 @@ use protocol_codec::records::header::{
 use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
+use admission::ProducerCharge;
 pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_sequence};
 pub use fence::{MarkerAttempt, MarkerFence, MarkerTarget};
 pub use version::TransactionVersion;
 
-/// Maximum number of producers per partition, so that a client that invents producer IDs cannot exhaust memory. Beyond
-/// it, the producers that have been idle longest are evicted.
-pub const PRODUCERS_MAX: usize = 1 << 18;
+/// The maximum number of producers per partition, whose snapshot fits into 256 MiB. Unit tests scale it down.
+pub const PRODUCERS_MAX: usize = if cfg!(test) { 1 << 14 } else { 1 << 20 };
+
+/// The number of producers per partition that principals share. The rest is for state that cannot be rejected.
+pub const SHARED_PRODUCERS_MAX: usize = PRODUCERS_MAX / 2;
+
+/// The number of producers that are evicted at once, to amortize the sort.
+const EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 16;
 
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -168,6 +175,8 @@ pub enum ProducerStateError {
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStateManager {
     producers: HashMap<ProducerId, ProducerStateEntry>,
+    /// The number of `producers` that have retained batches.
+    with_batches: usize,
     /// The open transactions: first offset to producer ID.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// Completed transactions whose marker is not below the high watermark yet: first offset to marker offset.
@@ -198,7 +207,27 @@ impl ProducerStateManager {
             entry.current_txn_first_offset().map(|first| (first, entry.producer_id()))
         };
         let ongoing = producers.values().filter_map(open).collect();
-        Self { producers, ongoing, ..Self::default() }
+        let mut state = Self { producers, ongoing, ..Self::default() };
+        state.recount();
+        state
+    }
+
+    fn recount(&mut self) {
+        self.with_batches = self.producers.values().filter(|entry| entry.has_batches()).count();
+    }
+
+    /// Keeps `charge` until the producer's state is removed.
+    pub fn set_charge(&mut self, producer_id: ProducerId, charge: ProducerCharge) {
+        if let Some(entry) = self.producers.get_mut(&producer_id) {
+            entry.charge = Some(charge);
+        }
+    }
+
+    /// Takes over the charges of the remaining producers from the state before a truncation.
+    pub fn inherit_charges(&mut self, earlier: &Self) {
+        for (producer_id, entry) in &mut self.producers {
+            entry.charge = earlier.entry(*producer_id).and_then(|earlier| earlier.charge.clone());
+        }
     }
 
     /// Checks whether `batch` may be appended, with the rules of Kafka 4.4.
@@ -331,6 +360,7 @@ impl ProducerStateManager {
             .entry(batch.producer_id)
             .or_insert_with(|| ProducerStateEntry::empty(batch.producer_id));
         let was_open = entry.current_txn_first_offset().is_some();
+        self.with_batches += usize::from(!entry.has_batches());
         entry.add_batch(batch, base_offset);
         if let Some(first) = entry.current_txn_first_offset().filter(|_| !was_open) {
             self.ongoing.insert(first, batch.producer_id);
@@ -344,11 +374,14 @@ impl ProducerStateManager {
         offset: Offset,
     ) -> Option<CompletedTxn> {
         self.evict_if_full(marker.producer_id);
-        let first_offset = self
+        let entry = self
             .producers
             .entry(marker.producer_id)
-            .or_insert_with(|| ProducerStateEntry::empty(marker.producer_id))
-            .end_transaction(marker)?;
+            .or_insert_with(|| ProducerStateEntry::empty(marker.producer_id));
+        let had_batches = entry.has_batches();
+        let first_offset = entry.end_transaction(marker);
+        self.with_batches -= usize::from(had_batches && !entry.has_batches());
+        let first_offset = first_offset?;
         self.ongoing.remove(&first_offset);
         self.unreplicated.insert(first_offset, offset);
         Some(CompletedTxn {
@@ -410,6 +443,7 @@ impl ProducerStateManager {
         self.producers.retain(|_, entry| {
             entry.last_data_offset() >= Some(idle_below) || !entry.is_expired(now_ms, expiration_ms)
         });
+        self.recount();
         // The broker's limit counts entries, so the table must not keep the memory of removed ones.
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
     }
@@ -449,7 +483,7 @@ impl ProducerStateManager {
         self.producers.is_empty()
     }
 
-    /// Enforces [`PRODUCERS_MAX`] before a producer is added. Evicts a sixteenth at once to amortize the sort.
+    /// Enforces [`PRODUCERS_MAX`] before a producer is added. Producers without a retained batch are evicted first.
     fn evict_if_full(&mut self, producer_id: ProducerId) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
@@ -461,9 +495,10 @@ impl ProducerStateManager {
             .map(|entry| (entry.last_data_offset(), entry.producer_id()))
             .collect();
         by_age.sort_unstable();
-        for (_, oldest) in by_age.into_iter().take(PRODUCERS_MAX / 16) {
+        for (_, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
             self.producers.remove(&oldest);
         }
+        self.recount();
     }
 }
 

@@ -324,6 +324,7 @@ impl Log {
         let mut producers = loaded.map_err(io::Error::other)?;
         // A snapshot does not record unreplicated markers.
         producers.inherit_unreplicated(&writer.producers, offset);
+        producers.inherit_charges(&writer.producers);
         *writer.producers = producers;
         if writer.epochs.truncate_from_end(offset) {
             self.write_epochs_now(writer)?;

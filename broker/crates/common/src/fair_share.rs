@@ -108,19 +108,6 @@ impl<K: Ord + Clone> FairShare<K> {
         }
     }
 
-    /// Reduces all charges in proportion, so that their sum is at most `total` bytes.
-    pub fn shrink_to(&mut self, total: usize) {
-        if self.total <= total {
-            return;
-        }
-        let before = self.total as u128;
-        self.held.retain(|_, held| {
-            *held = (*held as u128 * total as u128 / before) as usize;
-            *held > 0
-        });
-        self.total = self.held.values().sum();
-    }
-
     /// Releases `bytes` that were charged to `owner`.
     pub fn release<Q: Ord + ?Sized>(&mut self, owner: &Q, bytes: usize)
     where

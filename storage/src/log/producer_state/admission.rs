@@ -1,15 +1,38 @@
 //! Admission of a producer's batch: producer state, transaction verification and the limit on new producers.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::verification::{Verification, VerificationGuard, Verifications};
 use super::{
-    AppendDecision, AppendOrigin, ProducerBatch, ProducerStateError, ProducerStateManager,
+    AppendDecision, AppendOrigin, EVICTED_AT_ONCE, PRODUCERS_MAX, ProducerBatch,
+    ProducerStateEntry, ProducerStateError, ProducerStateManager, SHARED_PRODUCERS_MAX,
 };
 
 /// Decides whether the batch of an unknown producer may create producer state. The error is a message for the client.
 /// It runs under the log's lock, so it must not block.
-pub type AdmitNewProducer<'a> = &'a dyn Fn(&ProducerBatch) -> Result<(), String>;
+pub type AdmitNewProducer<'a> =
+    &'a dyn Fn(&ProducerBatch, Occupancy) -> Result<ProducerCharge, String>;
+
+/// How much producer state a partition holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Occupancy {
+    pub producers: usize,
+    /// Whether the producer must be rejected, because it could cause the eviction of another producer's batches.
+    pub is_full: bool,
+}
+
+/// A value that is dropped when the state of a producer is removed. Clones are equal.
+#[derive(Clone, Debug)]
+pub struct ProducerCharge(pub Arc<dyn fmt::Debug + Send + Sync>);
+
+impl PartialEq for ProducerCharge {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for ProducerCharge {}
 
 /// The broker's part of the checks for a client's batch.
 #[derive(Clone, Copy)]
@@ -51,7 +74,7 @@ impl From<ProducerStateError> for AdmissionError {
     }
 }
 
-/// Decides whether to append a batch or treat it as a duplicate.
+/// Decides whether to append a batch or treat it as a duplicate. Stores the charge of a new producer in `charge`.
 ///
 /// # Errors
 /// See [`AdmissionError`].
@@ -61,6 +84,7 @@ pub fn admit(
     batch: &ProducerBatch,
     origin: AppendOrigin,
     Admission { verification, new_producer, .. }: Admission<'_>,
+    charge: &mut Option<ProducerCharge>,
 ) -> Result<AppendDecision, AdmissionError> {
     let entry = if batch.has_producer() { producers.entry(batch.producer_id) } else { None };
     let check = |entry| ProducerStateManager::check_known(entry, batch, origin);
@@ -81,8 +105,18 @@ pub fn admit(
         }
         verifications.check_sequence(batch)?;
     }
-    if let Some(admit_new) = new_producer.filter(|_| batch.has_producer() && entry.is_none()) {
-        admit_new(batch).map_err(AdmissionError::NewProducer)?;
+    if batch.has_producer()
+        && !entry.is_some_and(ProducerStateEntry::has_batches)
+        && let Some(admit_new) = new_producer
+        && checked.is_ok()
+    {
+        let is_full = producers.with_batches >= PRODUCERS_MAX - EVICTED_AT_ONCE;
+        // A client must not bypass its share of the partition with entries that markers have created.
+        let is_crowded = producers.len() >= SHARED_PRODUCERS_MAX;
+        if is_full || entry.is_none_or(|entry| is_crowded && entry.charge.is_none()) {
+            let occupancy = Occupancy { producers: producers.len(), is_full };
+            *charge = Some(admit_new(batch, occupancy).map_err(AdmissionError::NewProducer)?);
+        }
     }
     Ok(checked?)
 }

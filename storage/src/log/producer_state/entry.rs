@@ -4,6 +4,7 @@ use protocol_codec::records::header::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTA
 use protocol_codec::{Offset, ProducerId};
 use simulation_hooks::Defect;
 
+use super::admission::ProducerCharge;
 use super::{EndTxnMarker, MarkerAttempt, ProducerBatch};
 
 /// Number of batches retained per producer. It equals the limit of `max.in.flight.requests.per.connection` with
@@ -41,7 +42,7 @@ impl BatchMetadata {
     }
 }
 
-/// The state of one producer. Batches are stored inline, so a producer needs no allocation of its own.
+/// The state of one producer. Batches are stored inline, so an append needs no allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStateEntry {
     producer_id: ProducerId,
@@ -53,6 +54,8 @@ pub struct ProducerStateEntry {
     pub(super) current_txn_first_offset: Option<Offset>,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batches_len: usize,
+    /// `None` unless this replica has admitted the producer as the leader. It is not persisted.
+    pub(super) charge: Option<ProducerCharge>,
 }
 
 impl ProducerStateEntry {
@@ -67,6 +70,7 @@ impl ProducerStateEntry {
             current_txn_first_offset: None,
             batches: [BatchMetadata::default(); BATCHES_RETAINED],
             batches_len: 0,
+            charge: None,
         }
     }
 
@@ -130,6 +134,11 @@ impl ProducerStateEntry {
     /// Returns the retained batches of the current epoch, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..self.batches_len]
+    }
+
+    /// Returns whether the producer has written a batch in its current epoch.
+    pub(super) fn has_batches(&self) -> bool {
+        self.batches_len > 0
     }
 
     /// Returns the last sequence of the current epoch, or [`NO_SEQUENCE`].

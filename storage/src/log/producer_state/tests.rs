@@ -309,6 +309,38 @@ fn evicts_longest_idle_producers_at_limit() {
     assert!(state.entry(ProducerId(PRODUCERS_MAX as i64)).is_some());
 }
 
+#[test]
+fn a_flood_of_producers_and_markers_evicts_no_batches() {
+    let mut state = with_sequences(0, 0, 0);
+    let mut verifications = verification::Verifications::default();
+    let admit_new = |_: &ProducerBatch, occupancy: admission::Occupancy| {
+        if occupancy.is_full {
+            Err(String::new())
+        } else {
+            Ok(ProducerCharge(std::sync::Arc::new(())))
+        }
+    };
+    let checks = admission::Admission {
+        verification: verification::Verification::Off,
+        new_producer: Some(&admit_new),
+        allows_oversize: false,
+    };
+    for id in 100..PRODUCERS_MAX as i64 * 5 / 4 {
+        let producer_id = ProducerId(id);
+        let marker =
+            EndTxnMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, timestamp: 0 };
+        state.end_transaction(&marker, Offset(2 * id));
+        let (first, origin) =
+            (ProducerBatch { producer_id, ..batch(0, 0, 1) }, AppendOrigin::Client);
+        if admission::admit(&state, &mut verifications, &first, origin, checks, &mut None).is_ok() {
+            state.update(&first, Offset(2 * id + 1));
+        }
+    }
+    assert!(state.len() <= PRODUCERS_MAX);
+    assert_eq!(state.with_batches, PRODUCERS_MAX - EVICTED_AT_ONCE);
+    assert!(matches!(check(&state, batch(0, 0, 1)), Ok(AppendDecision::Duplicate(_))));
+}
+
 /// Written by Kafka 4.4.0's `ProducerStateManager.writeSnapshot` for the state of the next test.
 const KAFKA_SNAPSHOT: [&str; 4] = [
     "00016afbe56c00000003",

@@ -263,6 +263,34 @@ fn producer_state_is_limited_per_principal() {
 }
 
 #[test]
+fn producer_state_is_released_to_its_owner_and_loaded_state_blocks_nobody() {
+    let mut setup = Setup::new();
+    // The pool holds 80 producers.
+    setup.node.set(LIMIT_KEY, "64000");
+    let (broker, mut alice, mut bob) = setup.start(1);
+    create_topic(&mut bob, "other", 1, &[]);
+    assert_eq!(retry_transient(|| produce(&mut alice, "t", 1_000, 0)), 0);
+    assert_eq!(fill(NOT_ENOUGH_REPLICAS, |n| produce(&mut alice, "t", n as i64, 0)), 59);
+    assert_eq!(retry_transient(|| produce(&mut bob, "other", 1_000, 0)), 0);
+    fill(NOT_ENOUGH_REPLICAS, |n| produce(&mut bob, "other", n as i64, 0));
+    let topic_names = vec!["other".into()];
+    let delete = delete_topics::Request { topic_names, timeout_ms: 30_000, ..Default::default() };
+    assert_eq!(bob.call(5, &delete).responses[0].error_code, 0);
+    assert!(eventually(|| (setup.used("producers") == 60 * 400).then_some(())).is_some());
+    assert_eq!(produce(&mut alice, "t", 2_000, 0), NOT_ENOUGH_REPLICAS);
+    broker.stop();
+
+    // The loaded state exceeds this pool, as replicated state can.
+    setup.node.set(LIMIT_KEY, "40000");
+    let broker = setup.node.start();
+    let (mut alice, mut bob) = (setup.connect("alice"), setup.connect("bob"));
+    assert_eq!(retry_transient(|| produce(&mut alice, "t", 1_000, 1)), 0);
+    fill(NOT_ENOUGH_REPLICAS, |n| produce(&mut alice, "t", 3_000 + n as i64, 0));
+    assert_eq!(produce(&mut bob, "t", 4_000, 0), 0);
+    broker.stop();
+}
+
+#[test]
 fn commands_explain_the_state_limit() {
     // No producer or group fits into this limit.
     let node = Node::new().with(LIMIT_KEY, "1000").with("offsets.topic.num.partitions", "1");

@@ -1,27 +1,34 @@
 //! The `producers` pool of `barnabas.state.max.bytes`: the producer state of all logs of a broker.
 //!
-//! Only a client's batch from a producer that its partition does not know is checked. Producer state does not record
-//! its owner, so the attribution is approximate: when the logs hold less than was charged, all charges shrink in
-//! proportion. State that no client created here, such as replicated or loaded state, has the owner `None`.
+//! A producer is charged to the principal whose batch created its state, until the log removes that state. Batches and
+//! snapshots name no principal, so replicated and loaded state has no owner. It reduces all shares, but never to zero.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use broker_common::fair_share::{FairShare, ShareExceeded};
 use broker_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::{ProducerId, Uuid};
-use storage::ProducerBatch;
+use storage::log::producer_state::SHARED_PRODUCERS_MAX;
 use storage::log::producer_state::verification::is_later;
+use storage::{Occupancy, ProducerBatch, ProducerCharge};
 
 use super::budget::{Owner, PoolUsage};
 
 /// The memory of one producer in one partition, including the unused slots of the hash table.
-const PRODUCER_BYTES: usize = 400;
+pub(super) const PRODUCER_BYTES: usize = 400;
+
+/// A partition gets its own account at this number of producers, so that ordinary partitions need no memory for one.
+const PARTITION_ACCOUNT_FROM: usize = 1024;
+
+/// State without an owner leaves at least this fraction of the space that no principal holds.
+const RESERVE_DIVISOR: usize = 16;
 
 /// The number of rejected batches that one connection remembers.
 const REJECTED_MAX: usize = 256;
 
-/// Why the batch of a new producer is rejected. The client may retry in both cases.
+/// Why the batch of a new producer is rejected. The client may retry in all cases.
 #[derive(Debug, thiserror::Error)]
 pub enum NewProducerError {
     #[error(
@@ -30,40 +37,111 @@ pub enum NewProducerError {
     )]
     Limit(#[from] ShareExceeded),
     #[error(
-        "An earlier batch on this connection exceeded barnabas.state.max.bytes. Retry the \
-         producer's batches in order, or reconnect."
+        "The partition has {0} producers, and the principal has no share left of its limit of \
+         {max}. Reuse producers, or lower producer.id.expiration.ms.",
+        max = SHARED_PRODUCERS_MAX
+    )]
+    PartitionLimit(usize),
+    #[error(
+        "An earlier batch on this connection exceeded barnabas.state.max.bytes or the \
+         partition's limit. Retry the producer's batches in order, or reconnect."
     )]
     EarlierBatchRejected,
 }
 
 /// The producer state that each principal has created on this broker.
 #[derive(Debug)]
-pub struct ProducerBudget(Mutex<FairShare<Owner>>);
+pub struct ProducerBudget(Arc<Mutex<Accounts>>);
+
+#[derive(Debug)]
+struct Accounts {
+    /// The bytes in all logs.
+    broker: FairShare<Owner>,
+    /// The number of producers, by topic ID and partition. Empty accounts are removed.
+    partitions: BTreeMap<(Uuid, i32), FairShare<Owner>>,
+}
+
+/// Releases the charge of one producer on drop.
+#[derive(Debug)]
+struct ChargeGuard {
+    accounts: Arc<Mutex<Accounts>>,
+    owner: Owner,
+    partition: Option<(Uuid, i32)>,
+}
+
+impl Drop for ChargeGuard {
+    fn drop(&mut self) {
+        let mut accounts = self.accounts.lock();
+        accounts.broker.release(&self.owner, PRODUCER_BYTES);
+        let Some(key) = self.partition else { return };
+        let Some(account) = accounts.partitions.get_mut(&key) else { return };
+        account.release(&self.owner, 1);
+        if account.total() == 0 {
+            accounts.partitions.remove(&key);
+        }
+    }
+}
+
+/// Checks whether `owner` may hold `amount` more. `used` includes the state without an owner.
+fn check(
+    account: &mut FairShare<Owner>,
+    owner: &Owner,
+    amount: usize,
+    used: usize,
+) -> Result<(), ShareExceeded> {
+    let free = account.limit().saturating_sub(account.total());
+    let unowned = used.saturating_sub(account.total()).min(free - free / RESERVE_DIVISOR);
+    account.charge(&None, unowned);
+    let checked = account.check(owner, amount);
+    account.release(&None, unowned);
+    checked
+}
 
 impl ProducerBudget {
     /// Creates a budget with a limit in bytes.
     pub fn new(limit: usize) -> Self {
-        Self(Mutex::new(FairShare::new(limit)))
+        let accounts = Accounts { broker: FairShare::new(limit), partitions: BTreeMap::new() };
+        Self(Arc::new(Mutex::new(accounts)))
     }
 
-    /// Charges one more producer to `principal`. `producers` is the number that the broker's logs hold.
+    /// Charges one more producer of `partition` to `principal`. `producers` is the number that the broker's logs hold.
     ///
     /// # Errors
-    /// The principal would exceed its fair share.
-    pub fn try_charge(&self, principal: &Principal, producers: usize) -> Result<(), ShareExceeded> {
-        let used = producers * PRODUCER_BYTES;
-        let mut share = self.0.lock();
-        let unattributed = share.held(&None);
-        share.release(&None, unattributed);
-        share.shrink_to(used);
-        let unattributed = used - share.total();
-        share.charge(&None, unattributed);
-        share.try_charge(&Some(principal.clone()), PRODUCER_BYTES)
+    /// The principal would exceed its fair share of the broker or of the partition.
+    pub fn try_charge(
+        &self,
+        principal: &Principal,
+        partition: (Uuid, i32),
+        occupancy: Occupancy,
+        producers: usize,
+    ) -> Result<ProducerCharge, NewProducerError> {
+        let partition_limit = NewProducerError::PartitionLimit(occupancy.producers);
+        if occupancy.is_full {
+            return Err(partition_limit);
+        }
+        let owner = Some(principal.clone());
+        let mut accounts = self.0.lock();
+        check(&mut accounts.broker, &owner, PRODUCER_BYTES, producers * PRODUCER_BYTES)?;
+        let partition = (occupancy.producers >= PARTITION_ACCOUNT_FROM).then_some(partition);
+        if let Some(key) = partition {
+            let account = accounts
+                .partitions
+                .entry(key)
+                .or_insert_with(|| FairShare::new(SHARED_PRODUCERS_MAX));
+            check(account, &owner, 1, occupancy.producers).map_err(|_| partition_limit)?;
+            account.charge(&owner, 1);
+        }
+        accounts.broker.charge(&owner, PRODUCER_BYTES);
+        Ok(ProducerCharge(Arc::new(ChargeGuard {
+            accounts: Arc::clone(&self.0),
+            owner,
+            partition,
+        })))
     }
 
     /// Returns the use of the pool when the broker's logs hold this number of producers.
     pub fn usage(&self, producers: usize) -> PoolUsage {
-        let limit = self.0.lock().limit();
+        let limit = self.0.lock().broker.limit();
         PoolUsage { pool: "producers", used: producers * PRODUCER_BYTES, limit }
     }
 }
@@ -90,8 +168,8 @@ impl RejectedBatches {
         &mut self,
         (topic_id, partition): (Uuid, i32),
         batch: &ProducerBatch,
-        charge: impl FnOnce() -> Result<(), ShareExceeded>,
-    ) -> Result<(), NewProducerError> {
+        charge: impl FnOnce() -> Result<ProducerCharge, NewProducerError>,
+    ) -> Result<ProducerCharge, NewProducerError> {
         let key = (topic_id, partition, batch.producer_id);
         let follows_rejected = self.oldest.get(&key).is_some_and(|&(epoch, sequence)| {
             epoch == batch.producer_epoch && is_later(batch.base_sequence, sequence)
@@ -100,12 +178,34 @@ impl RejectedBatches {
             return Err(NewProducerError::EarlierBatchRejected);
         }
         self.oldest.remove(&key);
-        let Err(exceeded) = charge() else { return Ok(()) };
-        if self.oldest.len() < REJECTED_MAX {
-            self.oldest.insert(key, (batch.producer_epoch, batch.base_sequence));
-        } else {
-            self.overflowed = true;
-        }
-        Err(exceeded.into())
+        charge().inspect_err(|_| {
+            if self.oldest.len() < REJECTED_MAX {
+                self.oldest.insert(key, (batch.producer_epoch, batch.base_sequence));
+            } else {
+                self.overflowed = true;
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crowded_partition_is_shared_between_principals() {
+        let budget = ProducerBudget::new(usize::MAX);
+        let [alice, bob] = ["alice", "bob"].map(Principal::user);
+        let charge = |principal: &Principal, index: i32, is_full: bool| {
+            let occupancy = Occupancy { producers: SHARED_PRODUCERS_MAX, is_full };
+            budget.try_charge(principal, (Uuid::ONE, index), occupancy, 0).ok()
+        };
+        let held: Vec<_> =
+            (0..SHARED_PRODUCERS_MAX).map_while(|_| charge(&alice, 0, false)).collect();
+        assert!(held.len() < SHARED_PRODUCERS_MAX / 6);
+        assert!(charge(&bob, 0, false).is_some() && charge(&alice, 1, false).is_some());
+        assert!(charge(&bob, 0, true).is_none());
+        drop(held);
+        assert!(budget.0.lock().partitions.is_empty());
     }
 }

@@ -32,8 +32,8 @@ use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, StrBytes};
 use simulation_hooks::Defect;
 use storage::{
-    Admission, AppendError, AppendInfo, Log, ProducerBatch, Verification, VerificationGuard,
-    with_group_commit,
+    Admission, AppendError, AppendInfo, Log, Occupancy, ProducerBatch, ProducerCharge,
+    Verification, VerificationGuard, with_group_commit,
 };
 
 use self::acks::Acks;
@@ -371,13 +371,19 @@ impl<'a> ProduceContext<'a> {
         &self,
         partition: &Partition,
         batch: &ProducerBatch,
-    ) -> Result<(), String> {
+        occupancy: Occupancy,
+    ) -> Result<ProducerCharge, String> {
         let (broker, connection) = (self.broker, &self.context.connection);
+        let key = (partition.topic_id(), partition.topic_partition().partition);
         let charge = || {
             let producers = broker.log_manager().producer_count();
-            broker.groups().config().budget.producers.try_charge(connection.principal(), producers)
+            broker.groups().config().budget.producers.try_charge(
+                connection.principal(),
+                key,
+                occupancy,
+                producers,
+            )
         };
-        let key = (partition.topic_id(), partition.topic_partition().partition);
         let rejected_batches = connection.extensions.get::<Mutex<RejectedBatches>>();
         let admitted = rejected_batches.lock().admit(key, batch, charge);
         admitted.map_err(|error| error.to_string())
@@ -393,7 +399,9 @@ impl<'a> ProduceContext<'a> {
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {
         let (acks, now_ms) = (self.acks.for_log(), self.validator.now_ms);
-        let admit_new = |first: &ProducerBatch| self.admit_new_producer(partition, first);
+        let admit_new = |first: &ProducerBatch, occupancy: Occupancy| {
+            self.admit_new_producer(partition, first, occupancy)
+        };
         let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || {
             let admission = if self.validator.is_own_write {
                 Admission { verification, new_producer: None, allows_oversize: true }
