@@ -21,6 +21,7 @@ mod load;
 mod loading;
 pub mod log;
 pub(crate) mod machine;
+pub mod marker_budget;
 pub mod owned;
 pub(crate) mod partition;
 pub mod producer_budget;

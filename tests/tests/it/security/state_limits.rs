@@ -291,6 +291,29 @@ fn producer_state_is_released_to_its_owner_and_loaded_state_blocks_nobody() {
 }
 
 #[test]
+fn the_markers_of_empty_transactions_are_limited_per_principal() {
+    let mut setup = Setup::new();
+    // The pool holds 40 producers.
+    setup.node.set(LIMIT_KEY, "32000");
+    let (broker, mut alice, mut bob) = setup.start(1);
+    let empty_transaction = |client: &mut Client, id: &str| {
+        let mut producer = Producer::start(client, id);
+        assert!(eventually(|| (setup.used("active") == 0).then_some(())).is_some());
+        match producer.add_partition(client, 3, "t") {
+            0 => producer.end(client, 3, false),
+            code => code,
+        }
+    };
+    let full = ErrorCode::ConcurrentTransactions.code();
+    let count = fill(full, |n| empty_transaction(&mut alice, &format!("id-{n}")));
+    assert_eq!((count, setup.used("markers")), (30, 30 * 400));
+    assert_eq!(Producer::start(&mut alice, "offsets").add_offsets(&mut alice, 3, "g"), full);
+    assert_eq!(empty_transaction(&mut alice, "id-0"), 0, "an existing producer continues");
+    assert_eq!(empty_transaction(&mut bob, "other"), 0);
+    broker.stop();
+}
+
+#[test]
 fn commands_explain_the_state_limit() {
     // No producer or group fits into this limit.
     let node = Node::new().with(LIMIT_KEY, "1000").with("offsets.topic.num.partitions", "1");

@@ -16,6 +16,7 @@ use broker_common::fair_share::{FairShare, ShareExceeded};
 use broker_common::principal::Principal;
 use parking_lot::Mutex;
 
+use super::marker_budget::MarkerBudget;
 use super::producer_budget::ProducerBudget;
 
 /// The names of the pools in metrics and messages, in the order of [`Size::by_pool`].
@@ -105,6 +106,8 @@ pub struct StateBudget {
     pools: Mutex<[FairShare<Owner>; 2]>,
     /// A third pool of the same size as the other two.
     pub producers: ProducerBudget,
+    /// A fourth pool of that size.
+    pub markers: Mutex<MarkerBudget>,
     rejections: AtomicU64,
 }
 
@@ -119,7 +122,8 @@ impl StateBudget {
     pub fn new(limit: usize) -> Self {
         let pools = POOLS.map(|_| FairShare::new(limit / POOLS.len()));
         let producers = ProducerBudget::new(limit / POOLS.len());
-        Self { pools: Mutex::new(pools), producers, rejections: AtomicU64::new(0) }
+        let markers = Mutex::new(MarkerBudget::new(limit / POOLS.len()));
+        Self { pools: Mutex::new(pools), producers, markers, rejections: AtomicU64::new(0) }
     }
 
     /// Checks whether `owner` may hold `growth` more, and logs and counts a rejection. The state machines of different

@@ -43,6 +43,7 @@ use self::rejection::{BatchRejection, append_rejection, empty_response, set_erro
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
 use crate::handlers::absent::{absent, absent_by_name};
+use crate::handlers::marker_state;
 use crate::response::{Fault, IntoReply, Reply};
 
 /// The only client id that may write to internal topics, as in Kafka.
@@ -352,6 +353,7 @@ impl<'a> ProduceContext<'a> {
         match self.write((partition, log), &batch, epoch, verification, self.count)? {
             WriteOutcome::Appended(appended) => Ok(Some(appended)),
             WriteOutcome::NeedsVerification(guard) => {
+                self.reserve_marker(&topic.name, data.index, batch.header().producer_id)?;
                 let (number, partition) = (self.count, partition.clone());
                 let leader_epoch = leadership.epoch;
                 self.unverified.push(UnverifiedBatch {
@@ -364,6 +366,21 @@ impl<'a> ProduceContext<'a> {
                 Ok(None)
             }
         }
+    }
+
+    /// Charges the marker that the partition gets after verification, even if the batch is then rejected.
+    fn reserve_marker(
+        &self,
+        topic: &str,
+        index: i32,
+        producer_id: i64,
+    ) -> Result<(), BatchRejection> {
+        let principal = self.context.connection.principal();
+        marker_state::reserve(self.broker, principal, producer_id, (topic, index)).map_err(
+            |error| {
+                BatchRejection::from(ErrorCode::NotEnoughReplicas).with_message(error.to_string())
+            },
+        )
     }
 
     /// Charges the state of a producer that `partition` does not know to the client's principal.

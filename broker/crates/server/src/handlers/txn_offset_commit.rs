@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::principal::Principal;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::event::TxnCommit;
 use broker_coordinator::group::offsets::error_response;
@@ -24,6 +25,7 @@ use protocol_codec::messages::txn_offset_commit::{
 use protocol_codec::{ErrorCode, ProducerId, StrBytes};
 use storage::Verification;
 
+use super::marker_state;
 use super::offset_commit::{Committer, commit};
 use crate::broker::Broker;
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
@@ -36,6 +38,7 @@ const VERSIONS: TransactionalApi = TransactionalApi { adds_from: 5, abortable_fr
 /// A producer that commits offsets in a transaction.
 #[derive(Debug)]
 pub(super) struct TxnCommitter {
+    principal: Principal,
     transactional_id: StrBytes,
     producer: ProducerIdAndEpoch,
     version: i16,
@@ -48,6 +51,7 @@ pub(crate) async fn handle(
 ) -> Response {
     let version = context.api_version;
     let committer = TxnCommitter {
+        principal: context.connection.principal().clone(),
         transactional_id: request.transactional_id,
         producer: ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch },
         version,
@@ -110,6 +114,10 @@ impl TxnCommitter {
         }
         if let Some(error) = fencing_error(broker, &request.group_id, self.producer) {
             return error_response(&request, error);
+        }
+        let partition = (OFFSETS_TOPIC, groups.partition_for(&request.group_id));
+        if marker_state::reserve(broker, &self.principal, self.producer.id, partition).is_err() {
+            return error_response(&request, ErrorCode::CoordinatorLoadInProgress);
         }
         let mut verification = VERSIONS.initial_verification(self.version, &broker.config());
         for _ in 0..VERIFICATIONS_MAX {

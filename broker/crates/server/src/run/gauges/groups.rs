@@ -67,12 +67,13 @@ pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
     let (active, loading) = broker.shares().coordinator().partitions();
     let name = "kafka_server_share_coordinator_metrics_num_partitions";
     metrics::coordinator_partitions(out, name, active, loading);
-    state_budget(&broker.groups().config().budget, broker.log_manager().producer_count(), out);
+    state_budget(broker, &broker.groups().config().budget, out);
 }
 
-fn state_budget(budget: &StateBudget, producers: usize, out: &mut Exposition) {
-    for PoolUsage { pool, used, limit } in budget.usage().chain([budget.producers.usage(producers)])
-    {
+fn state_budget(broker: &Broker, budget: &StateBudget, out: &mut Exposition) {
+    let producers = budget.producers.usage(broker.log_manager().producer_count());
+    let markers = budget.markers.lock().usage(broker.clock().monotonic_ms());
+    for PoolUsage { pool, used, limit } in budget.usage().chain([producers, markers]) {
         let help = "The estimated memory of this broker's coordinator and producer state.";
         out.gauge("barnabas_state_bytes", help, &[("pool", pool)], used as f64);
         let help = "The limit of a pool, which is half of barnabas.state.max.bytes.";
