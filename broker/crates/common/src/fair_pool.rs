@@ -46,6 +46,30 @@ impl<K: Ord + Clone> FairPool<K> {
     }
 }
 
+impl<K: Ord + Clone> Charge<K> {
+    /// Returns the owner that is charged.
+    pub fn owner(&self) -> &K {
+        &self.owner
+    }
+
+    /// Checks whether the owner may hold `amount` more, without charging it.
+    ///
+    /// # Errors
+    /// Returns [`ShareExceeded`] if `amount` exceeds the owner's share.
+    pub fn check_growth(&self, amount: usize) -> Result<(), ShareExceeded> {
+        self.pool.0.lock().check(&self.owner, amount)
+    }
+
+    /// Sets the charged amount, even if it does not fit.
+    pub fn set_amount(&mut self, amount: usize) {
+        if amount != self.amount {
+            let mut share = self.pool.0.lock();
+            share.charge(&self.owner, amount);
+            share.release(&self.owner, std::mem::replace(&mut self.amount, amount));
+        }
+    }
+}
+
 impl<K: Ord + Clone> Drop for Charge<K> {
     fn drop(&mut self) {
         self.pool.0.lock().release(&self.owner, self.amount);

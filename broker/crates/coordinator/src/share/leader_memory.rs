@@ -1,7 +1,8 @@
 //! Limits the share partitions that clients can make this broker load.
 //!
 //! A loaded share partition can hold acquired records, so it cannot be evicted. It is charged to the principal whose
-//! request loaded it, and a request beyond that principal's fair share is rejected.
+//! request loaded it, and a request beyond that principal's fair share is rejected. The charge follows the size of the
+//! delivery state.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,6 +16,14 @@ use crate::share::key::ShareKey;
 
 /// An estimate for a share partition without acquired records: its state, its group's config and its table entries.
 const PARTITION_BYTES: usize = 1_024;
+
+/// An estimate for one range of records with the same state, in a B-tree whose nodes are half full.
+pub const RANGE_BYTES: usize = 256;
+
+/// Returns the estimated bytes of a share partition whose delivery state has this number of ranges.
+pub fn partition_bytes(key: &ShareKey, ranges: usize) -> usize {
+    PARTITION_BYTES + key.group.len() + ranges * RANGE_BYTES
+}
 
 /// The memory of the loaded share partitions, by principal.
 #[derive(Clone, Debug)]
@@ -39,7 +48,7 @@ impl LeaderMemory {
         key: &ShareKey,
         replaces: bool,
     ) -> Result<Charge<Principal>, ErrorCode> {
-        let bytes = PARTITION_BYTES + key.group.len();
+        let bytes = partition_bytes(key, 0);
         if replaces {
             return Ok(self.pool.charge(owner.clone(), bytes));
         }

@@ -105,6 +105,8 @@ pub enum ArchiveReason {
 #[derive(Debug)]
 pub struct SharePartition {
     pub config: SharePartitionConfig,
+    /// Whether the state may not grow. Only the record at the start offset can then be acquired.
+    pub is_memory_short: bool,
     /// The share partition start offset (SPSO). All earlier records are completed.
     start: i64,
     /// The first offset that has never been delivered.
@@ -171,6 +173,7 @@ impl SharePartition {
         let start = persisted.start_offset;
         let mut partition = Self {
             config,
+            is_memory_short: false,
             start,
             end: start,
             records: OffsetRanges::default(),
@@ -212,6 +215,22 @@ impl SharePartition {
     /// Returns the first offset that is not completed.
     pub fn start(&self) -> i64 {
         self.start
+    }
+
+    /// Returns the number of ranges of records with the same state, which determines the memory of the partition.
+    pub fn range_count(&self) -> usize {
+        self.records.count()
+    }
+
+    /// Returns an upper bound for the number of ranges that `acks` would add.
+    pub fn ranges_added_by(&self, acks: &[acknowledge::Ack]) -> usize {
+        let splits_range = |offset: &i64| {
+            self.records.between(offset.saturating_sub(1), *offset).any(|range| range.count() == 2)
+        };
+        acks.iter()
+            .flat_map(|ack| [ack.first, ack.last.saturating_add(1)])
+            .filter(splits_range)
+            .count()
     }
 
     /// Returns the latest time at which [`SharePartition::on_time`] must be called.

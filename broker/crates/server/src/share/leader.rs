@@ -15,6 +15,7 @@ use broker_common::principal::Principal;
 use broker_config::share_group::{OffsetReset, ShareGroupConfig};
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::leader_memory::{RANGE_BYTES, partition_bytes};
 use broker_coordinator::share::offset_ranges::OffsetRange;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
 use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
@@ -31,6 +32,13 @@ pub(crate) use self::read::{FetchedRecords, PartitionFetch};
 use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
 use crate::share::context::ShareContext;
+
+/// A share partition with more ranges stays loaded without members, so that the share coordinator's copy of its state
+/// stays charged to a principal. The group coordinator's fixed charge covers this many.
+const UNLOADED_RANGES_MAX: usize = 16;
+
+/// The interval at which such a partition checks whether its group was deleted or reset.
+const CONFIRM_INTERVAL_MS: i64 = 300_000;
 
 /// Receives the result of the state write for an acknowledgement.
 pub(crate) type AckReceiver = oneshot::Receiver<Result<(), ErrorCode>>;
@@ -53,7 +61,10 @@ pub struct ShareLeader {
     read_lock: ReadLock,
     /// The deadline of this partition's timer.
     armed_ms: AtomicI64,
-    _charge: Charge<Principal>,
+    /// The principal whose request loaded this instance. It pays for the memory.
+    pub principal: Principal,
+    /// Locked after `stage`.
+    charge: Mutex<Charge<Principal>>,
 }
 
 #[derive(Debug)]
@@ -76,6 +87,8 @@ struct Serving {
     state_epoch: i32,
     /// Whether a task is writing the state.
     is_writing: bool,
+    /// When to check the state of a partition that stays loaded without members.
+    confirm_at_ms: Option<i64>,
     /// The pending acknowledgements, each with the number of its write.
     pending_acks: Vec<(u64, oneshot::Sender<Result<(), ErrorCode>>)>,
 }
@@ -127,7 +140,8 @@ impl ShareLeader {
             read_size: ReadSizeEstimate::default(),
             read_lock: ReadLock::default(),
             armed_ms: AtomicI64::new(i64::MAX),
-            _charge: charge,
+            principal: charge.owner().clone(),
+            charge: Mutex::new(charge),
         }
     }
 
@@ -170,7 +184,7 @@ impl ShareLeader {
     /// Applies a member's acknowledgements. Returns a receiver for the state write, or `None` if none is needed.
     ///
     /// # Errors
-    /// The member has not acquired the records, or the partition is not being served.
+    /// The member has not acquired the records, the partition is not being served, or its state may not grow.
     pub fn acknowledge(
         &self,
         now_ms: i64,
@@ -185,7 +199,23 @@ impl ShareLeader {
                 receiver
             }))
         };
-        self.serving(|serving| Ok(acknowledge(serving)))?.map_err(AckFailure::Records)
+        let acknowledged = self.serving(|serving| {
+            if !self.has_room(serving.partition.ranges_added_by(acks)) {
+                return Err(ErrorCode::ReplicaNotAvailable);
+            }
+            Ok(acknowledge(serving))
+        });
+        acknowledged?.map_err(AckFailure::Records)
+    }
+
+    /// Returns whether the delivery state may grow by this number of ranges, and logs a warning if not.
+    fn has_room(&self, ranges: usize) -> bool {
+        let Err(error) = self.charge.lock().check_growth(ranges * RANGE_BYTES) else { return true };
+        tracing::warn!(
+            principal = %self.principal,
+            "The state of a share partition cannot grow: {error}. Raise barnabas.session.cache.max.bytes."
+        );
+        false
     }
 
     /// Checks the cached state with a write when a member starts to fetch. Leaders are not notified of an offset reset
@@ -206,7 +236,13 @@ impl ShareLeader {
 
     /// Expires acquisition locks and retry backoffs.
     pub fn on_time(&self, now_ms: i64) {
-        if self.serving(|serving| Ok(serving.partition.on_time(now_ms))) == Ok(true) {
+        let has_changed = self.serving(|serving| {
+            if serving.confirm_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
+                serving.partition.confirm();
+            }
+            Ok(serving.partition.on_time(now_ms))
+        });
+        if has_changed == Ok(true) {
             self.waiters.wake_all();
         }
     }
@@ -237,13 +273,18 @@ impl ShareLeader {
     }
 
     /// Ends this instance if it is idle. Returns the end of its last retry backoff, after which it can be dropped.
+    /// An instance with a large state does not end, and returns the time of its next check.
     pub fn retire(&self, now_ms: i64) -> Option<i64> {
         let mut stage = self.stage.lock();
         if !stage.is_idle() {
             return None;
         }
         let mut backoffs = self.backoffs.lock();
-        if let LeaderStage::Serving(serving) = &*stage {
+        if let LeaderStage::Serving(serving) = &mut *stage {
+            if serving.partition.range_count() > UNLOADED_RANGES_MAX {
+                let at_ms = *serving.confirm_at_ms.get_or_insert(now_ms + CONFIRM_INTERVAL_MS);
+                return Some(at_ms.max(now_ms + 1));
+            }
             *backoffs = serving.partition.backoffs(now_ms);
         }
         *stage = LeaderStage::Ended { error: ErrorCode::NotLeaderOrFollower, is_reported: true };
@@ -258,6 +299,8 @@ impl ShareLeader {
                 FollowUp { has_work: true, ..FollowUp::default() }
             }
             LeaderStage::Serving(serving) => {
+                let bytes = partition_bytes(&self.key, serving.partition.range_count());
+                self.charge.lock().set_amount(bytes);
                 let has_work = !serving.is_writing && serving.partition.is_dirty();
                 serving.is_writing |= has_work;
                 let deadline_ms = serving.partition.next_deadline();
@@ -311,7 +354,13 @@ impl ShareLeader {
             partition.mark_start_dirty();
         }
         partition.restore_backoffs(&std::mem::take(&mut *self.backoffs.lock()));
-        Ok(Serving { partition, state_epoch, is_writing: false, pending_acks: Vec::new() })
+        Ok(Serving {
+            partition,
+            state_epoch,
+            is_writing: false,
+            confirm_at_ms: None,
+            pending_acks: Vec::new(),
+        })
     }
 
     /// Returns the initial start offset, according to `share.auto.offset.reset`.

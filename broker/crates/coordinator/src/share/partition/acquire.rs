@@ -101,6 +101,9 @@ impl SharePartition {
             if range.value.state.is_free(now_ms) {
                 return Some(range.first);
             }
+            if self.is_memory_short {
+                return None;
+            }
             if !range.value.state.is_final() {
                 in_flight += range.count();
             }
@@ -130,8 +133,14 @@ impl SharePartition {
             is_throttled: false,
             new_batches: Vec::new(),
         };
+        if self.is_memory_short {
+            acquisition.hard_limit = acquisition.hard_limit.min(1);
+        }
         let mut next = from.max(self.start);
         for batch in read {
+            if self.is_memory_short && acquisition.is_full {
+                break;
+            }
             self.skip(next, batch.first - 1);
             let first = batch.first.max(next);
             if !batch.has_records {

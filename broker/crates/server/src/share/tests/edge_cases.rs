@@ -93,3 +93,30 @@ async fn recreated_group_restarts_despite_open_session() {
     assert_eq!(member.get(9, &[]).await, [(0, 4, 1)]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delivery_state_stops_growing_at_the_share_of_its_principal() {
+    let configs =
+        ["share.coordinator.state.topic.num.partitions=1", "barnabas.session.cache.max.bytes=8000"];
+    let node = TestNode::start(&configs).await;
+    let client = connect(&node);
+    let topic_id = topic(&node, &client).await;
+    produce(&client, 0..100).await;
+    let mut member = Member::new(&node, "a", topic_id);
+    assert_eq!(member.get(100, &[]).await, [(0, 99, 1)]);
+    // Each acknowledgement adds two ranges, and the principal's 6,000 bytes hold 19.
+    for offset in (2..=18).step_by(2) {
+        assert_eq!(member.acknowledge(member.epoch, offset, offset, ACCEPT).await, ErrorCode::None);
+    }
+    let rejected = member.acknowledge(member.epoch, 20, 20, ACCEPT).await;
+    assert_eq!(rejected, ErrorCode::ReplicaNotAvailable);
+
+    // Whole ranges can still be acknowledged, and delivery continues with single records.
+    assert_eq!(member.acknowledge(member.epoch, 0, 1, RELEASE).await, ErrorCode::None);
+    assert_eq!(member.get(100, &[]).await, [(0, 0, 2)]);
+    for offset in [0, 3, 5] {
+        assert_eq!(member.acknowledge(member.epoch, offset, offset, ACCEPT).await, ErrorCode::None);
+    }
+    assert_eq!(member.acknowledge(member.epoch, 20, 20, ACCEPT).await, ErrorCode::None);
+    node.stop().await;
+}
