@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
+use broker_common::principal::Principal;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::partition::{Partition, PartitionData};
 use broker_tier::Tier;
@@ -59,6 +60,7 @@ impl ToErrorCode for ConsumerReadError {
 
 impl ConsumerRead {
     /// Reads from either tier of `log`, which belongs to `partition`. It never waits for the object store.
+    /// Remote records are charged to `principal`.
     ///
     /// # Errors
     /// The offset is out of range, a segment or an object cannot be read, or `tier` is needed and is `None`.
@@ -67,6 +69,7 @@ impl ConsumerRead {
         partition: &Arc<Partition>,
         log: &Log,
         tier: Option<&Arc<Tier>>,
+        principal: &Principal,
     ) -> Result<(PartitionData, Source), ConsumerReadError> {
         let Self { mut offset, max_bytes, read_committed, min_one_batch, held_bytes } = self;
         loop {
@@ -78,6 +81,7 @@ impl ConsumerRead {
             let tier = tier.ok_or(ConsumerReadError::NoBucket)?;
             let data = PartitionData::without_records(log);
             let fetch = RemoteFetch {
+                owner: tier.reader().owner(principal),
                 partition: (partition.topic_id(), partition.topic_partition().partition),
                 offset,
                 upper_bound: if read_committed {

@@ -28,8 +28,10 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use broker_common::principal::Principal;
 use controller::MetadataImage;
 use parking_lot::Mutex;
 use protocol_codec::Uuid;
@@ -38,6 +40,7 @@ pub use activity::{FetchCounts, ReadStats};
 pub use both_tiers::{LookupError, TimestampQuery};
 pub(crate) use cache::ReaderParts;
 use cache::{Cache, DOWNLOADS_MAX};
+pub use entries::CacheOwner;
 pub use error::RemoteReadError;
 pub use fetch::{RemoteFetch, RemoteRead, RemoteRecords};
 pub use segment::{
@@ -50,11 +53,17 @@ use streams::Streams;
 pub struct RemoteReader {
     cache: Arc<Cache>,
     streams: Mutex<Streams>,
+    hasher: RandomState,
 }
 
 impl RemoteReader {
     pub(crate) fn new(parts: ReaderParts) -> Self {
-        Self { cache: Cache::new(parts), streams: Mutex::default() }
+        Self { cache: Cache::new(parts), streams: Mutex::default(), hasher: RandomState::new() }
+    }
+
+    /// Returns the owner of the cache entries that `principal` reads.
+    pub fn owner(&self, principal: &Principal) -> CacheOwner {
+        CacheOwner(self.hasher.hash_one(principal))
     }
 
     /// Waits for the fetch quota (KIP-956) and charges `bytes` to it, for a download that bypasses the cache.

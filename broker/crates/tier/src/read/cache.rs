@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::activity::Activity;
 use super::block::BlockData;
-use super::entries::{Cached, Key, Parents};
+use super::entries::{CacheOwner, Cached, Key, Parents};
 use super::error::RemoteReadError;
 use super::pool::{Found, Held, Pool, Ticket};
 use super::segment::{SegmentLocation, range_of, read_footer, read_range};
@@ -62,6 +62,7 @@ impl fmt::Debug for ReaderParts {
 /// A segment with the cached values that lead to its blocks.
 #[derive(Clone, Debug)]
 pub(super) struct OpenSegment {
+    pub(super) owner: CacheOwner,
     pub(super) location: SegmentLocation,
     pub(super) manifest: Held<Arc<Manifest>>,
     pub(super) footer: Held<Footer>,
@@ -121,6 +122,7 @@ impl Cache {
         partition: PartitionKey,
         object: ObjectId,
         end_offset: Offset,
+        owner: CacheOwner,
         waker: &Waker,
     ) -> Found<Arc<Manifest>> {
         let key = Key { partition, object, index: 0 };
@@ -137,7 +139,7 @@ impl Cache {
                 }
             });
         };
-        let found = self.manifests.get(key, waker, || Arc::new(()), download);
+        let found = self.manifests.get(key, owner, waker, || Arc::new(()), download);
         self.manifests.mark_read(&key);
         found
     }
@@ -146,6 +148,7 @@ impl Cache {
         self: &Arc<Self>,
         manifest: &Held<Arc<Manifest>>,
         location: SegmentLocation,
+        owner: CacheOwner,
         waker: &Waker,
     ) -> Found<Footer> {
         let key = key_of(&location, 0);
@@ -157,7 +160,7 @@ impl Cache {
                 }
             });
         };
-        let found = self.footers.get(key, waker, || Arc::new(manifest.clone()), download);
+        let found = self.footers.get(key, owner, waker, || Arc::new(manifest.clone()), download);
         self.footers.mark_read(&key);
         found
     }
@@ -179,7 +182,13 @@ impl Cache {
                 }
             });
         };
-        self.blocks.get(key_of(&location, index), waker, || Arc::new(segment.clone()), download)
+        self.blocks.get(
+            key_of(&location, index),
+            segment.owner,
+            waker,
+            || Arc::new(segment.clone()),
+            download,
+        )
     }
 
     /// Starts to download a footer, unless that would have to wait.
@@ -187,10 +196,13 @@ impl Cache {
         self: &Arc<Self>,
         manifest: &Held<Arc<Manifest>>,
         location: SegmentLocation,
+        owner: CacheOwner,
     ) {
         let item = (key_of(&location, 0), u64::from(location.segment.index_size));
         let parents: Parents = Arc::new(manifest.clone());
-        for ticket in self.footers.reserve_ahead(&[item], &parents, |_| true).unwrap_or_default() {
+        for ticket in
+            self.footers.reserve_ahead(owner, &[item], &parents, |_| true).unwrap_or_default()
+        {
             let cache = self.clone();
             spawn(async move { cache.download_footer(location, ticket).await });
         }
@@ -209,7 +221,8 @@ impl Cache {
         let admit = |bytes| {
             self.downloads.available_permits() > 0 && self.throttle(bytes).now_or_never().is_some()
         };
-        let Some(tickets) = self.blocks.reserve_ahead(&items, &parents, admit) else {
+        let Some(tickets) = self.blocks.reserve_ahead(segment.owner, &items, &parents, admit)
+        else {
             return false;
         };
         let (cache, blocks) = (self.clone(), run.iter().map(|(_, block)| *block).collect());

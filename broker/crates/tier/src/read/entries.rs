@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use broker_common::fair_share::FairShare;
 use protocol_codec::Uuid;
 use storage::remote::ObjectId;
 use tokio::time::Instant;
@@ -36,6 +37,14 @@ pub(super) struct Key {
     pub(super) index: usize,
 }
 
+/// Identifies the principal that pays for an entry of the cache. Offset lookups share the default value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CacheOwner(pub(super) u64);
+
+/// The maximum number of downloads that wait for the memory of one pool. A reader beyond its share is not woken, and
+/// retries.
+const QUEUED_MAX: usize = 8192;
+
 /// A value in the cache.
 pub(super) trait Cached: Debug + Send + Sync + 'static {
     /// Returns the heap memory of the value.
@@ -55,6 +64,10 @@ pub(super) enum Urgency {
     ReadAhead,
     /// Entries that have been held for [`HELD_TIMEOUT`], typically by a client that does not read its responses.
     Waiting,
+    /// Unread entries of an owner that holds more than the download's owner would.
+    OthersUnread,
+    /// Held entries of such an owner.
+    OthersHeld,
     /// All downloaded entries.
     Starved,
 }
@@ -73,6 +86,8 @@ pub(super) enum Stage<T> {
 
 #[derive(Debug)]
 pub(super) struct Entry<T> {
+    /// The owner that requested the download, and later the last one that looked the value up.
+    pub(super) owner: CacheOwner,
     pub(super) stage: Stage<T>,
     pub(super) bytes: u64,
     pub(super) used: Instant,
@@ -84,8 +99,9 @@ pub(super) struct Entry<T> {
 
 impl<T> Entry<T> {
     /// Creates an unread entry without memory.
-    pub(super) fn queued(parents: Parents, now: Instant) -> Self {
+    pub(super) fn queued(owner: CacheOwner, parents: Parents, now: Instant) -> Self {
         Self {
+            owner,
             stage: Stage::Queued,
             bytes: 0,
             used: now,
@@ -94,13 +110,23 @@ impl<T> Entry<T> {
         }
     }
 
-    /// Returns the lowest urgency that may evict this downloaded entry.
-    fn evicted_by(&self, now: Instant) -> Urgency {
+    /// Returns the lowest urgency that may evict this downloaded entry for `bytes` of `owner`.
+    fn evicted_by(
+        &self,
+        (owner, bytes): (CacheOwner, u64),
+        shares: &FairShare<CacheOwner>,
+        now: Instant,
+    ) -> Urgency {
         let is_held = matches!(&self.stage, Stage::Loaded(value) if Arc::strong_count(value) > 1);
+        let (theirs, ours) = (shares.held(&self.owner) as u64, shares.held(&owner) as u64);
         if self.unread.is_none() && !is_held {
-            Urgency::ReadAhead
+            // A smaller owner keeps its memory between two downloads, or it would have to wait for it each time.
+            let is_kept = theirs + bytes < ours && now - self.used < UNREAD_TIMEOUT;
+            if is_kept { Urgency::Starved } else { Urgency::ReadAhead }
         } else if now - self.used >= HELD_TIMEOUT {
             Urgency::Waiting
+        } else if theirs > ours + bytes {
+            if is_held { Urgency::OthersHeld } else { Urgency::OthersUnread }
         } else {
             Urgency::Starved
         }
@@ -119,8 +145,10 @@ pub(super) struct Entries<T> {
     pub(super) used_bytes: u64,
     /// The part of `used_bytes` that is unread or downloading.
     pub(super) unread_bytes: u64,
-    /// The number of queued entries.
-    pub(super) queued: usize,
+    /// The number of queued entries of each owner.
+    pub(super) queued: FairShare<CacheOwner>,
+    /// The part of `used_bytes` that each owner holds. One owner may fill the pool while no other needs it.
+    shares: FairShare<CacheOwner>,
 }
 
 impl<T: Cached> Entries<T> {
@@ -132,7 +160,8 @@ impl<T: Cached> Entries<T> {
             capacity_bytes,
             used_bytes: 0,
             unread_bytes: 0,
-            queued: 0,
+            queued: FairShare::new(QUEUED_MAX),
+            shares: FairShare::new(usize::MAX),
         }
     }
 
@@ -144,7 +173,8 @@ impl<T: Cached> Entries<T> {
     pub(super) fn insert(&mut self, key: Key, entry: Entry<T>) {
         self.used_bytes += entry.bytes;
         self.unread_bytes += if entry.unread.is_some() { entry.bytes } else { 0 };
-        self.queued += usize::from(matches!(entry.stage, Stage::Queued));
+        self.queued.charge(&entry.owner, usize::from(matches!(entry.stage, Stage::Queued)));
+        self.shares.charge(&entry.owner, entry.bytes as usize);
         if let Some(order) = self.order_of(&entry) {
             order.insert((entry.used, key));
         }
@@ -155,7 +185,8 @@ impl<T: Cached> Entries<T> {
         let entry = self.entries.remove(key)?;
         self.used_bytes -= entry.bytes;
         self.unread_bytes -= if entry.unread.is_some() { entry.bytes } else { 0 };
-        self.queued -= usize::from(matches!(entry.stage, Stage::Queued));
+        self.queued.release(&entry.owner, usize::from(matches!(entry.stage, Stage::Queued)));
+        self.shares.release(&entry.owner, entry.bytes as usize);
         if let Some(order) = self.order_of(&entry) {
             order.remove(&(entry.used, *key));
         }
@@ -193,17 +224,31 @@ impl<T: Cached> Entries<T> {
 
     /// Returns the entries whose eviction frees `bytes`, or `None` if there are too few. More bytes than the capacity
     /// require an empty pool.
-    pub(super) fn victims(&self, bytes: u64, urgency: Urgency, now: Instant) -> Option<Vec<Key>> {
+    pub(super) fn victims(
+        &self,
+        owner: CacheOwner,
+        bytes: u64,
+        urgency: Urgency,
+        now: Instant,
+    ) -> Option<Vec<Key>> {
         let excess = (self.used_bytes + bytes).saturating_sub(self.capacity_bytes);
         let (mut missing, mut victims) = (excess.min(self.used_bytes), Vec::new());
-        let levels = [Urgency::ReadAhead, Urgency::Waiting, Urgency::Starved];
+        let levels = [
+            Urgency::ReadAhead,
+            Urgency::Waiting,
+            Urgency::OthersUnread,
+            Urgency::OthersHeld,
+            Urgency::Starved,
+        ];
         for level in levels.into_iter().filter(|level| *level <= urgency) {
-            let unread = self.unread.iter().take_while(|_| level == Urgency::Starved);
+            let unread = self.unread.iter().take_while(|_| level > Urgency::Waiting);
             for (_, key) in self.read.iter().chain(unread) {
                 if missing == 0 {
                     return Some(victims);
                 }
-                if let Some(entry) = self.get(key).filter(|entry| entry.evicted_by(now) == level) {
+                if let Some(entry) = self.get(key)
+                    && entry.evicted_by((owner, bytes), &self.shares, now) == level
+                {
                     missing = missing.saturating_sub(entry.bytes);
                     victims.push(*key);
                 }

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::RemoteReader;
 use super::block::{BlockData, select};
 use super::cache::{OpenSegment, Purpose, key_of};
+use super::entries::CacheOwner;
 use super::error::RemoteReadError;
 use super::pool::{Held, read_ahead_bytes};
 use super::segment::SegmentLocation;
@@ -29,6 +30,8 @@ const RESPONSE_DIVISOR: u64 = 4;
 /// A read of one partition below its local log start offset.
 #[derive(Clone, Copy, Debug)]
 pub struct RemoteFetch {
+    /// See [`RemoteReader::owner`].
+    pub owner: CacheOwner,
     pub partition: PartitionKey,
     pub offset: Offset,
     /// The first offset that the client may not read: the high watermark or the last stable offset.
@@ -104,7 +107,13 @@ impl RemoteReader {
         // The log and the metadata image change separately. Continuing at the local start could skip records.
         let is_contiguous = pointer.end_offset >= fetch.local_log_start_offset;
         let Some(id) = pointer.manifest.filter(|_| is_contiguous) else { return Poll::Pending };
-        let manifest = ready!(self.cache.manifest(fetch.partition, id, pointer.end_offset, waker))?;
+        let manifest = ready!(self.cache.manifest(
+            fetch.partition,
+            id,
+            pointer.end_offset,
+            fetch.owner,
+            waker
+        ))?;
         let (topic_id, partition) = fetch.partition;
         let mut segments = manifest.segments_from(fetch.offset).iter();
         while let Some(&segment) = segments.next() {
@@ -112,10 +121,11 @@ impl RemoteReader {
                 continue;
             }
             let location = SegmentLocation { topic_id, partition, segment };
-            let footer = ready!(self.cache.footer(&manifest, location, waker))?;
+            let footer = ready!(self.cache.footer(&manifest, location, fetch.owner, waker))?;
             let index = footer.blocks().partition_point(|block| block.last_offset < fetch.offset);
             let Some(&block) = footer.blocks().get(index) else { continue };
-            let open = OpenSegment { location, manifest: manifest.clone(), footer };
+            let open =
+                OpenSegment { owner: fetch.owner, location, manifest: manifest.clone(), footer };
             self.read_ahead(&open, index, segments.as_slice(), fetch);
             let data = ready!(self.cache.block(&open, (index, block), Purpose::Fetch, waker))?;
             return Poll::Ready(self.serve(&open, index, data, fetch).map(RemoteRead::Records));
@@ -196,12 +206,14 @@ impl RemoteReader {
                 if window.bytes == 0 {
                     return;
                 }
-                self.cache.prefetch_footer(&manifest, location);
+                self.cache.prefetch_footer(&manifest, location, fetch.owner);
             }
             match self.cache.footers.peek(&key) {
-                Some(footer) => {
-                    self.fill(&OpenSegment { location, manifest, footer }, 0, &mut window)
-                }
+                Some(footer) => self.fill(
+                    &OpenSegment { owner: fetch.owner, location, manifest, footer },
+                    0,
+                    &mut window,
+                ),
                 None => window.bytes = window.bytes.saturating_sub(next.size),
             }
         }

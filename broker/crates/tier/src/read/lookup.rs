@@ -13,10 +13,14 @@ use tokio::time::timeout;
 
 use super::RemoteReader;
 use super::cache::{OpenSegment, Purpose, key_of};
+use super::entries::CacheOwner;
 use super::error::RemoteReadError;
 use super::pool::TICK;
 use super::segment::SegmentLocation;
 use crate::PartitionKey;
+
+/// All lookups share one owner, because none of them holds memory after it has returned.
+const OWNER: CacheOwner = CacheOwner(0);
 
 /// Repeats a cache lookup until it is ready.
 async fn wait<T>(mut lookup: impl FnMut(&Waker) -> Poll<T>) -> T {
@@ -40,7 +44,7 @@ impl RemoteReader {
         let may_match = !offsets.is_empty() && pointer.max_timestamp_ms >= timestamp_ms;
         let Some(id) = pointer.manifest.filter(|_| may_match) else { return Ok(None) };
         let manifest =
-            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, waker)).await?;
+            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, OWNER, waker)).await?;
         for &segment in manifest.segments_from(offsets.start) {
             if segment.base_offset >= offsets.end {
                 break;
@@ -49,8 +53,8 @@ impl RemoteReader {
                 continue;
             }
             let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
-            let footer = wait(|waker| self.cache.footer(&manifest, location, waker)).await?;
-            let open = OpenSegment { location, manifest: manifest.clone(), footer };
+            let footer = wait(|waker| self.cache.footer(&manifest, location, OWNER, waker)).await?;
+            let open = OpenSegment { owner: OWNER, location, manifest: manifest.clone(), footer };
             if let Some(found) = self.search(&open, timestamp_ms, offsets.start).await? {
                 return Ok(Some(found));
             }
@@ -98,7 +102,7 @@ impl RemoteReader {
     ) -> Result<Option<TimestampLookup>, RemoteReadError> {
         let Some(id) = pointer.manifest else { return Ok(None) };
         let manifest =
-            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, waker)).await?;
+            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, OWNER, waker)).await?;
         Ok(manifest.max_timestamp_segment(from).map(|segment| TimestampLookup {
             timestamp: segment.max_timestamp_ms,
             offset: segment.max_timestamp_offset,

@@ -1,7 +1,8 @@
-//! One pool of the cache: its entries, and the FIFO queue of the downloads that wait for its memory.
+//! One pool of the cache: its entries, and each owner's FIFO queue of the downloads that wait for its memory.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -9,11 +10,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::entries::{Cached, ENTRY_BYTES, Entries, Entry, Key, Parents, Stage, Urgency};
+use super::entries::{
+    CacheOwner, Cached, ENTRY_BYTES, Entries, Entry, Key, Parents, Stage, Urgency,
+};
 use super::error::RemoteReadError;
-
-/// The maximum number of downloads that wait for the memory of one pool. Further readers are not woken, and retry.
-const QUEUED_MAX: usize = 8192;
 
 /// The resolution of the timeouts of a pool.
 pub(super) const TICK: Duration = Duration::from_secs(1);
@@ -32,8 +32,10 @@ const ERROR_LIFETIME: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Pool<T> {
     entries: Mutex<Entries<T>>,
-    /// Held by the first download that waits for memory.
-    queue: tokio::sync::Mutex<()>,
+    /// Held by the first download of each owner that waits for memory.
+    queues: Mutex<BTreeMap<CacheOwner, Weak<tokio::sync::Mutex<()>>>>,
+    /// Held during each attempt to reserve memory, and by a starved download until it has succeeded.
+    turn: tokio::sync::Mutex<()>,
     /// Notified when memory may have become available.
     released: Arc<Notify>,
 }
@@ -51,7 +53,7 @@ struct NotifyOnDrop(Arc<Notify>);
 
 impl Drop for NotifyOnDrop {
     fn drop(&mut self) {
-        self.0.notify_one();
+        self.0.notify_waiters();
     }
 }
 
@@ -74,6 +76,7 @@ impl<T> Deref for Held<T> {
 pub(super) struct Ticket<T: Cached> {
     pool: Arc<Pool<T>>,
     key: Key,
+    owner: CacheOwner,
     outcome: Option<Result<T, RemoteReadError>>,
 }
 
@@ -83,7 +86,23 @@ pub(super) type Found<T> = Poll<Result<Held<T>, RemoteReadError>>;
 impl<T: Cached> Pool<T> {
     pub(super) fn new(capacity_bytes: u64) -> Arc<Self> {
         let entries = Mutex::new(Entries::new(capacity_bytes));
-        Arc::new(Self { entries, queue: tokio::sync::Mutex::default(), released: Arc::default() })
+        Arc::new(Self {
+            entries,
+            queues: Mutex::default(),
+            turn: tokio::sync::Mutex::default(),
+            released: Arc::default(),
+        })
+    }
+
+    fn queue_of(&self, owner: CacheOwner) -> Arc<tokio::sync::Mutex<()>> {
+        let mut queues = self.queues.lock();
+        if let Some(queue) = queues.get(&owner).and_then(Weak::upgrade) {
+            return queue;
+        }
+        queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = Arc::new(tokio::sync::Mutex::new(()));
+        queues.insert(owner, Arc::downgrade(&queue));
+        queue
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
@@ -98,6 +117,7 @@ impl<T: Cached> Pool<T> {
     pub(super) fn get(
         self: &Arc<Self>,
         key: Key,
+        owner: CacheOwner,
         waker: &Waker,
         parents: impl FnOnce() -> Parents,
         download: impl FnOnce(Ticket<T>),
@@ -110,22 +130,32 @@ impl<T: Cached> Pool<T> {
         {
             entries.remove(&key);
         }
-        if let Some(found) = entries.update(&key, |entry| self.poll(entry, waker, now)) {
+        if let Some(found) = entries.update(&key, |entry| self.poll(entry, owner, waker, now)) {
             return found;
         }
-        if entries.queued < QUEUED_MAX {
-            let entry = Entry { wakers: vec![waker.clone()], ..Entry::queued(parents(), now) };
+        if entries.queued.check(&owner, 1).is_ok() {
+            let entry =
+                Entry { wakers: vec![waker.clone()], ..Entry::queued(owner, parents(), now) };
             entries.insert(key, entry);
             drop(entries);
-            download(Ticket { pool: self.clone(), key, outcome: None });
+            download(Ticket { pool: self.clone(), key, owner, outcome: None });
         }
         Poll::Pending
     }
 
-    fn poll(&self, entry: &mut Entry<T>, waker: &Waker, now: Instant) -> Found<T> {
+    fn poll(
+        &self,
+        entry: &mut Entry<T>,
+        owner: CacheOwner,
+        waker: &Waker,
+        now: Instant,
+    ) -> Found<T> {
         entry.used = now;
         match &mut entry.stage {
-            Stage::Loaded(value) => Poll::Ready(Ok(self.hold(value))),
+            Stage::Loaded(value) => {
+                entry.owner = owner;
+                Poll::Ready(Ok(self.hold(value)))
+            }
             Stage::Failed { error, retry_at } => {
                 retry_at.get_or_insert(now + ERROR_LIFETIME);
                 entry.unread = None;
@@ -179,6 +209,7 @@ impl<T: Cached> Pool<T> {
     /// download waits for memory, too much data is unread, or `admit` rejects the total size.
     pub(super) fn reserve_ahead(
         self: &Arc<Self>,
+        owner: CacheOwner,
         items: &[(Key, u64)],
         parents: &Parents,
         admit: impl FnOnce(u64) -> bool,
@@ -188,18 +219,20 @@ impl<T: Cached> Pool<T> {
         let bytes = size + ENTRY_BYTES * items.len() as u64;
         let mut entries = self.entries.lock();
         entries.expire(now);
-        let is_allowed = entries.queued == 0
+        let is_allowed = entries.queued.total() == 0
             && entries.unread_bytes + bytes <= read_ahead_bytes(entries.capacity_bytes)
             && items.iter().all(|(key, _)| entries.get(key).is_none());
-        let victims = is_allowed.then(|| entries.victims(bytes, Urgency::ReadAhead, now))??;
+        let victims =
+            is_allowed.then(|| entries.victims(owner, bytes, Urgency::ReadAhead, now))??;
         if !admit(size) {
             return None;
         }
         entries.evict(&victims);
         let start = |&(key, size): &(Key, u64)| {
             let (stage, bytes) = (Stage::Downloading, size + ENTRY_BYTES);
-            entries.insert(key, Entry { stage, bytes, ..Entry::queued(parents.clone(), now) });
-            Ticket { pool: self.clone(), key, outcome: None }
+            entries
+                .insert(key, Entry { stage, bytes, ..Entry::queued(owner, parents.clone(), now) });
+            Ticket { pool: self.clone(), key, owner, outcome: None }
         };
         Some(items.iter().map(start).collect())
     }
@@ -213,22 +246,37 @@ pub(super) fn read_ahead_bytes(capacity_bytes: u64) -> u64 {
 impl<T: Cached> Ticket<T> {
     /// Waits for memory for a value of `size` bytes. Calls `expire` before each attempt.
     pub(super) async fn reserve(&self, size: u64, expire: impl Fn()) {
-        let _first = self.pool.queue.lock().await;
+        let queue = self.pool.queue_of(self.owner);
+        let _first = queue.lock().await;
         let started = Instant::now();
+        let mut turn = None;
         loop {
+            if turn.is_none() {
+                turn = Some(self.pool.turn.lock().await);
+            }
             expire();
-            let is_starved = started.elapsed() >= STARVED_TIMEOUT;
-            let urgency = if is_starved { Urgency::Starved } else { Urgency::Waiting };
+            // Created before the attempt, so that no release after it is missed.
+            let released = self.pool.released.notified();
+            let urgency = match started.elapsed() {
+                waited if waited >= STARVED_TIMEOUT => Urgency::Starved,
+                waited if waited >= TICK => Urgency::OthersHeld,
+                _ => Urgency::Waiting,
+            };
             if self.try_reserve(size + ENTRY_BYTES, urgency) {
                 return;
             }
-            let _elapsed = timeout(TICK, self.pool.released.notified()).await;
+            if urgency != Urgency::Starved {
+                turn = None;
+            }
+            let _elapsed = timeout(TICK, released).await;
         }
     }
 
     fn try_reserve(&self, bytes: u64, urgency: Urgency) -> bool {
         let mut entries = self.pool.entries.lock();
-        let Some(victims) = entries.victims(bytes, urgency, Instant::now()) else { return false };
+        let Some(victims) = entries.victims(self.owner, bytes, urgency, Instant::now()) else {
+            return false;
+        };
         entries.evict(&victims);
         entries.update(&self.key, |entry| (entry.stage, entry.bytes) = (Stage::Downloading, bytes));
         true
@@ -270,7 +318,7 @@ impl<T: Cached> Drop for Ticket<T> {
             entries.insert(self.key, entry);
         }
         drop(entries);
-        self.pool.released.notify_one();
+        self.pool.released.notify_waiters();
         wakers.into_iter().for_each(Waker::wake);
     }
 }

@@ -14,6 +14,7 @@ use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use simulation_hooks::Defect;
 
+use broker_common::principal::Principal;
 use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
 use storage::Log;
@@ -36,6 +37,7 @@ pub(super) type MayRead<'a> = dyn Fn(Option<&str>) -> bool + Send + Sync + 'a;
 /// The parameters that apply to the whole fetch.
 pub(super) struct FetchParams<'a> {
     broker: &'a Broker,
+    principal: &'a Principal,
     min_bytes: usize,
     max_bytes: usize,
     /// The maximum number of file regions. Each keeps a file open until the response is sent.
@@ -85,6 +87,7 @@ impl<'a> FetchParams<'a> {
         let configured = broker.config().fetch.fetch_max_bytes;
         Self {
             broker,
+            principal: context.connection.principal(),
             min_bytes: bytes(request.min_bytes),
             max_bytes: bytes(request.max_bytes).min(configured).min(quota_bytes),
             max_regions: (broker.log_manager().open_files().budget() / REGIONS_DIVISOR).max(1),
@@ -258,7 +261,7 @@ fn read_partition(
     } else {
         let (max_bytes, read_committed) = (capped(wanted.max_bytes), params.read_committed);
         let limits = ConsumerRead { offset, max_bytes, read_committed, min_one_batch, held_bytes };
-        limits.run(partition, log, params.broker.tier())
+        limits.run(partition, log, params.broker.tier(), params.principal)
     };
     match found {
         Ok(found) => (read.data, read.source) = found,

@@ -251,7 +251,7 @@ fn read_batch(
         min_one_batch: true,
         held_bytes: 0,
     };
-    let slices = match limits.run(&leader.partition, log, tier) {
+    let slices = match limits.run(&leader.partition, log, tier, &leader.principal) {
         Ok((_, consumer_read::Source::Pending)) => return Ok(Poll::Pending),
         Ok((data, _)) if !data.slices.is_empty() => data.slices,
         Ok(_) | Err(ConsumerReadError::Local(ReadError::OffsetOutOfRange { .. })) => {

@@ -184,7 +184,7 @@ impl ShareLeader {
         let read_committed = self.group.load().is_read_committed;
         let limits =
             ConsumerRead { offset, max_bytes, read_committed, min_one_batch: true, held_bytes: 0 };
-        limits.run(&self.partition, log, tier)
+        limits.run(&self.partition, log, tier, &self.principal)
     }
 
     /// Returns the first acquirable offset, or `None` if there is none, only a follower has its record, or the state is

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::harness::*;
 use crate::read::RemoteFetch;
-use crate::read::entries::{HELD_TIMEOUT, UNREAD_TIMEOUT};
+use crate::read::entries::{CacheOwner, HELD_TIMEOUT, UNREAD_TIMEOUT};
 
 const LATENCY: Duration = Duration::from_millis(100);
 
@@ -121,4 +121,34 @@ async fn batches_larger_than_the_cache_are_served_next_to_small_ones() {
     let both = async { tokio::join!(large.read_to(3), small.read_to(end)) };
     timeout(2 * UNREAD_TIMEOUT, both).await.unwrap();
     assert_eq!(world.reader.stats().downloaded_bytes, large.bytes + small.bytes);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_principal_that_fills_the_cache_does_not_block_another() {
+    for keeps_responses in [false, true] {
+        let mut world = World::new(64 * BLOCK);
+        let flood_end = world.upload(0, &[200 * BATCHES], BATCH);
+        let end = world.upload(1, &[20 * BATCHES], BATCH);
+        let flood = async {
+            let mut responses = Vec::new();
+            loop {
+                for offset in (0..flood_end).step_by(BATCHES) {
+                    let fetch =
+                        RemoteFetch { owner: CacheOwner(1), max_bytes: 1, ..fetch(0, offset) };
+                    let read =
+                        world.reader.read(&world.pointers[&0], &fetch, std::task::Waker::noop());
+                    responses.extend(keeps_responses.then_some(read));
+                }
+                sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let other = async {
+            sleep(Duration::from_secs(5)).await;
+            timeout(UNREAD_TIMEOUT, world.consumer([1]).read_to(end)).await.unwrap();
+        };
+        tokio::select! {
+            () = flood => {}
+            () = other => {}
+        }
+    }
 }

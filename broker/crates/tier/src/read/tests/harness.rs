@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::ManifestCache;
 use crate::read::{
-    ReaderParts, RemoteFetch, RemoteRead, RemoteReadError, RemoteReader, RemoteRecords,
+    CacheOwner, ReaderParts, RemoteFetch, RemoteRead, RemoteReadError, RemoteReader, RemoteRecords,
     SegmentLocation,
 };
 
@@ -53,6 +53,7 @@ pub(super) fn batch_bytes(value_bytes: usize) -> usize {
 /// Returns a fetch of one block.
 pub(super) fn fetch(partition: i32, offset: i64) -> RemoteFetch {
     RemoteFetch {
+        owner: CacheOwner::default(),
         partition: (TOPIC, partition),
         offset: Offset(offset),
         upper_bound: Offset::MAX,
