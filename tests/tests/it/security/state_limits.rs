@@ -263,7 +263,7 @@ fn producer_state_is_limited_per_principal() {
 }
 
 #[test]
-fn producer_state_is_released_to_its_owner_and_loaded_state_blocks_nobody() {
+fn producer_state_is_released_to_its_owner_and_loaded_state_leaves_a_reserve() {
     let mut setup = Setup::new();
     // The pool holds 80 producers.
     setup.node.set(LIMIT_KEY, "64000");
