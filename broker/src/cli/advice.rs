@@ -46,7 +46,8 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         ClusterError::Unsupported { .. } => "the broker is too old for this command",
         // The producer state limit uses this error code too, and the broker's message already states the fix.
         ClusterError::Rejected { code: ErrorCode::NotEnoughReplicas, message: Some(message) }
-            if message.contains("barnabas.state.max.bytes") =>
+            if message.contains("barnabas.state.max.bytes")
+                || message.contains("producer.id.expiration.ms") =>
         {
             return None;
         }

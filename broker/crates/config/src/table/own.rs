@@ -100,7 +100,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
          new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),
     long("barnabas.state.max.bytes").default("-1").min(-1).implemented(
         "The memory for the groups, members, offsets, share partitions and transactions that this broker \
-         coordinates. Producer state may use half as much in addition. \
+         coordinates. Producer state may use as much in addition. \
          Principals share it fairly, and only requests that add state fail at the limit. -1 is a \
          quarter of the memory of the machine or the container."),
     string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).implemented(
