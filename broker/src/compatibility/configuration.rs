@@ -55,8 +55,8 @@ fn topics(page: &mut String) {
     ignored(page, Scope::Topic, ExtraColumn::BrokerKeys);
     page.push_str(
         "`message.format.version`, `message.downconversion.enable` and \
-         `message.timestamp.difference.max.ms`, which old clients still send when they create a \
-         topic, are silently ignored.\n\n",
+         `message.timestamp.difference.max.ms` were removed in Kafka 4. As in Kafka, a request \
+         that sets one fails with `INVALID_CONFIG`.\n\n",
     );
 }
 

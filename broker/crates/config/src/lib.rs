@@ -69,7 +69,6 @@ pub use jaas::LoginModules;
 pub use listeners::{Endpoint, Listeners, SecurityProtocol};
 pub use live::{LiveConfig, Subscriber};
 pub use load::Sources;
-pub use log_config::is_dropped_topic_key;
 pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig, truststore};
 pub use peers::{ConnectTimeout, PeerConfig};
 use reader::Reader;

@@ -13,19 +13,6 @@ use super::settings::Layers;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, Value};
 
-/// Topic configs that Kafka 4 removed but old clients still send. Topic creation ignores them, so that these clients
-/// keep working.
-const DROPPED_TOPIC_KEYS: [&str; 3] = [
-    "message.format.version",
-    "message.downconversion.enable",
-    "message.timestamp.difference.max.ms",
-];
-
-/// Returns whether topic creation ignores this config (see [`DROPPED_TOPIC_KEYS`]).
-pub fn is_dropped_topic_key(name: &str) -> bool {
-    DROPPED_TOPIC_KEYS.contains(&name)
-}
-
 impl BrokerConfig {
     /// Returns the log config of a topic with the given `overrides`. Invalid overrides are ignored: they were validated
     /// when they were set, possibly by another release.
