@@ -47,7 +47,7 @@ mod tier;
 pub mod topic_name;
 mod unclean_recovery;
 
-pub use delete_topics::UNKNOWN_ID;
+pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use tier::TIERING_DISABLED;
 
 #[cfg(test)]

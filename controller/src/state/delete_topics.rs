@@ -13,7 +13,7 @@ use crate::image::record::MetadataRecord;
 use crate::mutation_quota::MutationBudget;
 
 /// Kafka's default message for `UNKNOWN_TOPIC_OR_PARTITION`, sent when the name lookup fails.
-const UNKNOWN_NAME: &str = "This server does not host this topic-partition.";
+pub const UNKNOWN_NAME: &str = "This server does not host this topic-partition.";
 /// Kafka's default message for `UNKNOWN_TOPIC_ID`.
 pub const UNKNOWN_ID: &str = "This server does not host this topic ID.";
 

@@ -5,13 +5,19 @@ mod propagation;
 
 use std::process::Command;
 
+use broker_security::{Operation, Resource};
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::create_acls::{self, AclCreation};
+use protocol_codec::messages::delete_topics;
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::environment::barnabas_binary;
+use tests::secured::Secured;
 use tests::tool::{kcat, output_of, run, run_with_input};
+use tests::topics::create_topic;
 
+use super::revocation::grant;
 use crate::differential::{ACL_CONFIGS, compare_with_acls};
 
 fn sorted(text: &str) -> String {
@@ -130,4 +136,27 @@ mod ecosystem {
             .concat()
         });
     }
+}
+
+#[test]
+fn delete_topics_reports_a_missing_topic_to_a_principal_that_may_describe_it() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let node = secured.node();
+    let broker = node.start();
+    let [mut admin, mut alice] =
+        ["admin", "alice"].map(|user| Client::connect_as(&secured.access(user), &node.bootstrap()));
+    let _ = create_topic(&mut admin, "existing", 1, &[]);
+    for topic in ["existing", "missing"] {
+        grant(&mut admin, "alice", Operation::Describe, Resource::Topic(topic));
+    }
+    for (topic, error) in [
+        ("missing", ErrorCode::UnknownTopicOrPartition),
+        ("existing", ErrorCode::TopicAuthorizationFailed),
+        ("hidden", ErrorCode::TopicAuthorizationFailed),
+    ] {
+        let request =
+            delete_topics::Request { topic_names: vec![topic.into()], ..Default::default() };
+        assert_eq!(alice.call(5, &request).responses[0].error_code, error.code(), "{topic}");
+    }
+    broker.stop();
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{DeleteTopicResult, TopicRef};
-use controller::state::UNKNOWN_ID;
+use controller::state::{UNKNOWN_ID, UNKNOWN_NAME};
 use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::delete_topics::{DeletableTopicResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
@@ -62,7 +62,11 @@ fn split_by_authorization(
                 let resource = Resource::Topic(name);
                 let may_describe = broker.allows(context, Operation::Describe, resource);
                 let may_delete = broker.allows(context, Operation::Delete, resource);
-                (!may_describe || !may_delete).then(|| (denied(resource), may_describe))
+                if may_describe && !may_delete && image.topics.by_name(name).is_none() {
+                    Some((ApiError::new(ErrorCode::UnknownTopicOrPartition, UNKNOWN_NAME), true))
+                } else {
+                    (!may_describe || !may_delete).then(|| (denied(resource), may_describe))
+                }
             }
             None => by_id.then(|| (ApiError::new(ErrorCode::UnknownTopicId, UNKNOWN_ID), false)),
         };
