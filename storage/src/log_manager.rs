@@ -343,7 +343,7 @@ impl LogManager {
     /// requested already continue.
     pub fn set_cordoned_dirs(&self, paths: &[PathBuf]) {
         for dir in self.log_dirs() {
-            dir.set_cordoned(paths.iter().any(|path| path == dir.path()));
+            dir.set_cordoned(paths.iter().any(|path| dir.has_path(path)));
         }
     }
 

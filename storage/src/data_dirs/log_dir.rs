@@ -69,6 +69,11 @@ impl LogDir {
         }
     }
 
+    /// Returns whether `path` is the configured path, which may be relative, or its absolute form.
+    pub(crate) fn has_path(&self, path: &Path) -> bool {
+        self.path() == path || std::path::absolute(self.path()).is_ok_and(|own| own == path)
+    }
+
     /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path

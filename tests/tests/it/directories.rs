@@ -225,8 +225,8 @@ fn directories_are_described() {
     let in_a: BTreeSet<i32> = (0..PARTITIONS).filter(|number| !in_b.contains(number)).collect();
     let broker = node.start();
     let dirs = described(&node);
-    let names: Vec<_> = dirs.iter().map(|(dir, ..)| dir.file_name().expect("a name")).collect();
-    assert_eq!(names, ["a", "b"]);
+    let paths: Vec<PathBuf> = dirs.iter().map(|(dir, ..)| dir.clone()).collect();
+    assert_eq!(paths, ["a", "b"].map(|dir| node.scratch().join(dir)));
     let rest: Vec<_> = dirs.into_iter().map(|(_, error, partitions)| (error, partitions)).collect();
     assert_eq!(rest, [(NONE, in_a.clone()), (NONE, in_b)]);
     broker.stop();

@@ -39,14 +39,14 @@ fn request_move(broker: &str, topic: &str, dir: &str) -> Option<i16> {
     Some(response.results[0].partitions[0].error_code)
 }
 
-/// Returns the directory and the lag of the current or the future replica of partition 0.
+/// Returns the name of the directory and the lag of the current or the future replica of partition 0.
 fn locate(broker: &str, topic: &str, is_future: bool) -> Option<(String, i64)> {
     let topics = Some(vec![DescribableLogDirTopic { topic: topic.into(), partitions: vec![0] }]);
     let dirs = call_once(broker, 4, &describe_log_dirs::Request { topics })?.results;
     dirs.iter().find_map(|dir| {
         let mut replicas = dir.topics.iter().flat_map(|topic| &topic.partitions);
         let replica = replicas.find(|replica| replica.is_future_key == is_future)?;
-        Some((dir.log_dir.to_string(), replica.offset_lag))
+        Some((dir.log_dir.rsplit('/').next()?.to_owned(), replica.offset_lag))
     })
 }
 
@@ -129,7 +129,8 @@ fn cli_lists_moves_cancels_and_empties_directories() {
         assert_eq!(locate(&address, topic, false), Some(("b".to_owned(), 0)));
     }
     assert!(cli("move orders --to c").failed().contains("--yes"));
-    assert!(cli("move orders --to d --yes").failed().contains("it has a, b, c"));
+    let paths = DIRS.map(|dir| node.scratch().join(dir).display().to_string());
+    assert!(cli("move orders --to d --yes").failed().contains(&paths.join(", ")));
     assert!(cli("move orders --to c --dry-run").ok().contains("c gets 1 replica"));
     assert_eq!(locate(&address, "orders", true), None);
 
@@ -143,7 +144,7 @@ fn cli_lists_moves_cancels_and_empties_directories() {
     assert!(future == "c" && lag > 0, "{future} {lag}");
     let listed: serde_json::Value = serde_json::from_str(&cli("list --json").ok()).unwrap();
     assert_eq!(listed["directories"][1]["replicas"], 1, "{listed}");
-    assert_eq!(listed["moves"][0]["to"], "c", "{listed}");
+    assert_eq!(listed["moves"][0]["to"], paths[2], "{listed}");
     assert_eq!(value(&scrape(&http), "barnabas_log_directory_moves"), Some(1.0));
     assert!(cli("cancel orders --yes").ok().contains("orders"));
     wait_for_only_copy(node.scratch(), "orders", Some("b"));
@@ -268,7 +269,7 @@ mod ecosystem {
         let [first, second] = [1, 2].map(|id| cluster.bootstrap_of(id));
         create_topic_on(&mut Client::connect(&first), "orders", &[1]);
         produce_bytes(&first, "orders", 200_000);
-        assert_eq!(locate(&first, "orders", false).unwrap().0, dir(1, "a"));
+        assert_eq!(locate(&first, "orders", false).unwrap().0, "1a");
         let file = root.path().join("plan.json");
         let tool = |replicas: &str, dirs: &[String], step: &str| {
             let partition = format!(r#""topic":"orders","partition":0,"replicas":[{replicas}]"#);
@@ -288,12 +289,12 @@ mod ecosystem {
         // The tool cancels by requesting the current directory.
         let _ = tool("1", &to_b, "--cancel --preserve-throttles");
         assert_eq!(locate(&first, "orders", true), None);
-        assert_eq!(locate(&first, "orders", false).unwrap().0, dir(1, "a"));
+        assert_eq!(locate(&first, "orders", false).unwrap().0, "1a");
 
         // Broker 2 has no replica yet, so the tool repeats its request until the reassignment has created one.
         let both = [dir(1, "b"), dir(2, "b")];
         let _ = tool("1,2", &both, "--execute --replica-alter-log-dirs-throttle 100000000");
-        for (broker, dir) in [&first, &second].into_iter().zip(&both) {
+        for (broker, dir) in [&first, &second].into_iter().zip(["1b", "2b"]) {
             let is_there = || locate(broker, "orders", false).filter(|(found, _)| found == dir);
             wait_until("the replica is in its directory", is_there);
         }

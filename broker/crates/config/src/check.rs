@@ -1,6 +1,7 @@
 //! Validation of the static config: each value against its row in the config table, then the values against each other.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use protocol_codec::BrokerId;
 
@@ -176,7 +177,9 @@ pub(super) fn cordoned_dirs(layers: &Layers, value: &str) -> Result<(), String> 
     if missing == ["*"] {
         return Ok(());
     }
-    missing.retain(|dir| !dirs.contains(dir));
+    // Tools take the paths from DescribeLogDirs, which reports them in their absolute form.
+    let absolute: Vec<PathBuf> = dirs.iter().flat_map(std::path::absolute).collect();
+    missing.retain(|dir| !dirs.contains(dir) && !absolute.contains(&PathBuf::from(dir)));
     // Kafka's messages, including the prefix that Scala's `require` adds.
     let reason = if missing.is_empty() {
         return Ok(());

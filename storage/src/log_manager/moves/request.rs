@@ -64,11 +64,7 @@ impl LogManager {
         if !is_movable(partition) {
             return Err(MoveLogError::NameTooLong);
         }
-        // Kafka's tools accept only absolute paths, but `log.dirs` may be relative.
-        let is_destination = |path: &Path| {
-            path == destination || std::path::absolute(path).is_ok_and(|path| path == destination)
-        };
-        let found = self.dirs.iter().enumerate().find(|(_, d)| is_destination(d.log_dir().path()));
+        let found = self.dirs.iter().enumerate().find(|(_, d)| d.log_dir().has_path(destination));
         let (index, dir) = found.ok_or_else(|| MoveLogError::UnknownDir(destination.to_owned()))?;
         if !dir.is_online() {
             return Err(MoveLogError::DirUnavailable(destination.to_owned()));

@@ -46,9 +46,11 @@ fn describe(
         name: StrBytes::from(name),
         partitions,
     };
+    // Kafka reports absolute paths without a trailing slash, and its tools compare them as strings.
+    let path = std::path::absolute(&dir.path).unwrap_or_else(|_| dir.path.to_path_buf());
     DescribeLogDirsResult {
         error_code: error.into(),
-        log_dir: StrBytes::from(dir.path.display().to_string()),
+        log_dir: StrBytes::from(path.components().as_path().display().to_string()),
         topics: topics.into_iter().map(topic).collect(),
         total_bytes: dir.total_bytes,
         usable_bytes: dir.usable_bytes,

@@ -153,13 +153,17 @@ impl MovePlan {
     }
 }
 
-/// Returns the directory with this path, which may have a trailing slash.
+/// Returns the directory with this path, which may have a trailing slash. A relative path selects the only directory
+/// that ends with it, because brokers report a relative entry of `log.dirs` as an absolute path.
 pub(super) fn find<'a>(
     broker: i32,
     dirs: &'a [LogDirectory],
     path: &str,
 ) -> Result<&'a LogDirectory, Failure> {
-    dirs.iter().find(|dir| Path::new(&dir.disk.directory) == Path::new(path)).ok_or_else(|| {
+    let suffix = path.trim_start_matches("./");
+    let mut found = dirs.iter().filter(|dir| Path::new(&dir.disk.directory).ends_with(suffix));
+    let (first, second) = (found.next(), found.next());
+    first.filter(|_| second.is_none()).ok_or_else(|| {
         let known: Vec<&str> = dirs.iter().map(|dir| dir.disk.directory.as_str()).collect();
         Failure::usage(format!(
             "broker {broker} has no log directory {path}; it has {}",
