@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 
 use protocol_codec::ErrorCode;
@@ -12,7 +12,10 @@ use protocol_codec::wire::Records;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::environment::workspace;
+use tests::share_member::{ShareMember, start_from_earliest};
 use tests::topics::create_topic;
+
+use crate::commands::run_cli;
 
 const TOPIC: &str = "spread";
 const PARTITIONS: i32 = 8;
@@ -300,4 +303,33 @@ fn a_single_node_without_its_metadata_refuses_to_start() {
     assert!(output.contains("restore that folder from a backup"), "{output}");
     assert!(!output.contains("storage import"), "{output}");
     assert_eq!(folders(&node.scratch().join("b")), in_b);
+}
+
+/// Clients retry `KAFKA_STORAGE_ERROR` forever, without telling the application.
+#[test]
+fn consumers_of_a_corrupt_segment_get_corrupt_message() {
+    let node = Node::new()
+        .with("offsets.topic.num.partitions", "1")
+        .with("share.coordinator.state.topic.num.partitions", "1");
+    let broker = node.start();
+    let [mut client, share_client] = [(); 2].map(|()| Client::connect(&node.bootstrap()));
+    create_topic(&mut client, TOPIC, 1, &[]);
+    // The broker does not read the header of the last batch.
+    for offset in 0..2 {
+        assert_eq!(append(&mut client, TOPIC, 0), (NONE, offset));
+    }
+    let segment = node.data().join(format!("{TOPIC}-0/{:020}.log", 0));
+    let segment = fs::File::options().write(true).open(segment).unwrap();
+    // The length of a batch follows its 8-byte base offset.
+    segment.write_all_at(&[0; 4], 8).unwrap();
+
+    let corrupt = ErrorCode::CorruptMessage.code();
+    assert_eq!(read(&mut client, 0), (corrupt, false));
+    start_from_earliest(&mut client, TOPIC);
+    let mut member = ShareMember::join(&mut client, share_client, TOPIC, 0);
+    member.start_waiting();
+    assert_eq!(member.finish_waiting().unwrap().responses[0].partitions[0].error_code, corrupt);
+    let output = run_cli(&node.bootstrap(), &format!("consume {TOPIC}")).failed();
+    assert!(output.to_lowercase().contains("corrupt"), "{output}");
+    broker.kill();
 }

@@ -9,7 +9,7 @@ use broker_replication::partition::{Partition, PartitionData};
 use broker_tier::Tier;
 use broker_tier::read::{RemoteFetch, RemoteRead, RemoteReadError};
 use protocol_codec::{ErrorCode, Offset};
-use storage::{Log, ReadError};
+use storage::{Log, ReadError, SegmentError};
 
 /// The position and the limits of a read.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +40,10 @@ pub(crate) enum Source {
 pub(crate) enum ConsumerReadError {
     #[error(transparent)]
     Local(#[from] ReadError),
+    /// A local segment is corrupt, which has already been logged. A retry would reach the same replica, so the
+    /// application must see the error.
+    #[error(transparent)]
+    Corrupt(SegmentError),
     /// The error has already been logged.
     #[error(transparent)]
     Remote(#[from] RemoteReadError),
@@ -51,6 +55,7 @@ impl ToErrorCode for ConsumerReadError {
     fn error_code(&self) -> ErrorCode {
         match self {
             ConsumerReadError::Local(error) => error.error_code(),
+            ConsumerReadError::Corrupt(_) => ErrorCode::CorruptMessage,
             ConsumerReadError::Remote(_) | ConsumerReadError::NoBucket => {
                 ErrorCode::KafkaStorageError
             }
@@ -76,6 +81,9 @@ impl ConsumerRead {
             let local_log_start_offset =
                 match Partition::read(log, offset, max_bytes, read_committed, min_one_batch) {
                     Err(ReadError::Remote { local_log_start_offset, .. }) => local_log_start_offset,
+                    Err(ReadError::Segment(error @ SegmentError::Corrupt { .. })) => {
+                        return Err(ConsumerReadError::Corrupt(error));
+                    }
                     local => return Ok((local?, Source::Local)),
                 };
             let tier = tier.ok_or(ConsumerReadError::NoBucket)?;

@@ -48,10 +48,13 @@ impl ClusterError {
     }
 
     /// Returns whether a retry may succeed. Unlike in Kafka's clients, an unknown topic is not retriable, so that the
-    /// user sees the error immediately.
+    /// user sees the error immediately. Neither is a corrupt log, as in Kafka's consumers.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Rejected { code: ErrorCode::UnknownTopicOrPartition, .. } => false,
+            Self::Rejected {
+                code: ErrorCode::UnknownTopicOrPartition | ErrorCode::CorruptMessage,
+                ..
+            } => false,
             Self::Rejected { code, .. } => code.is_retriable(),
             Self::Call(ClientError::Encode(_) | ClientError::Decode(_)) => false,
             Self::Call(_) => true,
@@ -105,6 +108,7 @@ fn default_message(code: &ErrorCode) -> &'static str {
         ErrorCode::ClusterAuthorizationFailed => "not authorized for this operation on the cluster",
         ErrorCode::InvalidTopicException => "invalid topic name",
         ErrorCode::OffsetOutOfRange => "the offset is out of range",
+        ErrorCode::CorruptMessage => "a record batch is corrupt; see the broker's log",
         ErrorCode::MessageTooLarge => "the record exceeds the topic's maximum size",
         ErrorCode::NotEnoughReplicas => "too few replicas are in sync",
         ErrorCode::PolicyViolation => "the request violates a cluster policy",
