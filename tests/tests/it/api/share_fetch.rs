@@ -8,10 +8,12 @@ use protocol_codec::messages::share_fetch::{
 };
 use protocol_codec::messages::{alter_share_group_offsets, update_features};
 use protocol_codec::{ErrorCode, Uuid};
-use tests::barnabas::Node;
+use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
+use tests::configs::{self, GROUP};
 use tests::coordinator::eventually;
-use tests::share_member::start_from_earliest;
+use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
+use tests::topics::create_topic;
 
 /// Builds a ShareFetch request for partition 0 with a short wait.
 pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Request {
@@ -154,5 +156,29 @@ fn share_apis_are_unsupported_while_the_feature_is_disabled() {
     assert_eq!(client.call(2, &fetch("g", "a", 0, Uuid::ONE)).error_code, unsupported);
     let alter = alter_share_group_offsets::Request { group_id: "g".into(), topics: Vec::new() };
     assert_eq!(client.call(0, &alter).error_code, unsupported);
+    broker.stop();
+}
+
+/// Starts a broker with the empty topic `jobs`, and joins the group `jobs` with this isolation level.
+fn start_member(isolation_level: &str) -> (Node, Barnabas, Client, ShareMember) {
+    let node = Node::new()
+        .with("offsets.topic.num.partitions", "1")
+        .with("transaction.state.log.num.partitions", "1")
+        .with("share.coordinator.state.topic.num.partitions", "1");
+    let broker = node.start();
+    let [mut client, share_client] = [(); 2].map(|()| Client::connect(&node.bootstrap()));
+    let _ = create_topic(&mut client, "jobs", 1, &[]);
+    configs::set(&mut client, (GROUP, "jobs"), &[("share.isolation.level", isolation_level)]);
+    start_from_earliest(&mut client, "jobs");
+    let member = ShareMember::join(&mut client, share_client, "jobs", 0);
+    (node, broker, client, member)
+}
+
+#[test]
+fn only_the_first_response_lists_an_empty_partition() {
+    let (_node, broker, _, mut member) = start_member("read_uncommitted");
+    for topics in [1, 0] {
+        assert_eq!(member.fetch(Acknowledge::Accept).responses.len(), topics);
+    }
     broker.stop();
 }

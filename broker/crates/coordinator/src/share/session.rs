@@ -222,10 +222,11 @@ impl Session {
                 }
             }
         }
-        let new = self.partitions[before..].to_vec();
+        let mut new = self.partitions[before..].to_vec();
         if !request.forgotten.is_empty() {
             let forgotten: HashSet<&TopicIdPartition> = request.forgotten.iter().collect();
             self.partitions.retain(|partition| !forgotten.contains(partition));
+            new.retain(|partition| !forgotten.contains(partition));
         }
         self.partitions.shrink_to_fit();
         self.rotation += 1;

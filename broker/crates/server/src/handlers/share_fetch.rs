@@ -148,14 +148,16 @@ async fn serve(
     context: &RequestContext,
     request: &Request,
     member: &SessionMember,
-    partitions: SessionPartitions,
+    mut partitions: SessionPartitions,
 ) -> ShareFetchReply {
     let mut lookup = ShareLookup::new(broker, context);
     // Partition errors are ignored here and reported by the fetch.
-    for leader in partitions.new.iter().flat_map(|key| lookup.leader(&member.group, *key)) {
+    partitions.new.retain(|key| {
+        let Ok(leader) = lookup.leader(&member.group, *key) else { return false };
         leader.confirm();
         broker.shares().follow_up(&leader);
-    }
+        true
+    });
     let pending = apply_acks(&mut lookup, request, member);
     let mut results: BTreeMap<TopicIdPartition, PartitionResult> = BTreeMap::new();
     let mut error = ErrorCode::None;
@@ -163,7 +165,13 @@ async fn serve(
     // would otherwise hold a copy of a session that is full of unknown partitions, which no budget accounts for.
     if !partitions.all.is_empty() && request.max_records > 0 && request.max_bytes != 0 {
         match fetch(&mut lookup, request, member, &partitions.all).await {
-            Ok(fetched) => results = fetched,
+            Ok(fetched) => {
+                results = fetched;
+                // As in Kafka, a partition that is new in the session is listed even without records.
+                for key in &partitions.new {
+                    results.entry(*key).or_default();
+                }
+            }
             Err(denied) => error = denied,
         }
     }
