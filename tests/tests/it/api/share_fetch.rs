@@ -11,9 +11,10 @@ use protocol_codec::{ErrorCode, Uuid};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::configs::{self, GROUP};
-use tests::coordinator::eventually;
+use tests::coordinator::{eventually, retry_transient};
 use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
 use tests::topics::create_topic;
+use tests::transactions::Producer;
 
 /// Builds a ShareFetch request for partition 0 with a short wait.
 pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Request {
@@ -162,6 +163,7 @@ fn share_apis_are_unsupported_while_the_feature_is_disabled() {
 /// Starts a broker with the empty topic `jobs`, and joins the group `jobs` with this isolation level.
 fn start_member(isolation_level: &str) -> (Node, Barnabas, Client, ShareMember) {
     let node = Node::new()
+        .with("log.retention.ms", "-1")
         .with("offsets.topic.num.partitions", "1")
         .with("transaction.state.log.num.partitions", "1")
         .with("share.coordinator.state.topic.num.partitions", "1");
@@ -180,5 +182,26 @@ fn only_the_first_response_lists_an_empty_partition() {
     for topics in [1, 0] {
         assert_eq!(member.fetch(Acknowledge::Accept).responses.len(), topics);
     }
+    broker.stop();
+}
+
+#[test]
+fn a_new_isolation_level_applies_to_later_aborted_records() {
+    let (_node, broker, mut client, mut member) = start_member("read_committed");
+    let mut producer = Producer::start(&mut client, "jobs");
+    let mut transact = |client: &mut Client, commits: bool| {
+        assert_eq!(retry_transient(|| producer.add_partition(client, 3, "jobs")), 0);
+        assert_eq!(producer.append(client, 9, "jobs", &[(0, b"job".to_vec())]), 0);
+        assert_eq!(producer.end(client, 3, commits), 0);
+    };
+    let mut next_offset = || {
+        member.get(Acknowledge::Accept).responses[0].partitions[0].acquired_records[0].first_offset
+    };
+    transact(&mut client, false);
+    transact(&mut client, true);
+    assert_eq!(next_offset(), 2);
+    configs::set(&mut client, (GROUP, "jobs"), &[("share.isolation.level", "read_uncommitted")]);
+    transact(&mut client, false);
+    assert_eq!(next_offset(), 4);
     broker.stop();
 }
