@@ -28,8 +28,14 @@ use crate::runtime::machine::MachineRecord as _;
 
 /// Bumps the group epoch, which triggers a new target assignment.
 pub(super) fn bump_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
+    let epoch = group.epochs.next();
+    write_epoch(ctx, group, epoch);
+}
+
+/// Writes the group epoch with the hash of the subscribed topics. No assignor may have run for `epoch` yet.
+pub(super) fn write_epoch(ctx: &mut Context<'_>, group: &mut ConsumerGroup, epoch: i32) {
     let hash = group.hash_of(ctx.image);
-    let record = record::epoch(&group.id, group.epochs.next(), hash);
+    let record = record::epoch(&group.id, epoch, hash);
     group.write(ctx, record);
     if !group.members.is_empty() {
         ctx.count(GroupEvent::ConsumerRebalance, 1);

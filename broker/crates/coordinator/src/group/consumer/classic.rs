@@ -82,7 +82,8 @@ fn try_join(
     }
     let owned = owned_partitions(ctx, &subscription);
     let metadata = member_metadata(join, &subscription);
-    write_subscription(ctx, group, &member_id, &kind, metadata)
+    let new_epoch = group.epochs.next();
+    write_subscription(ctx, group, &member_id, &kind, metadata, new_epoch)
         .map_err(|error| (member_id.clone(), error.code))?;
     ctx.set_session(&group.id, &member_id, request.session_timeout_ms);
     let (epoch, owned) = (group.epochs.group, Some(owned));

@@ -11,7 +11,7 @@ use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
-use super::assigning::{bump_epoch, remove_unused_patterns};
+use super::assigning::{remove_unused_patterns, write_epoch};
 use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind};
 use super::member::Subscription;
 use crate::group::assignor::Partitions;
@@ -77,18 +77,22 @@ impl ConsumerHeartbeat {
     }
 }
 
+/// Handles a heartbeat that joins or renews. `has_upgraded` is whether it has just converted a classic group.
 pub(crate) fn heartbeat(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
     token: Token,
     beat: &ConsumerHeartbeat,
+    has_upgraded: bool,
 ) -> Result<(), ApiError> {
     let member_id = owned_str(&beat.request.member_id);
     let sender = beat.sender();
     let kind = identify(ctx, group, &sender)?;
     let subscription =
         updated(kind.existing(group, &member_id).map(|member| &member.metadata), beat);
-    write_subscription(ctx, group, &member_id, &kind, subscription)?;
+    // As in Kafka, an upgrade and the join that causes it share one new epoch.
+    let new_epoch = if has_upgraded { group.epochs.group } else { group.epochs.next() };
+    write_subscription(ctx, group, &member_id, &kind, subscription, new_epoch)?;
     if let Some(pattern) = group.members.get(&member_id).and_then(|m| m.metadata.active_pattern()) {
         let pattern = pattern.clone();
         if group.live.specific.over_limit.remove(&pattern)
@@ -130,13 +134,14 @@ pub(super) fn error_response(error: &ApiError) -> Response {
     }
 }
 
-/// Writes the member's metadata if it has changed.
+/// Writes the member's metadata if it has changed, and `new_epoch` as the group epoch if that affects the assignment.
 pub(super) fn write_subscription(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
     member_id: &StrBytes,
     kind: &SenderKind,
     subscription: Subscription,
+    new_epoch: i32,
 ) -> Result<(), ApiError> {
     ctx.charges.admit(&group.id, kind.growth(group, member_id, &subscription))?;
     let before = kind.existing(group, member_id).map(|member| member.metadata.clone());
@@ -157,7 +162,7 @@ pub(super) fn write_subscription(
         remove_unused_patterns(ctx, group);
     }
     if before.is_none_or(|before| subscription.affects_assignment(&before)) {
-        bump_epoch(ctx, group);
+        write_epoch(ctx, group, new_epoch);
     }
     Ok(())
 }

@@ -45,10 +45,10 @@ impl GroupMachine {
     ) -> Result<(), ApiError> {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
         if member_epoch >= JOIN_EPOCH {
-            if member_epoch == JOIN_EPOCH {
-                self.upgrade(now, out, beat)?;
-            }
-            let handle = |ctx: &mut Context<'_>, group: &mut _| heartbeat(ctx, group, token, beat);
+            let has_upgraded = member_epoch == JOIN_EPOCH && self.upgrade(now, out, beat)?;
+            let handle = |ctx: &mut Context<'_>, group: &mut _| {
+                heartbeat(ctx, group, token, beat, has_upgraded)
+            };
             return self.with_heartbeat_group(now, out, (group_id, member_epoch), handle);
         }
         self.with_heartbeat_group(now, out, (group_id, member_epoch), |ctx, group| {
@@ -60,17 +60,18 @@ impl GroupMachine {
         Ok(())
     }
 
-    /// Upgrades a non-empty classic group when a consumer-protocol member joins. A rejected join changes nothing.
+    /// Upgrades a non-empty classic group when a consumer-protocol member joins, and returns whether it has done so. A
+    /// rejected join changes nothing.
     fn upgrade(
         &mut self,
         now: Now,
         out: &mut Outcome,
         beat: &ConsumerHeartbeat,
-    ) -> Result<(), ApiError> {
+    ) -> Result<bool, ApiError> {
         let group_id = &beat.request.group_id;
-        let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(()) };
+        let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(false) };
         if group.is_in(GroupState::Empty) {
-            return Ok(());
+            return Ok(false);
         }
         let written = out.records.len();
         let mut ctx = context!(self, now, out);
@@ -93,7 +94,7 @@ impl GroupMachine {
         }
         start_timers(&mut context!(self, now, out), &upgraded);
         self.groups.insert(upgraded.id.clone(), Group::Consumer(upgraded));
-        Ok(())
+        Ok(true)
     }
 
     /// Downgrades a consumer group that has only classic members left.
