@@ -97,7 +97,7 @@ fn resume(client: &mut Client, id: i32, epoch: i32) -> i16 {
 }
 
 #[test]
-fn denied_and_unknown_partitions_get_no_fetch_session() {
+fn denied_and_excess_unknown_partitions_get_no_fetch_session() {
     let setup = Setup::new(&[]);
     let broker = setup.node.start();
     let _ = setup.create_topic("first", 1);
@@ -109,8 +109,11 @@ fn denied_and_unknown_partitions_get_no_fetch_session() {
     let response = alice.call(12, &fetch_request((0, 0), &[(&*long_name, 1), ("first", 1)]));
     assert_eq!((response.session_id, fetch_errors(&response)), (0, vec![denied; 2]));
     let mut admin = setup.connect("admin");
-    assert_eq!(open(&mut admin, &[("first", 1), (&*long_name, 1)]), 0, "an unknown topic");
-    assert_eq!(open(&mut admin, &[("first", 2)]), 0, "an unknown partition");
+    assert_eq!(open(&mut admin, &[("first", 1), (&*long_name, 1)]), 0, "an invalid name");
+    assert_eq!(open(&mut admin, &[("missing", 1_001)]), 0, "too many unknown partitions");
+    let mut by_id = fetch_request((0, 0), &[("", 1)]);
+    by_id.topics[0].topic_id = Uuid::from_bytes([7; 16]);
+    assert_eq!(alice.call(13, &by_id).session_id, 0, "alice may read no topic");
     assert_eq!(setup.metric("bytes", "fetch_sessions"), 0.0);
 
     setup.allow_read("alice", TOPIC, "first");
@@ -123,6 +126,20 @@ fn denied_and_unknown_partitions_get_no_fetch_session() {
 
     setup.allow_read("alice", TOPIC, "second");
     assert_ne!(open(&mut alice, &[("first", 1), ("second", 1)]), 0);
+    broker.stop();
+}
+
+#[test]
+fn a_fetch_session_keeps_a_partition_that_does_not_exist_yet() {
+    let setup = Setup::new(&[]);
+    let broker = setup.node.start();
+    setup.allow_read("alice", TOPIC, "later");
+    let mut alice = setup.connect("alice");
+    let id = open(&mut alice, &[("later", 1)]);
+    let mut errors = |epoch| fetch_errors(&alice.call(12, &fetch_request((id, epoch), &[])));
+    assert_eq!(errors(1), [ErrorCode::UnknownTopicOrPartition.code()]);
+    let _ = setup.create_topic("later", 1);
+    assert_eq!(errors(2), [0]);
     broker.stop();
 }
 

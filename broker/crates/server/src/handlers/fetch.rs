@@ -26,7 +26,7 @@ use std::time::Duration;
 use broker_common::blocking;
 use broker_replication::fetch_session::{FetchSession, SessionOwner};
 use broker_security::context::RequestContext;
-use broker_security::{Operation, Resource};
+use broker_security::{Operation, Resource, ResourceType};
 use protocol_codec::messages::fetch::{Request, Response};
 use protocol_codec::{ApiKey, ErrorCode};
 use storage::FileRegion;
@@ -114,7 +114,8 @@ pub(crate) async fn handle(
     if is_broker && !may_replicate() {
         reads = read_all(opened.session(), &limits, &|_| false).0;
     }
-    opened.discard_if_invalid(&reads);
+    let may_read_any = || broker.allows_any(context, Operation::Read, ResourceType::Topic);
+    opened.discard_if_invalid(&reads, may_read_any);
     if let FetchReader::Follower(follower) = limits.reader {
         follower.record_throttled_bytes(broker, opened.session(), &reads);
     }

@@ -7,6 +7,7 @@ use broker_replication::fetch_session::{
 };
 use broker_replication::fetch_tags::FollowerTags;
 use protocol_codec::messages::fetch::{FetchPartition, ForgottenTopic, Request};
+use protocol_codec::topic_partition::TOPIC_NAME_BYTES_MAX;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use super::read::PartitionRead;
@@ -18,6 +19,10 @@ const TOPIC_IDS_FROM: i16 = 13;
 
 /// The first version with fetch sessions.
 const SESSIONS_FROM: i16 = 7;
+
+/// The maximum number of partitions in a consumer's session that have never existed. Each response repeats their errors,
+/// so more would let a small request cause a large response.
+const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
 
 /// How a request uses fetch sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,24 +138,33 @@ impl FetchContext<'_> {
         &mut self.session
     }
 
-    /// Discards a consumer's session if it has a partition that is denied or has never existed.
+    /// Discards a consumer's session if it has a denied partition, or too many that have never existed. An unknown topic
+    /// ID has no name to authorize, so unknown partitions count as denied unless the client `may_read_any` topic.
     ///
     /// Removing only that partition would hide its error, because the client does not name it again. Without a session,
     /// the client sends full requests, and it gets a new session once all of its partitions are valid.
-    pub(super) fn discard_if_invalid(&mut self, reads: &[PartitionRead]) {
+    pub(super) fn discard_if_invalid(
+        &mut self,
+        reads: &[PartitionRead],
+        may_read_any: impl FnOnce() -> bool,
+    ) {
         if self.owner.is_follower || self.kind == FetchKind::Sessionless {
             return;
         }
-        let (mut reads, mut is_valid) = (reads.iter(), true);
+        let (mut reads, mut is_valid, mut unknown) = (reads.iter(), true, 0);
         self.session.update_active(|entry| {
             let Some(read) = reads.next() else { return };
             entry.has_existed |= !matches!(
                 read.error,
                 ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition
             );
-            is_valid &= entry.has_existed && read.error != ErrorCode::TopicAuthorizationFailed;
+            is_valid &= read.error != ErrorCode::TopicAuthorizationFailed;
+            if !entry.has_existed {
+                unknown += 1;
+                is_valid &= entry.key.topic.len() <= TOPIC_NAME_BYTES_MAX;
+            }
         });
-        if is_valid {
+        if is_valid && (unknown == 0 || unknown <= UNKNOWN_PARTITIONS_MAX && may_read_any()) {
             return;
         }
         if self.kind == FetchKind::Incremental {
