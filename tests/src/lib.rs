@@ -18,6 +18,7 @@ pub mod configs;
 pub mod connect;
 pub mod coordinator;
 pub mod copier;
+pub mod dedicated;
 pub mod disk;
 pub mod environment;
 pub mod history;

@@ -1,5 +1,6 @@
 //! The differential test harness: runs a scenario on Barnabas and compares its transcript with Apache Kafka's.
 
+mod dedicated;
 mod steps;
 mod transcript;
 
@@ -28,6 +29,7 @@ pub(crate) fn compare_with_kafka(scenario: impl Fn(&str) -> String) {
     let ours = scenario(&broker.bootstrap());
     broker.stop();
     assert_matches_kafka(&ours, || scenario(&kafka().bootstrap()));
+    dedicated::repeat(&ours, &[], &scenario);
 }
 
 /// Like [`compare_with_kafka`], with a protocol-level [`Session`] that records the transcript.
@@ -54,6 +56,7 @@ pub(crate) fn compare_with_acls(scenario: impl Fn(&str) -> String) {
     assert_matches_kafka(&ours, || {
         scenario(&KAFKA.get_or_init(|| Kafka::start(ACL_CONFIGS)).bootstrap())
     });
+    dedicated::repeat(&ours, ACL_CONFIGS, &scenario);
 }
 
 /// Like [`compare_responses`], with the authorizer enabled.
