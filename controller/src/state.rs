@@ -47,6 +47,7 @@ mod tier;
 pub mod topic_name;
 mod unclean_recovery;
 
+pub use alter_configs::{ResolvedChange, resolve_change};
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use tier::TIERING_DISABLED;
 

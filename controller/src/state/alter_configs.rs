@@ -10,7 +10,7 @@ use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, elections, schedule, tier,
 use crate::command::{
     AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
 };
-use crate::config_rules::ConfigMap;
+use crate::config_rules::{ConfigMap, ConfigRules};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
@@ -55,12 +55,29 @@ pub(super) fn decide(
     results
 }
 
-fn alter(
+/// The configs of a resource before and after a change.
+pub struct ResolvedChange {
+    pub existing: ConfigMap,
+    pub proposed: ConfigMap,
+    changes: ConfigValueChanges,
+}
+
+/// Omits the values, which may be passwords.
+impl std::fmt::Debug for ResolvedChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ResolvedChange").finish_non_exhaustive()
+    }
+}
+
+/// Applies the operations of `change` to the current configs of its resource, without validating the result.
+///
+/// # Errors
+/// The resource name or an operation is malformed, or a value is too long.
+pub fn resolve_change(
     image: &MetadataImage,
     change: &ConfigChange,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
+    rules: &dyn ConfigRules,
+) -> Result<ResolvedChange, ApiError> {
     let resource = &change.resource;
     check_well_formed(&change.operations)?;
     check_resource(resource)?;
@@ -73,7 +90,7 @@ fn alter(
         .collect();
     let changes = match &change.operations {
         ConfigOperations::Incremental(operations) => {
-            incremental_changes(resource, operations, &existing, context)?
+            incremental_changes(resource, operations, &existing, rules)?
         }
         ConfigOperations::Replace(configs) => replacing_changes(configs, &existing),
     };
@@ -86,6 +103,18 @@ fn alter(
             None => proposed.remove(name),
         };
     }
+    Ok(ResolvedChange { existing, proposed, changes })
+}
+
+fn alter(
+    image: &MetadataImage,
+    change: &ConfigChange,
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    let resource = &change.resource;
+    let ResolvedChange { existing, proposed, changes } =
+        resolve_change(image, change, context.rules)?;
     if resource.kind == ConfigResourceType::Topic {
         schedule::check_alteration(&proposed, &existing)?;
     }
@@ -122,7 +151,7 @@ fn incremental_changes(
     resource: &ConfigResource,
     operations: &[(Arc<str>, ConfigOperation)],
     existing: &ConfigMap,
-    context: &DecisionContext<'_>,
+    rules: &dyn ConfigRules,
 ) -> Result<ConfigValueChanges, ApiError> {
     let mut changes = ConfigValueChanges::new();
     for (name, operation) in operations {
@@ -130,7 +159,7 @@ fn incremental_changes(
             ConfigOperation::Set(value) => value.clone(),
             ConfigOperation::Delete => None,
             ConfigOperation::Append(value) => {
-                let mut list = current_list(resource, name, "APPEND", existing, context)?;
+                let mut list = current_list(resource, name, "APPEND", existing, rules)?;
                 let mut present: HashSet<String> = list.iter().cloned().collect();
                 for element in elements(value.as_ref()) {
                     if present.insert(element.to_owned()) {
@@ -140,7 +169,7 @@ fn incremental_changes(
                 Some(list.join(",").into())
             }
             ConfigOperation::Subtract(value) => {
-                let mut list = current_list(resource, name, "SUBTRACT", existing, context)?;
+                let mut list = current_list(resource, name, "SUBTRACT", existing, rules)?;
                 let mut to_remove: HashMap<&str, usize> = HashMap::new();
                 for element in elements(value.as_ref()) {
                     *to_remove.entry(element).or_default() += 1;
@@ -190,9 +219,9 @@ fn current_list(
     name: &Arc<str>,
     operation: &str,
     existing: &ConfigMap,
-    context: &DecisionContext<'_>,
+    rules: &dyn ConfigRules,
 ) -> Result<Vec<String>, ApiError> {
-    if !context.rules.is_list(resource.kind, name) {
+    if !rules.is_list(resource.kind, name) {
         return Err(ApiError::new(
             ErrorCode::InvalidConfig,
             format!("Can't {operation} to key {name} because its type is not LIST."),
@@ -200,7 +229,7 @@ fn current_list(
     }
     let current = match existing.get(name) {
         Some(value) => Some(value.to_string()),
-        None => context.rules.default_value(resource.kind, name),
+        None => rules.default_value(resource.kind, name),
     };
     let current = current.unwrap_or_default();
     Ok(current.split(',').filter(|element| !element.is_empty()).map(str::to_owned).collect())
@@ -249,7 +278,7 @@ pub(super) fn check_resource(resource: &ConfigResource) -> Result<(), ApiError> 
     }
 }
 
-/// Checks that a topic or broker exists. Groups and metrics subscriptions are created by configuring them.
+/// Checks that a topic or node exists. Groups and metrics subscriptions are created by configuring them.
 fn check_exists(image: &MetadataImage, resource: &ConfigResource) -> Result<(), ApiError> {
     match resource.kind {
         ConfigResourceType::Topic if image.topics.by_name(&resource.name).is_none() => {
@@ -260,13 +289,12 @@ fn check_exists(image: &MetadataImage, resource: &ConfigResource) -> Result<(), 
         }
         ConfigResourceType::Broker if !resource.name.is_empty() => {
             let id = resource.name.parse().unwrap_or(BrokerId(-1));
-            match image.brokers.get(id) {
-                Some(_) => Ok(()),
-                None => Err(ApiError::new(
-                    ErrorCode::BrokerIdNotRegistered,
-                    format!("No node with id {id} found."),
-                )),
+            let is_controller = image.voters.members().any(|member| member.node_id == id);
+            if is_controller || image.brokers.get(id).is_some() {
+                return Ok(());
             }
+            let message = format!("No node with id {id} found.");
+            Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message))
         }
         ConfigResourceType::Topic
         | ConfigResourceType::Broker

@@ -4,11 +4,14 @@
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use controller::MetadataImage;
+use controller::command::ConfigChange;
 use controller::config_rules::{
     ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits,
 };
 use controller::error::ApiError;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
+use controller::state::resolve_change;
 use protocol_codec::error_code::ErrorCode;
 use storage_types::LogConfig;
 
@@ -38,21 +41,21 @@ impl ConfigRules for LiveConfig {
                 })
             }
             ConfigResourceType::Broker => {
-                config.validate_broker_configs(!resource.name.is_empty(), &proposed)
+                let per_broker = !resource.name.is_empty();
+                // This node's static configs can differ from those of the brokers that the change applies to.
+                let is_for_this_node = *resource == ConfigResource::broker(config.node_id);
+                if is_for_this_node || (!per_broker && config.roles.is_broker()) {
+                    config.validate_merged(per_broker, &proposed).map(drop)
+                } else {
+                    BrokerConfig::validate_broker_keys(per_broker, &proposed)
+                }
             }
             ConfigResourceType::Group => config.validate_group_configs(&resource.name, &proposed),
             ConfigResourceType::ClientMetrics => {
                 alter::validate_client_metrics_configs(&resource.name, &proposed)
             }
         };
-        checked.map_err(|error| match error {
-            AlterConfigError::InvalidConfig(message) => {
-                ApiError::new(ErrorCode::InvalidConfig, message)
-            }
-            AlterConfigError::InvalidRequest(message) => {
-                ApiError::new(ErrorCode::InvalidRequest, message)
-            }
-        })
+        checked.map_err(api_error)
     }
 
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool {
@@ -106,6 +109,17 @@ impl BrokerConfig {
     }
 }
 
+fn api_error(error: AlterConfigError) -> ApiError {
+    match error {
+        AlterConfigError::InvalidConfig(message) => {
+            ApiError::new(ErrorCode::InvalidConfig, message)
+        }
+        AlterConfigError::InvalidRequest(message) => {
+            ApiError::new(ErrorCode::InvalidRequest, message)
+        }
+    }
+}
+
 /// Returns the config table scope of a resource type.
 pub(crate) fn scope(kind: ConfigResourceType) -> Scope {
     match kind {
@@ -132,6 +146,29 @@ fn changed_or_known<'a>(
 }
 
 impl LiveConfig {
+    /// Validates a change of broker configs against the configuration of this node, which received the request. With
+    /// `limits_threads`, a thread count may at most be halved or doubled.
+    ///
+    /// # Errors
+    /// The change is malformed, or the resulting configuration is invalid.
+    pub fn validate_broker_change(
+        &self,
+        image: &MetadataImage,
+        change: &ConfigChange,
+        limits_threads: bool,
+    ) -> Result<(), ApiError> {
+        let resolved = resolve_change(image, change, self)?;
+        let proposed =
+            changed_or_known(ConfigResourceType::Broker, &resolved.proposed, &resolved.existing);
+        let (config, per_broker) = (self.load(), !change.resource.name.is_empty());
+        let checked = if limits_threads {
+            config.validate_broker_configs(per_broker, &proposed)
+        } else {
+            config.validate_merged(per_broker, &proposed).map(drop)
+        };
+        checked.map_err(api_error)
+    }
+
     /// Applies the dynamic broker configs from the metadata. If they conflict, it logs an error and keeps the current
     /// configuration.
     pub fn update_from_image(&self, configs: &ConfigsImage) {
@@ -181,7 +218,7 @@ pub(crate) fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource
 mod tests {
     use std::sync::Arc;
 
-    use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
+    use controller::{LogPosition, MetadataRecord, apply};
 
     use super::*;
     use crate::Sources;

@@ -21,6 +21,20 @@ impl BrokerConfig {
         per_broker: bool,
         configs: &Configs<'_>,
     ) -> Result<(), AlterConfigError> {
+        let merged = self.validate_merged(per_broker, configs)?;
+        for name in THREADS {
+            if let (Some(current), Some(requested)) = (self.number(name), merged.number(name)) {
+                check_threads(name, current, requested)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Performs the checks that do not depend on the static configs of any node.
+    pub(crate) fn validate_broker_keys(
+        per_broker: bool,
+        configs: &Configs<'_>,
+    ) -> Result<(), AlterConfigError> {
         let read_only =
             |name: &&str| broker_key(name).is_some_and(|key| key.update == UpdateMode::ReadOnly);
         reject_matching(configs, read_only, "Cannot update these configs dynamically")?;
@@ -46,8 +60,7 @@ impl BrokerConfig {
             configs,
             |name| LISTENER_KEYS.contains(name),
             "Changing listeners requires a restart in this release",
-        )?;
-        self.validate_merged(per_broker, configs)
+        )
     }
 
     /// Validates a new value, or appended entries, of a per-broker config against the log directories of this node. The
@@ -87,12 +100,13 @@ impl BrokerConfig {
         self.with_dynamic((*self.layers.dynamic_default).clone(), settings)
     }
 
-    /// Checks that the whole configuration would still be valid after the change.
-    fn validate_merged(
+    /// Checks that the whole configuration would still be valid after the change, and returns it.
+    pub(crate) fn validate_merged(
         &self,
         per_broker: bool,
         configs: &Configs<'_>,
-    ) -> Result<(), AlterConfigError> {
+    ) -> Result<Self, AlterConfigError> {
+        Self::validate_broker_keys(per_broker, configs)?;
         let setting = |text: &str| Setting { value: text.to_owned(), origin: Origin::Dynamic };
         let changed: Settings = configs
             .iter()
@@ -119,12 +133,7 @@ impl BrokerConfig {
                  class kafka.server.DynamicMetricsReporters",
             ));
         }
-        for name in THREADS {
-            if let (Some(current), Some(requested)) = (self.number(name), merged.number(name)) {
-                check_threads(name, current, requested)?;
-            }
-        }
-        Ok(())
+        Ok(merged)
     }
 }
 

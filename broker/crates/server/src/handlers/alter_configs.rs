@@ -1,11 +1,12 @@
 //! AlterConfigs, the non-incremental API: sets the given configs and removes all others of the resource.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_common::{blocking, java_text};
 use broker_config::alter::{WRONG_BROKER_FOR_CONFIGS, check_is_local_broker};
 use broker_replication::error_mapping::ToErrorCode as _;
-use broker_security::context::RequestContext;
+use broker_security::context::{ListenerKind, RequestContext};
 use broker_security::{Operation, Resource};
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
@@ -13,7 +14,7 @@ use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, Request, Response,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
@@ -57,7 +58,7 @@ fn change(
 /// Resolves and authorizes the resource whose configs a request changes.
 ///
 /// # Errors
-/// The resource type is unsupported, the resource is another broker, or the client is not authorized.
+/// The resource type is unsupported, the client is not authorized, or a broker listener received another node ID.
 pub(crate) fn resource_of(
     broker: &Broker,
     context: &RequestContext,
@@ -68,7 +69,9 @@ pub(crate) fn resource_of(
         let text = format!("Unknown resource type {kind}");
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     };
-    if kind == ConfigResourceType::Broker && !name.is_empty() {
+    // A controller accepts changes for any node, so that an operator can repair a broker that is down (KIP-919).
+    let is_on_broker = context.connection.kind == ListenerKind::Broker;
+    if is_on_broker && kind == ConfigResourceType::Broker && !name.is_empty() {
         check_is_local_broker(name, broker.node_id(), WRONG_BROKER_FOR_CONFIGS)
             .map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
     }
@@ -94,7 +97,8 @@ pub(crate) fn acl_resource(kind: Option<ConfigResourceType>, name: &str) -> Reso
 /// run here because the files are local and the active controller may be another node.
 fn validate_local(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError> {
     let resource = &change.resource;
-    if resource.kind != ConfigResourceType::Broker || resource.name.is_empty() {
+    let is_local = resource.name.parse::<BrokerId>().is_ok_and(|id| id == broker.node_id());
+    if resource.kind != ConfigResourceType::Broker || !is_local {
         return Ok(());
     }
     let changes = whole_values(change);
@@ -113,12 +117,41 @@ fn validate_local(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError
     if !replaces && !changes.iter().any(|(name, _)| name.contains(".ssl.")) {
         return Ok(());
     }
-    // The controller reports invalid configs, with Kafka's messages.
+    // `validate_broker_changes` reports invalid configs, with Kafka's messages.
     let Ok(changed) = broker.config().with_broker_changes(replaces, changes) else { return Ok(()) };
     blocking::allow(|| broker.tls().check(&changed)).map_err(|error| {
         let rejected = "Validation of dynamic config update of SSLFactory failed";
         ApiError::new(ErrorCode::InvalidRequest, format!("{rejected}: {error}"))
     })
+}
+
+/// Replaces each change of broker configs that conflicts with this node's configuration with its error. The active
+/// controller cannot check this, because its static configs may differ.
+fn validate_broker_changes(
+    broker: &Broker,
+    context: &RequestContext,
+    changes: &mut [Result<ConfigChange, ApiError>],
+) {
+    let mut occurrences: BTreeMap<ConfigResource, usize> = BTreeMap::new();
+    for change in changes.iter().flatten() {
+        if change.resource.kind == ConfigResourceType::Broker {
+            *occurrences.entry(change.resource.clone()).or_default() += 1;
+        }
+    }
+    let (config, image) = (broker.live_config(), broker.image());
+    let limits_threads = context.connection.kind == ListenerKind::Broker;
+    for entry in changes {
+        let Ok(change) = &*entry else { continue };
+        // The controller rejects duplicate resources.
+        if occurrences.get(&change.resource) != Some(&1) {
+            continue;
+        }
+        let checked =
+            blocking::allow(|| config.validate_broker_change(&image, change, limits_threads));
+        if let Err(error) = checked {
+            *entry = Err(error);
+        }
+    }
 }
 
 /// Checks that the client may perform the writes that a share group's dead-letter configs make the broker perform.
@@ -196,7 +229,8 @@ pub(crate) async fn alter(
         authorize_dead_letters(broker, context, &change)?;
         validate_local(broker, &change).map(|()| change)
     };
-    let changes: Vec<_> = changes.into_iter().map(|change| change.and_then(usable)).collect();
+    let mut changes: Vec<_> = changes.into_iter().map(|change| change.and_then(usable)).collect();
+    validate_broker_changes(broker, context, &mut changes);
     let good: Vec<ConfigChange> = changes.iter().filter_map(|change| change.clone().ok()).collect();
     let count = good.len();
     let command = Command::AlterConfigs(AlterConfigs { changes: good, validate_only });

@@ -1,0 +1,68 @@
+//! Dedicated controllers whose static configs differ from those of the brokers, and requests to controller listeners.
+//!
+//! The expected results are those of Kafka 4.4.0, except for the cases in docs/reference/compatibility.md.
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{describe_configs, incremental_alter_configs as alter};
+use tests::client::Client;
+use tests::cluster::wait_until;
+use tests::configs::BROKER;
+use tests::dedicated::DedicatedCluster;
+
+const FETCHERS: &str = "num.replica.fetchers";
+
+/// Sets a config of a node through the listener at `address`, and returns the error code.
+fn set(address: &str, node: &str, key: &str, value: &str) -> i16 {
+    let config =
+        alter::AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) };
+    let resource = alter::AlterConfigsResource {
+        resource_type: BROKER,
+        resource_name: node.into(),
+        configs: vec![config],
+    };
+    let request = alter::Request { resources: vec![resource], validate_only: false };
+    Client::connect(address).call(1, &request).responses[0].error_code
+}
+
+fn wait_for_value(address: &str, node: &str, key: &str, value: &str) {
+    let resource = describe_configs::DescribeConfigsResource {
+        resource_type: BROKER,
+        resource_name: node.into(),
+        configuration_keys: Some(vec![key.into()]),
+    };
+    let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
+    let mut client = Client::connect(address);
+    wait_until(&format!("{key}={value} on node {node}"), || {
+        let response = client.call(4, &request);
+        (response.results[0].configs[0].value.as_deref() == Some(value)).then_some(())
+    });
+}
+
+#[test]
+fn a_broker_validates_changes_against_its_own_configs() {
+    let overrides = ("max.connections.per.ip.overrides", "127.0.0.1:100");
+    let cluster = DedicatedCluster::start(&[], &[(FETCHERS, "4"), overrides]);
+    let broker = cluster.bootstrap();
+    assert_eq!(set(&broker, "1", FETCHERS, "1"), ErrorCode::InvalidRequest.code());
+    for (node, value) in [("", "5"), ("1", "6"), ("1", "12")] {
+        assert_eq!(set(&broker, node, FETCHERS, value), 0, "{value}");
+        wait_for_value(&broker, "1", FETCHERS, value);
+    }
+    // This value is valid only together with the broker's overrides.
+    assert_eq!(set(&broker, "1", "max.connections.per.ip", "0"), 0);
+}
+
+#[test]
+fn a_controller_alters_the_configs_of_any_node() {
+    let cluster = DedicatedCluster::start(&[], &[(FETCHERS, "4")]);
+    let (controller, broker) = (&cluster.controller, &cluster.bootstrap());
+    for (address, node) in [(controller, "100"), (broker, "1")] {
+        assert_eq!(set(controller, node, FETCHERS, "6"), 0, "{node}");
+        wait_for_value(address, node, FETCHERS, "6");
+    }
+    assert_eq!(set(controller, "", FETCHERS, "6"), 0);
+    assert_eq!(set(controller, "7", FETCHERS, "6"), ErrorCode::BrokerIdNotRegistered.code());
+    let invalid = ErrorCode::InvalidRequest.code();
+    assert_eq!(set(controller, "1", "log.retention.ms", "0"), invalid);
+    assert_eq!(set(broker, "100", FETCHERS, "6"), invalid);
+}
