@@ -274,7 +274,7 @@ impl Default for RegisterBroker {
     }
 }
 
-/// A CreateTopics request with the defaults of the broker that received it.
+/// A CreateTopics request with the defaults of the broker that received it, which the controller can override.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CreateTopics {
     pub topics: Vec<NewTopic>,

@@ -38,6 +38,22 @@ pub struct MetadataLimits {
     pub delegation_token_bytes: usize,
 }
 
+/// The configs that Kafka reads on the active controller, and whose values on the broker apply unless the controller
+/// sets them. `None` means that it does not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ControllerOverrides {
+    /// `num.partitions`.
+    pub num_partitions: Option<i32>,
+    /// `default.replication.factor`.
+    pub replication_factor: Option<i16>,
+    /// Whether `delete.topic.enable` is false.
+    pub forbids_topic_deletion: bool,
+    /// `delegation.token.max.lifetime.ms`. It can only shorten the broker's value.
+    pub token_max_lifetime_ms: Option<i64>,
+    /// `delegation.token.expiry.time.ms`. It can only shorten the broker's value.
+    pub token_expiry_time_ms: Option<i64>,
+}
+
 /// Validation rules and defaults from the config table. All methods are deterministic.
 pub trait ConfigRules: Send + Sync {
     /// Validates the complete `proposed` configs of `resource`, individually and against each other.
@@ -65,6 +81,11 @@ pub trait ConfigRules: Send + Sync {
     /// Returns the target replication factor of an internal topic, or `None` for other topics. It applies once there
     /// are enough brokers.
     fn internal_replication_factor(&self, topic: &str) -> Option<usize>;
+
+    /// Returns the configs of this controller that take precedence over those of the broker that sent a command.
+    fn overrides(&self) -> ControllerOverrides {
+        ControllerOverrides::default()
+    }
 
     /// Returns the configuration of periodic partition maintenance.
     fn leader_balance(&self) -> LeaderBalance;

@@ -172,6 +172,11 @@ pub fn decide(
             Command::CreateTopics(ref request) => CommandOutcome::CreateTopics(
                 create_topics::decide(image, request, context, &mut budget, out),
             ),
+            Command::DeleteTopics { ref topics }
+                if context.rules.overrides().forbids_topic_deletion =>
+            {
+                CommandOutcome::DeleteTopics(delete_topics::reject_all(topics))
+            }
             Command::DeleteTopics { ref topics } => {
                 CommandOutcome::DeleteTopics(delete_topics::decide(image, topics, &mut budget, out))
             }

@@ -28,7 +28,14 @@ pub(super) fn decide(
     budget: &mut MutationBudget,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<CreateTopicResult> {
-    let request = &*schedule::with_defaults(image, request);
+    let overrides = context.rules.overrides();
+    let request = &CreateTopics {
+        default_num_partitions: overrides.num_partitions.unwrap_or(request.default_num_partitions),
+        default_replication_factor: overrides
+            .replication_factor
+            .unwrap_or(request.default_replication_factor),
+        ..schedule::with_defaults(image, request).into_owned()
+    };
     let mut random = SeededRandom::new(context.seed);
     let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
     for topic in &request.topics {

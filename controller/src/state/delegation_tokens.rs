@@ -39,7 +39,9 @@ pub(super) fn create(
         RequesterCredential::External => "",
     };
     let now = context.now_ms;
-    let max_timestamp_ms = now.saturating_add(request.max_lifetime_ms);
+    let lifetime_ms_max = context.rules.overrides().token_max_lifetime_ms.unwrap_or(i64::MAX);
+    let max_timestamp_ms = now.saturating_add(request.max_lifetime_ms.min(lifetime_ms_max));
+    let period_ms = limit_period(request.expiry_time_ms, context);
     let token = DelegationToken {
         token_id: format!("{prefix}{}", SeededRandom::new(context.seed).topic_id()).into(),
         owner: request.owner.clone(),
@@ -47,11 +49,16 @@ pub(super) fn create(
         renewers: request.renewers.clone(),
         issue_timestamp_ms: now,
         max_timestamp_ms,
-        expiration_timestamp_ms: max_timestamp_ms.min(now.saturating_add(request.expiry_time_ms)),
+        expiration_timestamp_ms: max_timestamp_ms.min(now.saturating_add(period_ms)),
     };
     check_share(image, &token, context)?;
     out.push(MetadataRecord::DelegationToken(token.clone()));
     Ok(token)
+}
+
+/// Caps the time until the next renewal at the controller's `delegation.token.expiry.time.ms`.
+fn limit_period(period_ms: i64, context: &DecisionContext<'_>) -> i64 {
+    period_ms.min(context.rules.overrides().token_expiry_time_ms.unwrap_or(i64::MAX))
 }
 
 /// Checks that `token` fits into its requester's share. Charging the owner instead would give a principal with
@@ -107,7 +114,9 @@ pub(super) fn change(
     let expired = token.is_expired(now).then_some(ErrorCode::DelegationTokenExpired);
     // If both errors apply, the precedence matches Kafka's.
     let (rejection, period_ms) = match request.change {
-        TokenChange::Renew { period_ms } => (expired.or(mismatch), Some(period_ms)),
+        TokenChange::Renew { period_ms } => {
+            (expired.or(mismatch), Some(limit_period(period_ms, context)))
+        }
         TokenChange::Expire { period_ms } => (mismatch.or(expired), Some(period_ms)),
         TokenChange::Remove => (mismatch, None),
     };

@@ -67,6 +67,16 @@ pub(super) fn decide(
     results
 }
 
+/// Returns the results for a controller with `delete.topic.enable=false`.
+pub(super) fn reject_all(topics: &[TopicRef]) -> Vec<DeleteTopicResult> {
+    let reject = |topic: &TopicRef| DeleteTopicResult {
+        name: topic.name.clone(),
+        topic_id: topic.id,
+        result: Err(ApiError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.")),
+    };
+    topics.iter().map(reject).collect()
+}
+
 fn key(topic: &TopicRef) -> (Option<&str>, Uuid) {
     (topic.name.as_deref(), topic.id)
 }

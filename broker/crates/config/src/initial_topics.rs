@@ -12,7 +12,7 @@ pub(super) const KEY: &str = "barnabas.create.topics";
 
 const POLICIES: [&str; 2] = ["compact", "delete"];
 
-/// Returns the configured topics. An omitted number is -1, which selects the broker's default.
+/// Returns the configured topics. An omitted number is -1, which selects the default.
 ///
 /// # Errors
 /// An entry is malformed, or two entries conflict.
@@ -93,10 +93,11 @@ fn parse(entry: &str) -> Result<NewTopic, String> {
 
 impl BrokerConfig {
     /// Returns the number of brokers that must be running before `topic` can be created. On a single node that no other
-    /// node can join this is 1, like every other replication factor.
+    /// node can join this is 1, like every other replication factor. It is -1 if the controller decides.
     pub fn initial_replication_factor(&self, topic: &NewTopic) -> i16 {
         match topic.replication_factor {
             _ if self.roles.is_controller() && self.listeners.controller.is_empty() => 1,
+            -1 if !self.roles.is_controller() => self.explicit_replication_factor().unwrap_or(-1),
             -1 => self.topics.default_replication_factor,
             factor => factor,
         }

@@ -7,7 +7,7 @@ use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use controller::MetadataImage;
 use controller::command::ConfigChange;
 use controller::config_rules::{
-    ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits,
+    ConfigMap, ConfigRules, ControllerOverrides, ElectionConfig, LeaderBalance, MetadataLimits,
 };
 use controller::error::ApiError;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
@@ -17,6 +17,7 @@ use storage_types::LogConfig;
 
 use super::alter::{self, AlterConfigError, Configs};
 use super::describe::Overrides;
+use super::settings::Origin;
 use super::table::Scope;
 use super::value::Value;
 use super::{BrokerConfig, CoordinatorLogConfig, LiveConfig, ScheduleConfig, schedule};
@@ -70,6 +71,22 @@ impl ConfigRules for LiveConfig {
         self.load().election(configs, topic)
     }
 
+    fn overrides(&self) -> ControllerOverrides {
+        let config = self.load();
+        let tokens = &config.sasl.delegation_tokens;
+        ControllerOverrides {
+            num_partitions: config.explicit_num_partitions(),
+            replication_factor: config.explicit_replication_factor(),
+            forbids_topic_deletion: !config.topics.delete_topic_enable,
+            token_max_lifetime_ms: config
+                .is_explicit("delegation.token.max.lifetime.ms")
+                .then_some(tokens.max_lifetime_ms),
+            token_expiry_time_ms: config
+                .is_explicit("delegation.token.expiry.time.ms")
+                .then_some(tokens.expiry_time_ms),
+        }
+    }
+
     fn leader_balance(&self) -> LeaderBalance {
         self.load().topics.leader_balance
     }
@@ -88,6 +105,21 @@ impl ConfigRules for LiveConfig {
 }
 
 impl BrokerConfig {
+    /// Returns `num.partitions`, or `None` if this node does not set it.
+    pub fn explicit_num_partitions(&self) -> Option<i32> {
+        self.is_explicit("num.partitions").then_some(self.topics.num_partitions)
+    }
+
+    /// Returns `default.replication.factor`, or `None` if this node does not set it.
+    pub fn explicit_replication_factor(&self) -> Option<i16> {
+        self.is_explicit("default.replication.factor")
+            .then_some(self.topics.default_replication_factor)
+    }
+
+    fn is_explicit(&self, name: &str) -> bool {
+        self.layers.get(name).is_some_and(|setting| setting.origin != Origin::BuiltIn)
+    }
+
     /// Returns how the coordinator of `topic`, one of the three internal topics, reads and writes it.
     pub fn coordinator_log(&self, topic: &str) -> CoordinatorLogConfig {
         match topic {
@@ -218,6 +250,9 @@ pub(crate) fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource
 mod tests {
     use std::sync::Arc;
 
+    use controller::command::{Command, CommandOutcome, CreateDelegationToken};
+    use controller::mutation_quota::MutationBudget;
+    use controller::state::{DecisionContext, decide};
     use controller::{LogPosition, MetadataRecord, apply};
 
     use super::*;
@@ -305,6 +340,33 @@ mod tests {
         let given = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
         let seconds = [live(), given].map(|live| live.mutation_burst_seconds());
         assert!(seconds.into_iter().eq([11.0, 15.0]), "{seconds:?}");
+    }
+
+    #[test]
+    fn the_controller_limits_the_lifetime_of_tokens() {
+        let overrides =
+            ["delegation.token.max.lifetime.ms=70", "delegation.token.expiry.time.ms=7"];
+        let overrides = overrides.map(str::to_owned).to_vec();
+        let sources = Sources { overrides, ..Sources::default() };
+        let rules = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
+        let context = DecisionContext {
+            rules: &rules,
+            now_ms: 0,
+            seed: 1,
+            node_id: protocol_codec::BrokerId(1),
+            budget: MutationBudget::default(),
+            log_reports: &Default::default(),
+        };
+        let command = Command::CreateDelegationToken(CreateDelegationToken {
+            max_lifetime_ms: 1000,
+            expiry_time_ms: 100,
+            ..Default::default()
+        });
+        let outcome = decide(&MetadataImage::default(), &command, &context).outcome;
+        let CommandOutcome::CreateDelegationToken(token) = outcome else {
+            panic!("no token was created")
+        };
+        assert_eq!((token.expiration_timestamp_ms, token.max_timestamp_ms), (7, 70));
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl AutoTopicCreator {
     }
 }
 
-/// Builds the command for topics that the broker creates by itself. A count of -1 selects the default in `config`.
+/// Builds the command for topics that the broker creates by itself. A count of -1 selects the default.
 pub(crate) fn create_command(topics: Vec<NewTopic>, config: &BrokerConfig) -> Command {
     Command::CreateTopics(CreateTopics {
         topics,
@@ -184,7 +184,9 @@ pub(crate) fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -
             (share.state_topic_num_partitions, share.state_topic_replication_factor)
         }
         _ => {
-            let (num_partitions, replication_factor) = (-1, -1);
+            // As in Kafka, the broker's explicit values precede the controller's, but only for automatic creation.
+            let num_partitions = config.explicit_num_partitions().unwrap_or(-1);
+            let replication_factor = config.explicit_replication_factor().unwrap_or(-1);
             return NewTopic { name, num_partitions, replication_factor, ..NewTopic::default() };
         }
     };

@@ -3,11 +3,14 @@
 //! The expected results are those of Kafka 4.4.0, except for the cases in docs/reference/compatibility.md.
 
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{describe_configs, incremental_alter_configs as alter};
+use protocol_codec::messages::{
+    delete_topics, describe_configs, incremental_alter_configs as alter, metadata,
+};
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::configs::BROKER;
 use tests::dedicated::DedicatedCluster;
+use tests::topics::create_topic;
 
 const FETCHERS: &str = "num.replica.fetchers";
 
@@ -65,4 +68,41 @@ fn a_controller_alters_the_configs_of_any_node() {
     let invalid = ErrorCode::InvalidRequest.code();
     assert_eq!(set(controller, "1", "log.retention.ms", "0"), invalid);
     assert_eq!(set(broker, "100", FETCHERS, "6"), invalid);
+}
+
+/// Creates a topic automatically unless it exists. Returns its partition count and replication factor.
+fn shape(client: &mut Client, name: &str) -> (usize, usize) {
+    let topic = metadata::MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+    let request = metadata::Request {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    };
+    wait_until("the topic exists", || {
+        let partitions = client.call(12, &request).topics.remove(0).partitions;
+        partitions.first().map(|first| (partitions.len(), first.replica_nodes.len()))
+    })
+}
+
+#[test]
+fn new_topics_get_the_defaults_of_the_controller() {
+    let on_controller = [("num.partitions", "5"), ("default.replication.factor", "2")];
+    let mut cluster = DedicatedCluster::start(&on_controller, &[]);
+    let mut without_defaults = Client::connect(&cluster.bootstrap());
+    cluster.add_broker(&[("num.partitions", "3")]);
+    let mut with_default = Client::connect(&cluster.bootstrap());
+    assert_eq!(shape(&mut without_defaults, "first"), (5, 2));
+    assert_eq!(shape(&mut with_default, "second"), (3, 2));
+    let created = create_topic(&mut with_default, "third", -1, &[]);
+    assert_eq!((created.num_partitions, created.replication_factor), (5, 2));
+}
+
+#[test]
+fn the_controller_can_disable_topic_deletion() {
+    let cluster = DedicatedCluster::start(&[("delete.topic.enable", "false")], &[]);
+    let mut client = Client::connect(&cluster.bootstrap());
+    let _ = create_topic(&mut client, "kept", 1, &[]);
+    let request = delete_topics::Request { topic_names: vec!["kept".into()], ..Default::default() };
+    let code = client.call(5, &request).responses[0].error_code;
+    assert_eq!(code, ErrorCode::TopicDeletionDisabled.code());
 }
