@@ -49,6 +49,7 @@ mod unclean_recovery;
 
 pub use alter_configs::{ResolvedChange, resolve_change};
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
+pub use internal_topics::replication_factor_feature;
 pub use tier::TIERING_DISABLED;
 
 #[cfg(test)]

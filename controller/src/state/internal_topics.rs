@@ -7,9 +7,42 @@ use protocol_codec::BrokerId;
 
 use super::{DecisionContext, reassignments};
 use crate::image::MetadataImage;
-use crate::image::brokers::BrokerRegistration;
+use crate::image::brokers::{BrokerFeature, BrokerRegistration};
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
+
+/// The prefix of the entries of a broker registration that hold the replication factor of an internal topic.
+const FACTOR_PREFIX: &str = "barnabas.replicas.";
+
+/// Returns the entry with which a broker registers its configured replication factor of an internal topic. It has the
+/// form of a feature that is never finalized, so older releases ignore it.
+pub fn replication_factor_feature(topic: &str, factor: usize) -> BrokerFeature {
+    BrokerFeature {
+        name: format!("{FACTOR_PREFIX}{topic}").into(),
+        min_supported: 0,
+        max_supported: i16::try_from(factor).unwrap_or(i16::MAX),
+    }
+}
+
+/// Returns the replication factor to which an internal topic grows, or `None` for other topics. It is a broker config,
+/// so a dedicated controller uses the highest value that a broker has registered.
+fn target_factor(
+    image: &MetadataImage,
+    topic: &str,
+    context: &DecisionContext<'_>,
+) -> Option<usize> {
+    let own = context.rules.internal_replication_factor(topic)?;
+    if image.brokers.get(context.node_id).is_some() {
+        return Some(own);
+    }
+    let registered = image
+        .brokers
+        .iter()
+        .flat_map(|broker| broker.features.iter())
+        .filter(|feature| feature.name.strip_prefix(FACTOR_PREFIX) == Some(topic))
+        .filter_map(|feature| usize::try_from(feature.max_supported).ok());
+    Some(registered.max().unwrap_or(own))
+}
 
 /// Starts reassignments that add the missing replicas. `joining` is a broker that is about to be unfenced.
 pub(super) fn add_missing_replicas(
@@ -26,7 +59,7 @@ pub(super) fn add_missing_replicas(
         .filter(|broker| image.brokers.accepts_replicas(broker.id))
         .collect();
     for topic in image.topics.iter() {
-        let Some(factor) = context.rules.internal_replication_factor(&topic.name) else { continue };
+        let Some(factor) = target_factor(image, &topic.name, context) else { continue };
         let replicas = factor.min(brokers.len());
         let mut load = ReplicaLoad::of(topic);
         for (partition_id, partition) in topic.numbered_partitions() {

@@ -9,6 +9,7 @@ use protocol_codec::messages::{
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::configs::BROKER;
+use tests::coordinator::{GROUP_KEY_TYPE, wait_for_coordinator};
 use tests::dedicated::DedicatedCluster;
 use tests::topics::create_topic;
 
@@ -105,4 +106,17 @@ fn the_controller_can_disable_topic_deletion() {
     let request = delete_topics::Request { topic_names: vec!["kept".into()], ..Default::default() };
     let code = client.call(5, &request).responses[0].error_code;
     assert_eq!(code, ErrorCode::TopicDeletionDisabled.code());
+}
+
+#[test]
+fn internal_topics_grow_to_the_replication_factor_of_the_brokers() {
+    let key = "offsets.topic.replication.factor";
+    let on_broker = [(key, "2"), ("offsets.topic.num.partitions", "1")];
+    let mut cluster = DedicatedCluster::start(&[(key, "1")], &on_broker);
+    let mut client = Client::connect(&cluster.bootstrap());
+    wait_for_coordinator(&mut client, GROUP_KEY_TYPE, "group");
+    cluster.add_broker(&on_broker);
+    wait_until("a second replica", || {
+        (shape(&mut client, "__consumer_offsets") == (1, 2)).then_some(())
+    });
 }

@@ -22,7 +22,9 @@ use std::time::{Duration, Instant};
 use broker_client::PeerSecurity;
 use broker_common::address::Address;
 use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::internal_topics::replication_warnings;
+use broker_common::internal_topics::{
+    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, replication_warnings,
+};
 use broker_common::logging;
 use broker_common::logging::LogLevels;
 use broker_common::principal::Principal;
@@ -42,7 +44,7 @@ use broker_security::authenticator::Authenticator;
 use broker_security::tls::{NodeTls, TlsError};
 use controller::command::RegisterBroker;
 use controller::image::brokers::BrokerFeature;
-use controller::state::features;
+use controller::state::{features, replication_factor_feature};
 use controller::{ApiError, ControllerError, QuorumStatus};
 use storage::log_manager::OpenError;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
@@ -430,7 +432,7 @@ impl Node {
             cluster_id: self.broker.identity().cluster_id().cloned(),
             incarnation_id: storage::random_id::random_uuid().map_err(StartError::Random)?,
             endpoints: self.sockets.endpoints.clone(),
-            features: supported_features(config.tier.is_some()),
+            features: supported_features(&config),
             rack: config.rack.as_deref().map(Into::into),
             log_dirs: self.logs.online_directory_ids(),
             // The partition logs of a restored node are as old as its metadata.
@@ -470,7 +472,8 @@ fn catch_up_delay_reason(quorum: &QuorumStatus, unknown: Option<&Principal>) -> 
     }
 }
 
-fn supported_features(has_bucket: bool) -> Vec<BrokerFeature> {
+fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
+    let has_bucket = config.tier.is_some();
     let feature = |feature: &features::SupportedFeature| BrokerFeature {
         name: feature.name.into(),
         min_supported: feature.min,
@@ -478,5 +481,12 @@ fn supported_features(has_bucket: bool) -> Vec<BrokerFeature> {
     };
     let own =
         has_bucket.then(features::tier_feature).into_iter().chain([features::deliver_feature()]);
-    features::SUPPORTED.iter().map(feature).chain(own).collect()
+    let factor = |topic: &str| {
+        config
+            .internal_replication_factor(topic)
+            .map(|factor| replication_factor_feature(topic, factor))
+    };
+    let topics = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
+    let factors = topics.into_iter().filter_map(factor);
+    features::SUPPORTED.iter().map(feature).chain(own).chain(factors).collect()
 }
