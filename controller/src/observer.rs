@@ -210,6 +210,7 @@ impl Observer {
             ms_since_contact: None,
         });
         QuorumStatus {
+            leader_endpoint: None,
             leader: BrokerId::from_wire(leader),
             leader_epoch,
             high_watermark,

@@ -5,10 +5,15 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
+use crate::image::controllers::ControllerEndpoint;
+
 /// One node's view of the quorum. Offsets follow Kafka: an offset is an entry index, and end offsets are exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumStatus {
     pub leader: Option<BrokerId>,
+    /// The endpoint of the leader, which a sole voter does not register. `None` unless this is the leader's view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_endpoint: Option<ControllerEndpoint>,
     pub leader_epoch: i32,
     pub high_watermark: i64,
     pub voters: Vec<VoterStatus>,

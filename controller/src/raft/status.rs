@@ -23,6 +23,11 @@ impl RaftNode {
         };
         QuorumStatus {
             leader: self.leader(),
+            leader_endpoint: self
+                .config
+                .endpoint
+                .clone()
+                .filter(|_| raft.state == StateRole::Leader),
             leader_epoch: i32::try_from(raft.term).unwrap_or(i32::MAX),
             high_watermark: end_offset(raft.raft_log.committed),
             voters: members.voters.iter().map(status).collect(),

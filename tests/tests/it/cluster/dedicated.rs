@@ -4,7 +4,7 @@
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
-    delete_topics, describe_configs, incremental_alter_configs as alter, metadata,
+    delete_topics, describe_configs, describe_quorum, incremental_alter_configs as alter, metadata,
 };
 use tests::client::Client;
 use tests::cluster::wait_until;
@@ -119,4 +119,20 @@ fn internal_topics_grow_to_the_replication_factor_of_the_brokers() {
     wait_until("a second replica", || {
         (shape(&mut client, "__consumer_offsets") == (1, 2)).then_some(())
     });
+}
+
+#[test]
+fn describe_quorum_lists_the_endpoint_of_a_single_controller() {
+    let cluster = DedicatedCluster::start(&[], &[]);
+    let partitions = vec![describe_quorum::RequestPartitionData { partition_index: 0 }];
+    let topic_name = "__cluster_metadata".into();
+    let topics = vec![describe_quorum::RequestTopicData { topic_name, partitions }];
+    let request = describe_quorum::Request { topics };
+    for address in [&cluster.controller, &cluster.bootstrap()] {
+        let mut client = Client::connect(address);
+        let node = wait_until("a node is listed", || client.call(2, &request).nodes.pop());
+        let listener = &node.listeners[0];
+        assert_eq!((node.node_id, &*listener.name), (100, "CONTROLLER"));
+        assert_eq!(format!("{}:{}", listener.host, listener.port), cluster.controller);
+    }
 }

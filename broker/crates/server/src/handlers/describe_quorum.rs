@@ -102,9 +102,13 @@ fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
 /// the listener on which the request arrived.
 fn nodes(broker: &Broker, status: &QuorumStatus, listener: &str) -> Vec<Node> {
     let (image, config) = (broker.image(), broker.config());
-    let quorum_listener = config.listeners.controller.first().map(|endpoint| &*endpoint.name);
+    let quorum_listener = config.listeners.to_controllers.as_deref();
     let node = |voter: &controller::VoterStatus| {
-        let (name, host, port) = match broker.controller_address(&image, voter.node_id) {
+        let reported =
+            status.leader_endpoint.as_ref().filter(|_| status.leader == Some(voter.node_id));
+        let reported = reported.map(|at| Address { host: at.host.clone(), port: at.port });
+        let (name, host, port) = match broker.controller_address(&image, voter.node_id).or(reported)
+        {
             Some(Address { host, port }) => (quorum_listener.unwrap_or("CONTROLLER"), host, port),
             None => {
                 let endpoint = image.brokers.get(voter.node_id)?.endpoint(listener)?;
