@@ -37,8 +37,7 @@ appender.out.layout.pattern=%d %p %m%n\n";
 const GUARD: &str =
     r#"trap '' INT; "$@" & pid=$!; if read -r _; then kill $pid; else kill -9 $pid; fi; wait $pid"#;
 
-/// Disables ELR, which Barnabas does not finalize yet. With ELR, Kafka moves `min.insync.replicas` to the cluster
-/// level.
+/// Disables ELR, with which Kafka moves `min.insync.replicas` to the cluster level. Barnabas does not.
 const ELR_OFF: &[&str] = &["eligible.leader.replicas.version=0"];
 
 /// The cluster ID that every directory is formatted with.

@@ -54,6 +54,18 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
 
+/// Kafka's features for a dynamic quorum (KIP-853) and for eligible leader replicas (KIP-966). Both are always enabled,
+/// so they are reported at their highest level and are not stored in the metadata.
+pub const ALWAYS_ENABLED: &[SupportedFeature] = &[
+    SupportedFeature { name: "eligible.leader.replicas.version", min: 0, max: 1 },
+    SupportedFeature { name: "kraft.version", min: 0, max: 1 },
+];
+
+/// Returns whether `name` is in [`ALWAYS_ENABLED`].
+pub fn is_always_enabled(name: &str) -> bool {
+    ALWAYS_ENABLED.iter().any(|feature| feature.name == name)
+}
+
 /// Returns the highest supported level of a feature, or 0 for an unknown feature.
 pub fn supported_level(name: &str) -> i16 {
     if name == TIER_VERSION {
@@ -111,13 +123,18 @@ pub(super) fn update(
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
+    // `kafka-features.sh --release-version` lists every feature, with level 0 for those that the release lacks.
+    let selects_release = request.updates.iter().any(|update| *update.name == *METADATA_VERSION);
     for update in &request.updates {
-        check(image, update, context)?;
+        if !(selects_release && update.level == 0 && is_always_enabled(&update.name)) {
+            check(image, update, context)?;
+        }
     }
     if !request.validate_only {
         let changed = request
             .updates
             .iter()
+            .filter(|update| !is_always_enabled(&update.name))
             .filter(|update| image.features.level(&update.name) != update.level);
         out.extend(changed.map(|update| MetadataRecord::FeatureLevel {
             name: update.name.clone(),
@@ -149,6 +166,15 @@ fn check(
     if **name == *DELIVER_VERSION {
         let reason = "The first schedule topic sets this feature, and it cannot be changed.";
         return reject(reason.to_owned());
+    }
+    if is_always_enabled(name) {
+        return match level {
+            0 => {
+                reject("This feature is always enabled in Barnabas. Keep it at level 1.".to_owned())
+            }
+            1 => Ok(()),
+            _ => reject(format!("Local controller {} only supports versions 0-1", context.node_id)),
+        };
     }
     if let Some(reason) = reason_not_supported(image, name, level, context.node_id) {
         return reject(reason);

@@ -6,11 +6,14 @@ use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
     delete_topics, describe_configs, describe_quorum, incremental_alter_configs as alter, metadata,
 };
+use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::configs::BROKER;
 use tests::coordinator::{GROUP_KEY_TYPE, wait_for_coordinator};
 use tests::dedicated::DedicatedCluster;
+use tests::kafka::StoppedKafka;
+use tests::tool::run;
 use tests::topics::create_topic;
 
 const FETCHERS: &str = "num.replica.fetchers";
@@ -135,4 +138,23 @@ fn describe_quorum_lists_the_endpoint_of_a_single_controller() {
         assert_eq!((node.node_id, &*listener.name), (100, "CONTROLLER"));
         assert_eq!(format!("{}:{}", listener.host, listener.port), cluster.controller);
     }
+}
+
+#[test]
+#[ignore = "needs Java; run ./test full"]
+fn kafka_features_upgrades_to_a_release() {
+    let formatted = StoppedKafka::formatted(&["--release-version", "4.2"], &[]);
+    let node = Node::new().on(formatted.directory());
+    let broker = node.start();
+    let features = |arguments: &str| {
+        run("kafka-features", &format!("--bootstrap-server {} {arguments}", node.bootstrap()))
+    };
+    let _ = features("upgrade --release-version 4.3").ok();
+    let described = features("describe").ok();
+    for (name, level) in [("metadata.version", "4.3-IV0"), ("kraft.version", "1")] {
+        let line = described.lines().find(|line| line.contains(name)).unwrap_or_default();
+        assert!(line.contains(&format!("FinalizedVersionLevel: {level}")), "{described}");
+    }
+    assert!(!features("disable --feature eligible.leader.replicas.version").success);
+    broker.stop();
 }

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use controller::image::features::{
     GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
 };
-use controller::state::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN, SUPPORTED};
+use controller::state::features::{
+    METADATA_VERSION_LATEST, METADATA_VERSION_MIN, SUPPORTED, is_always_enabled,
+};
 
 use super::FormatError;
 
 pub(super) const KRAFT_VERSION: &str = "kraft.version";
-
-/// Kafka's features with the levels 0 and 1 that Barnabas accepts but does not finalize.
-const NOT_FINALIZED: [&str; 2] = [KRAFT_VERSION, "eligible.leader.replicas.version"];
 
 /// The names of the `metadata.version` levels, starting with [`METADATA_VERSION_MIN`].
 const RELEASES: [&str; 27] = [
@@ -37,7 +36,7 @@ pub(super) fn parse_level(text: &str) -> Result<(&str, i16), FormatError> {
     let is_supported =
         |(name, level): &(&str, i16)| match SUPPORTED.iter().find(|known| known.name == *name) {
             Some(known) => (known.min..=known.max).contains(level),
-            None => NOT_FINALIZED.contains(name) && (0..=1).contains(level),
+            None => is_always_enabled(name) && (0..=1).contains(level),
         };
     let parsed =
         text.split_once('=').and_then(|(name, level)| Some((name, level.parse::<i16>().ok()?)));
@@ -79,7 +78,7 @@ pub(super) fn resolve(
     let defaults = DEFAULTS.into_iter().filter(|(_, _, since)| *since <= version);
     levels.extend(defaults.map(|(name, level, _)| (name, level)));
     levels.extend(given.clone());
-    levels.retain(|name, level| *level > 0 && !NOT_FINALIZED.contains(name));
+    levels.retain(|name, level| *level > 0 && !is_always_enabled(name));
     Ok(levels.into_iter().map(|(name, level)| (name.into(), level)).collect())
 }
 

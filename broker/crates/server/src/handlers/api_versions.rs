@@ -1,7 +1,5 @@
 //! ApiVersions: lists the APIs and features that this broker supports, based on the dispatch table.
 
-use std::sync::Arc;
-
 use broker_common::clock::{boot_ms, system_ms};
 use broker_security::context::RequestContext;
 use controller::state::features;
@@ -64,6 +62,9 @@ pub(crate) async fn handle(
     let not_ready = request.barnabas_check_ready.then(|| broker.check_ready().err()).flatten();
     let clock = request.barnabas_check_clock.then(|| broker.clock());
     let violations = request.barnabas_check_state.then(Violation::count);
+    let known = features::SUPPORTED.iter().chain(features::ALWAYS_ENABLED);
+    let stored = image.features.iter().map(|(name, level)| finalized(name, level));
+    let fixed = features::ALWAYS_ENABLED.iter().map(|feature| finalized(feature.name, feature.max));
     Response {
         barnabas_system_time_ms: clock.map_or(-1, |_| system_ms()),
         barnabas_trusted_time_ms: clock
@@ -73,9 +74,9 @@ pub(crate) async fn handle(
         barnabas_not_ready: not_ready.map(|reason| StrBytes::from(reason.to_string())),
         barnabas_violations: violations.map_or(-1, u64::cast_signed),
         api_keys: api_keys(context),
-        supported_features: features::SUPPORTED.iter().filter(may_name).map(supported).collect(),
+        supported_features: known.filter(may_name).map(supported).collect(),
         finalized_features_epoch: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),
-        finalized_features: image.features.iter().map(finalized).collect(),
+        finalized_features: stored.chain(fixed).collect(),
         ..Default::default()
     }
 }
@@ -88,9 +89,9 @@ fn supported(feature: &features::SupportedFeature) -> SupportedFeatureKey {
     }
 }
 
-fn finalized((name, level): (&Arc<str>, i16)) -> FinalizedFeatureKey {
+fn finalized(name: &str, level: i16) -> FinalizedFeatureKey {
     FinalizedFeatureKey {
-        name: StrBytes::from(&**name),
+        name: StrBytes::from(name),
         max_version_level: level,
         min_version_level: level,
     }

@@ -119,8 +119,11 @@ fn describe(label: &str, server: &Server) -> String {
     };
     let response = Client::connect(&server.node.bootstrap()).call(3, &request);
     assert_eq!(response.error_code, 0);
-    let features =
-        response.finalized_features.iter().filter(|feature| &*feature.name != "kraft.version");
+    let always_enabled = ["kraft.version", "eligible.leader.replicas.version"];
+    let features = response
+        .finalized_features
+        .iter()
+        .filter(|feature| !always_enabled.contains(&&*feature.name));
     let mut levels: Vec<_> =
         features.map(|feature| format!("{}={}", feature.name, feature.max_version_level)).collect();
     levels.sort();
