@@ -351,9 +351,13 @@ impl Connection<'_> {
                         self.net.processing.count_rejection();
                         return Err(CloseReason::BlocksOthers);
                     }
+                    if self.input.must_give_way() {
+                        return Err(SlowRequest::StarvesPrincipal.into());
+                    }
                     let stall_max = self.idle.min(STALL_TIMEOUT);
-                    let check_after =
-                        if self.info.is_charged() { CHARGED_WRITE_TIMEOUT } else { stall_max };
+                    let holds_memory =
+                        self.info.is_charged() || self.input.large_frame_bytes().is_some();
+                    let check_after = if holds_memory { CHARGED_WRITE_TIMEOUT } else { stall_max };
                     let until = self.cap_to_auth_deadline(now + check_after);
                     let writable = tokio::time::timeout_at(until, self.transport.writable()).await;
                     if let Some(auth_deadline) = &mut self.auth_deadline {
@@ -538,6 +542,9 @@ impl Connection<'_> {
         let now = Instant::now();
         if self.auth_deadline.as_ref().and_then(AuthDeadline::ends_at).is_some_and(|at| at <= now) {
             return Err(CloseReason::AuthTimeout);
+        }
+        if self.input.must_give_way() {
+            return Err(SlowRequest::StarvesPrincipal.into());
         }
         let next = if self.waits_for_frame(may_read) {
             let lag = now.saturating_duration_since(self.last_activity);

@@ -7,13 +7,17 @@
 //! deadlock.
 //!
 //! A client decides how long its partial frames hold memory. Connections therefore use [`MemoryBudget::share_of`],
-//! which limits one principal to three quarters of the capacity and to one of the two frames that may exceed it.
+//! which limits one principal to three quarters of the capacity and to one frame that exceeds it. Several principals can
+//! fill the capacity, so that frame is what guarantees progress: principals get it in turn, and lose it after
+//! [`OVERCOMMIT_TIME_MAX`] if another principal is waiting.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use broker_security::context::ConnectionInfo;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::per_principal::PerPrincipal;
 
@@ -27,8 +31,16 @@ const BUDGET_BYTES_MIN: u64 = 16 << 20;
 /// then get their whole buffer at once, but frames that only announce a size cannot exhaust the capacity.
 const FREE_CAPACITY_DIVISOR: usize = 64;
 
-/// The number of frames, from different principals, that may exceed the capacity at the same time.
-const OVERCOMMITTED_FRAMES_MAX: usize = 2;
+/// The largest ordinary frame, which is twice the default of the producer's `max.request.size`.
+const ORDINARY_FRAME_BYTES_MAX: usize = 2 << 20;
+
+/// The numbers of ordinary and of larger frames, from different principals, that may exceed the capacity at a time.
+const OVERCOMMITTED_ORDINARY_MAX: usize = 32;
+const OVERCOMMITTED_HUGE_MAX: usize = 2;
+
+/// How long a frame may exceed the capacity while another principal waits to do so. It is a third of the default
+/// `request.timeout.ms`.
+pub const OVERCOMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Memory for requests, shared by all connections.
 #[derive(Clone, Debug)]
@@ -37,8 +49,8 @@ pub struct MemoryBudget {
     buffers_max: usize,
     capacity: Arc<Semaphore>,
     capacity_units: u32,
-    /// One permit for each frame that may exceed the capacity.
-    overcommit: Arc<Semaphore>,
+    ordinary_overcommit: Arc<Overcommit>,
+    huge_overcommit: Arc<Overcommit>,
     /// The number of connections that are waiting for memory.
     waiting: Arc<AtomicUsize>,
     /// The part of the capacity that this handle may use.
@@ -58,6 +70,32 @@ impl Share {
     fn new(capacity_units: u32) -> Self {
         let capacity = Arc::new(Semaphore::new(capacity_units as usize));
         Self { capacity, overcommit: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// The frames of one size class that may exceed the capacity.
+#[derive(Debug)]
+struct Overcommit {
+    frames: Arc<Semaphore>,
+    /// The number of principals that wait for `frames`.
+    waiting: AtomicUsize,
+}
+
+impl Overcommit {
+    fn new(frames: usize) -> Self {
+        Self { frames: Arc::new(Semaphore::new(frames)), waiting: AtomicUsize::new(0) }
+    }
+
+    /// Returns `None` if a semaphore is closed.
+    async fn acquire(&self, share: &Share) -> Option<[OwnedSemaphorePermit; 2]> {
+        let own = share.overcommit.clone().acquire_owned().await.ok()?;
+        let _waiting = WaiterGuard::new(&self.waiting);
+        let total = self.frames.clone().acquire_owned().await.ok()?;
+        Some([own, total])
+    }
+
+    fn is_contended(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0 && self.frames.available_permits() == 0
     }
 }
 
@@ -86,7 +124,8 @@ impl MemoryBudget {
             buffers_max,
             capacity: Arc::new(Semaphore::new(capacity_units as usize)),
             capacity_units,
-            overcommit: Arc::new(Semaphore::new(OVERCOMMITTED_FRAMES_MAX)),
+            ordinary_overcommit: Arc::new(Overcommit::new(OVERCOMMITTED_ORDINARY_MAX)),
+            huge_overcommit: Arc::new(Overcommit::new(OVERCOMMITTED_HUGE_MAX)),
             waiting: Arc::default(),
             share: Arc::new(Share::new(capacity_units)),
             shares: Arc::new(PerPrincipal::new()),
@@ -155,11 +194,29 @@ impl MemoryBudget {
         missing.min(arrived.max(free / FREE_CAPACITY_DIVISOR))
     }
 
-    /// Waits until `bytes` are available or this frame may overcommit.
-    pub async fn reserve(&self, bytes: usize) -> Reservation {
+    /// Returns whether a principal cannot receive a large frame because other principals hold the memory.
+    pub fn starves_a_principal(&self) -> bool {
+        self.ordinary_overcommit.is_contended() || self.huge_overcommit.is_contended()
+    }
+
+    /// Returns whether a frame that has exceeded the capacity from `since` must give way to another principal.
+    pub(super) fn must_give_way(&self, frame_bytes: usize, since: Instant) -> bool {
+        self.overcommit(frame_bytes).is_contended() && since.elapsed() >= OVERCOMMIT_TIME_MAX
+    }
+
+    fn overcommit(&self, frame_bytes: usize) -> &Overcommit {
+        if frame_bytes <= ORDINARY_FRAME_BYTES_MAX {
+            &self.ordinary_overcommit
+        } else {
+            &self.huge_overcommit
+        }
+    }
+
+    /// Waits until `bytes` are available, or until the whole frame of `frame_bytes` may overcommit.
+    pub async fn reserve(&self, bytes: usize, frame_bytes: usize) -> Reservation {
         let _waiting = WaiterGuard::new(&self.waiting);
         let capacity = acquire_both(&self.share.capacity, &self.capacity, units(bytes));
-        let overcommit = acquire_both(&self.share.overcommit, &self.overcommit, 1);
+        let overcommit = self.overcommit(frame_bytes).acquire(&self.share);
         tokio::select! {
             biased;
             Some(permits) = capacity => self.reservation(permits, false),
@@ -246,20 +303,35 @@ mod tests {
     async fn one_frame_overcommits_and_others_wait() {
         let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
         let all = BUDGET_BYTES_MIN as usize / 2;
-        let first = budget.reserve(all).await;
+        let first = budget.reserve(all, all).await;
         assert!(!first.is_overcommitted && budget.try_reserve(1).is_none());
-        let overcommit = budget.reserve(100 * all).await;
+        let overcommit = budget.reserve(100 * all, 100 * all).await;
         assert!(overcommit.is_overcommitted);
-        assert!(!is_ready(budget.reserve(1)).await);
+        assert!(!is_ready(budget.reserve(1, 1)).await);
         assert!(is_ready(budget.buffer()).await, "small requests have their own budget");
         assert!(!budget.has_waiters(), "no waiter is left");
-        let mut waiting = Box::pin(budget.reserve(1));
+        let mut waiting = Box::pin(budget.reserve(1, 1));
         assert!(!is_ready(&mut waiting).await && budget.has_waiters());
         drop(waiting);
         drop(overcommit);
-        assert!(is_ready(budget.reserve(1)).await);
+        assert!(is_ready(budget.reserve(1, 1)).await);
         drop(first);
         assert_eq!(budget.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn huge_frames_of_other_principals_do_not_delay_an_ordinary_frame() {
+        let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
+        let principal = || MemoryBudget { share: Arc::new(Share::new(1024)), ..budget.clone() };
+        let (first, second, third) = (principal(), principal(), principal());
+        let _capacity = budget.try_reserve(budget.capacity_bytes()).unwrap();
+        let _huge = (first.reserve(1, 100 << 20).await, second.reserve(1, 100 << 20).await);
+        assert!(is_ready(third.reserve(1, 1 << 20)).await);
+
+        let mut own = Box::pin(first.reserve(1, 100 << 20));
+        assert!(!is_ready(&mut own).await && !budget.starves_a_principal());
+        let mut other = Box::pin(third.reserve(1, 100 << 20));
+        assert!(!is_ready(&mut other).await && budget.starves_a_principal());
     }
 
     #[test]

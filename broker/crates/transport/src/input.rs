@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::budget::SMALL_BUFFER_BYTES;
 use super::budget::{MemoryBudget, Reservation};
@@ -69,6 +70,8 @@ struct LargeFrame {
     len: usize,
     /// The number of bytes reserved so far.
     reserved: usize,
+    /// When the frame began to exceed the capacity of the budget.
+    overcommitted_at: Option<Instant>,
 }
 
 impl Input {
@@ -90,6 +93,13 @@ impl Input {
     /// Returns whether any connection is waiting for memory from this connection's budget.
     pub fn has_memory_waiters(&self) -> bool {
         self.budget.has_waiters()
+    }
+
+    /// Returns whether the current frame has held memory for too long that another principal waits for.
+    pub fn must_give_way(&self) -> bool {
+        self.large.as_ref().is_some_and(|large| {
+            large.overcommitted_at.is_some_and(|since| self.budget.must_give_way(large.len, since))
+        })
     }
 
     /// Returns the next frame without its length prefix, if it is complete.
@@ -156,7 +166,11 @@ impl Input {
                     if let Some((_, held)) = &mut self.small {
                         *held = Held::Nothing;
                     }
-                    let reservation = self.budget.reserve(bytes).await;
+                    let frame_bytes = match &self.large {
+                        Some(large) => large.len,
+                        None => self.announced()?.unwrap_or(bytes),
+                    };
+                    let reservation = self.budget.reserve(bytes, frame_bytes).await;
                     self.grow(bytes, reservation);
                 }
             }
@@ -189,7 +203,7 @@ impl Input {
     }
 
     fn missing(&self) -> Result<Option<Missing>, FrameError> {
-        if let Some(LargeFrame { buffer, len, reserved }) = &self.large {
+        if let Some(LargeFrame { buffer, len, reserved, .. }) = &self.large {
             let arrived = buffer.bytes.len();
             let is_full = arrived == *reserved && arrived < *len;
             let next = || Missing::Capacity(self.budget.next_part(arrived, len - arrived));
@@ -217,7 +231,9 @@ impl Input {
     /// Grows the buffer of the current large frame by `bytes`, or creates it.
     fn grow(&mut self, bytes: usize, reservation: Reservation) {
         let is_overcommitted = reservation.is_overcommitted;
-        if let Some(LargeFrame { buffer, len, reserved }) = &mut self.large {
+        let since = is_overcommitted.then(Instant::now);
+        if let Some(LargeFrame { buffer, len, reserved, overcommitted_at }) = &mut self.large {
+            *overcommitted_at = since;
             *reserved = if is_overcommitted { *len } else { *reserved + bytes };
             buffer.bytes.reserve(*reserved - buffer.bytes.len());
             buffer.reservations.push(reservation);
@@ -233,7 +249,7 @@ impl Input {
         let head = small.split_to(small.len().min(len));
         buffer.bytes.extend_from_slice(&head);
         drop(head);
-        self.large = Some(LargeFrame { buffer, len, reserved });
+        self.large = Some(LargeFrame { buffer, len, reserved, overcommitted_at: since });
         self.release_if_empty();
     }
 

@@ -1,7 +1,7 @@
 //! The minimum rate at which a partial request must arrive, because it holds memory.
 //!
 //! A frame may lag behind a low, steady rate by 30 s, or by only 2 s while other connections wait for memory. A frame
-//! that keeps up with that rate never times out.
+//! that keeps up with that rate times out only if it [exceeds the budget](crate::budget).
 
 use std::time::Duration;
 
@@ -28,6 +28,10 @@ pub enum SlowRequest {
         "a partial request stalled while other connections wait for memory (queued.max.request.bytes)"
     )]
     BlocksOthers,
+    #[error(
+        "a large request arrives too slowly while another principal waits for its memory (queued.max.request.bytes)"
+    )]
+    StarvesPrincipal,
 }
 
 /// Advances `before`, the time up to which a frame was on schedule, after `bytes` more have arrived. The result does

@@ -1,7 +1,7 @@
 //! Attacks on the request memory budget have no noticeable effect on other clients.
 
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -115,5 +115,43 @@ fn slow_uploads_do_not_block_large_requests_from_another_principal() {
     assert!(!output.contains(TIMED_OUT), "the request waited until an upload timed out");
     drop((stop, queued));
     uploader.join().expect("the uploader does not panic");
+    broker.stop();
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for 127.0.0.0/8")]
+fn slow_uploads_of_two_principals_give_way_to_a_third() {
+    use rustix::net::{self, AddressFamily, SocketType};
+    let node = Node::new()
+        .with("queued.max.request.bytes", "67108864")
+        .with("socket.request.max.bytes", "67108864");
+    let broker = node.start();
+    let address: SocketAddr = broker.bootstrap().parse().expect("an address");
+    let uploaders = [2_u8, 3].map(|host| {
+        let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+        net::bind(&socket, &SocketAddr::from(([127, 0, 0, host], 0))).expect("a local address");
+        net::connect(&socket, &address).expect("the broker listens");
+        let mut slow = TcpStream::from(socket);
+        slow.write_all(&(64_u32 << 20).to_be_bytes()).expect("the broker reads");
+        // This is more than the capacity of 32 MiB. An early eviction is harmless.
+        let _ = slow.write_all(&vec![0; 40 << 20]);
+        let (stop, stopped) = mpsc::channel::<()>();
+        let thread = std::thread::spawn(move || {
+            // This rate is above the broker's minimum, and the frame would last for five minutes.
+            while stopped.recv_timeout(Duration::from_millis(200)) == Err(RecvTimeoutError::Timeout)
+                && slow.write_all(&[0; 16 << 10]).is_ok()
+            {}
+        });
+        (stop, thread)
+    });
+    let mut other = Client::connect(&broker.bootstrap());
+    for bytes in [1 << 20, 30 << 20] {
+        other.send_bare(&frame(18, 0, &vec![0; bytes])[4..]);
+        assert!(other.receive_bare().is_some(), "no response to a request of {bytes} bytes");
+    }
+    for (stop, thread) in uploaders {
+        drop(stop);
+        thread.join().expect("the uploader does not panic");
+    }
     broker.stop();
 }
