@@ -9,6 +9,8 @@
 
 mod session;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use broker_common::fair_cache::{CacheLimits, FairCache};
 use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
@@ -44,7 +46,12 @@ pub const FINAL_EPOCH: i32 = -1;
 pub struct FetchSessionCache {
     consumers: Mutex<FairCache<i32, Slot>>,
     followers: Mutex<FairCache<i32, Slot>>,
+    /// Whether a consumer has had a session above [`SMALL_SESSION_BYTES`]. Until then, a fetch needs only one lookup.
+    has_large: AtomicBool,
 }
+
+/// A session up to this size counts as a part of the cost of the connection that uses it.
+const SMALL_SESSION_BYTES: usize = 64 << 10;
 
 /// The client that sends a fetch request.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +112,11 @@ impl FetchSessionCache {
                   max.incremental.fetch.session.cache.slots or barnabas.session.cache.max.bytes.",
         });
         let followers = FairCache::new(FOLLOWER_LIMITS);
-        Self { consumers: Mutex::new(consumers), followers: Mutex::new(followers) }
+        Self {
+            consumers: Mutex::new(consumers),
+            followers: Mutex::new(followers),
+            has_large: AtomicBool::new(false),
+        }
     }
 
     fn lock(&self, owner: SessionOwner<'_>) -> MutexGuard<'_, FairCache<i32, Slot>> {
@@ -116,6 +127,17 @@ impl FetchSessionCache {
     pub fn collect(&self, out: &mut Exposition) {
         self.consumers.lock().collect(out);
         self.followers.lock().collect(out);
+    }
+
+    /// Returns whether a consumer may have a session above 64 KiB.
+    #[inline]
+    pub fn may_have_large_sessions(&self) -> bool {
+        self.has_large.load(Ordering::Relaxed)
+    }
+
+    /// Returns the size of a consumer's session in bytes, or 0 if `principal` has no such session.
+    pub fn session_bytes(&self, principal: &Principal, id: i32, now_ms: i64) -> usize {
+        self.consumers.lock().get_mut(principal, &id, now_ms).map_or(0, |slot| slot.bytes)
     }
 
     /// Ends a session, unless it belongs to another principal.
@@ -151,6 +173,9 @@ impl FetchSessionCache {
     /// Returns a taken session to the cache. A session that has outgrown its principal's share ends.
     pub fn put_back(&self, owner: SessionOwner<'_>, session: FetchSession, now_ms: i64) {
         let (id, bytes) = (session.id, session.heap_bytes());
+        if bytes > SMALL_SESSION_BYTES && !owner.is_follower {
+            self.has_large.store(true, Ordering::Relaxed);
+        }
         let mut sessions = self.lock(owner);
         // The session may have been evicted or closed in the meantime.
         let Some(slot) = sessions.get_mut(owner.principal, &id, now_ms) else { return };

@@ -124,7 +124,7 @@ macro_rules! api_table {
     ($generate:ident) => { $generate! {
     Produce                      3..=13  produce                      Clients   Records [PRODUCE] overlaps
         => handler [Write Topic, Write TransactionalId];
-    Fetch                        4..=18  fetch                        Clients   Short while_connected
+    Fetch                        4..=18  fetch                        Clients   Short [FETCH] while_connected
         => handler [Read Topic, ClusterAction Cluster];
     ListOffsets                  1..=11  list_offsets                 Clients   Long
         => handler [Describe Topic];
@@ -248,7 +248,7 @@ macro_rules! api_table {
         => handler [Read Group, Describe Topic];
     ShareGroupDescribe           1..=1   share_group_describe         Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
-    ShareFetch                   1..=2   share_fetch                  Clients   Short while_connected
+    ShareFetch                   1..=2   share_fetch                  Clients   Short [SHARE_FETCH] while_connected
         => handler [Read Group, Read Topic];
     ShareAcknowledge             1..=2   share_acknowledge            Clients   Short while_connected
         => handler [Read Group, Read Topic];

@@ -27,6 +27,7 @@ use tests::topics::{create_topic, try_create_topic};
 use requests::{LongStrings, Schema, Shape, TOPIC};
 
 mod requests;
+mod sessions;
 
 /// `queued.max.request.bytes`, at its minimum. A principal's share for processing is a quarter of it.
 const QUEUED_BYTES: usize = 16 << 20;

@@ -193,6 +193,14 @@ impl ShareSessions {
         }
     }
 
+    /// Returns the number of partitions in a session, or 0 if `owner` has no such session.
+    pub fn partition_count(&self, owner: &Principal, member: &SessionMember, now_ms: i64) -> usize {
+        self.sessions
+            .lock()
+            .get_mut(owner, member, now_ms)
+            .map_or(0, |session| session.partitions.len())
+    }
+
     /// Returns whether any member of the group has a session on this broker.
     pub fn has_group(&self, group: &StrBytes) -> bool {
         self.sessions.lock().iter().any(|(member, _, _)| member.group == *group)

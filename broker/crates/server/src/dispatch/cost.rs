@@ -11,6 +11,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use broker_coordinator::share::session::SessionMember;
 use broker_security::context::{ListenerKind, RequestContext};
 use broker_security::{Operation, Resource};
 use broker_transport::budget::Reservation;
@@ -42,6 +43,9 @@ const TOPIC_BYTES: usize = 1024;
 /// The memory for describing all configs of one topic or group.
 const CONFIGS_BYTES: usize = 32 << 10;
 
+/// The memory for one partition of a share session: its ID, its result and its part of the response.
+const SHARE_PARTITION_BYTES: usize = 512;
+
 /// How long a queued request may keep its frame while other connections wait for memory to read theirs.
 const QUEUE_GRACE: Duration = Duration::from_secs(5);
 
@@ -68,6 +72,10 @@ enum ResponseState {
     Configs,
     /// State of unknown size, such as groups or ACLs. See [`Demand::is_listing`].
     Listing,
+    /// The partitions of the request's fetch session.
+    FetchSession,
+    /// The partitions of the request's share session.
+    ShareSession,
 }
 
 /// The treatment of the charge while the handler waits.
@@ -97,6 +105,10 @@ impl Cost {
     pub(super) const SASL: Self = Self { copies: 0, ..Self::DEFAULT };
     /// JoinGroup and SyncGroup, which wait for the other members of the group.
     pub(super) const REBALANCE: Self = Self { waiting: WhileWaiting::Release, ..Self::DEFAULT };
+    /// Fetch and ShareFetch, which process the partitions of their session and keep them even if the session ends.
+    pub(super) const FETCH: Self = Self { state: ResponseState::FetchSession, ..Self::DEFAULT };
+    pub(super) const SHARE_FETCH: Self =
+        Self { state: ResponseState::ShareSession, ..Self::DEFAULT };
     /// An API that describes partitions.
     pub(super) const PARTITIONS: Self = Self { state: ResponseState::Partitions, ..Self::DEFAULT };
     /// An API that returns the configs of each named resource.
@@ -114,21 +126,47 @@ impl Cost {
     }
 
     /// Returns the cost of the stored state that the response copies.
-    fn of_state(&self, broker: &Broker, request: &dyn Any, version: i16, reader: &Reader) -> usize {
+    fn of_state(
+        &self,
+        broker: &Broker,
+        context: &RequestContext,
+        request: &dyn Any,
+        reader: &Reader,
+    ) -> usize {
         match self.state {
             ResponseState::None | ResponseState::Listing => 0,
+            ResponseState::FetchSession if !broker.fetch_sessions().may_have_large_sessions() => 0,
+            ResponseState::FetchSession | ResponseState::ShareSession => {
+                session_cost(broker, context, request).unwrap_or(0)
+            }
             ResponseState::Partitions => {
                 let image = broker.image();
                 let all = image.topics.partition_count() * PARTITION_BYTES
                     + image.topics.len() * TOPIC_BYTES;
-                let named = request
-                    .downcast_ref::<messages::metadata::Request>()
-                    .and_then(|request| metadata::named_partitions(&image, request, version));
+                let named =
+                    request.downcast_ref::<messages::metadata::Request>().and_then(|request| {
+                        metadata::named_partitions(&image, request, context.api_version)
+                    });
                 named.map_or(all, |count| all.min(count.saturating_mul(PARTITION_BYTES)))
             }
             ResponseState::Configs => reader.elements_read() * CONFIGS_BYTES,
         }
     }
+}
+
+/// Returns the cost of the session that a Fetch or ShareFetch request continues, or `None` if it continues none.
+#[inline(never)]
+fn session_cost(broker: &Broker, context: &RequestContext, request: &dyn Any) -> Option<usize> {
+    let (owner, now_ms) = (context.connection.principal(), broker.clock().monotonic_ms());
+    if let Some(fetch) = request.downcast_ref::<messages::fetch::Request>() {
+        // The estimate allows as much for the results as for the session itself.
+        let cost = || 2 * broker.fetch_sessions().session_bytes(owner, fetch.session_id, now_ms);
+        return (fetch.session_epoch > 0).then(cost);
+    }
+    let fetch = request.downcast_ref::<messages::share_fetch::Request>()?;
+    let member = SessionMember { group: fetch.group_id.clone()?, id: fetch.member_id.clone()? };
+    let partitions = broker.shares().sessions().partition_count(owner, &member, now_ms);
+    (fetch.share_session_epoch > 0).then_some(partitions * SHARE_PARTITION_BYTES)
 }
 
 /// The memory that a request holds while its handler runs.
@@ -186,7 +224,8 @@ pub(super) async fn admit(
     body: Reader,
     request: &mut dyn RequestBody,
 ) -> Result<Admission, Fault> {
-    let mut attempt = DecodeAttempt { elements: UNCHARGED_ELEMENTS, is_final: false, charge: None };
+    let mut attempt =
+        DecodeAttempt { elements: UNCHARGED_ELEMENTS, final_bytes: None, charge: None };
     loop {
         let mut reader = body.clone().with_element_limit(attempt.elements);
         let demand = match decode(context, &mut reader, request) {
@@ -205,8 +244,8 @@ pub(super) async fn admit(
 /// One attempt to decode a request.
 struct DecodeAttempt {
     elements: usize,
-    /// The charge covers the whole cost of the request, and not only the decoding.
-    is_final: bool,
+    /// The size of the charge, if it covers the whole cost of the request and not only the decoding.
+    final_bytes: Option<usize>,
     charge: Option<Charge>,
 }
 
@@ -222,7 +261,7 @@ impl DecodeAttempt {
     ) -> Result<Result<Admission, Demand>, Fault> {
         let contents = cost.of_contents(reader);
         let version = context.api_version;
-        let bytes = contents + cost.of_state(broker, request, version, reader);
+        let bytes = contents + cost.of_state(broker, context, request, reader);
         // Every consumer sends a small OffsetFetch after a rebalance. It can wait for replication, so a few of them would
         // otherwise occupy all listing permits.
         let is_listing = cost.state == ResponseState::Listing
@@ -230,7 +269,12 @@ impl DecodeAttempt {
                 || request
                     .downcast_ref::<messages::offset_fetch::Request>()
                     .is_none_or(|request| offset_fetch::requests_all_offsets(request, version)));
-        let charge = self.charge.take().filter(|_| self.is_final);
+        // Another connection can enlarge the session while this request is queued.
+        let covers = |charged: usize| {
+            bytes <= charged
+                || !matches!(cost.state, ResponseState::FetchSession | ResponseState::ShareSession)
+        };
+        let charge = self.charge.take().filter(|_| self.final_bytes.is_some_and(covers));
         if charge.is_some() {
             return Ok(Ok(Admission { charge, bytes, transferred: None }));
         }
@@ -243,7 +287,7 @@ impl DecodeAttempt {
             budget.count_rejection();
             return Err(Fault::TooExpensive { api: context.api_key, bytes: contents, limit });
         }
-        self.is_final = true;
+        self.final_bytes = Some(bytes);
         let demand = Demand { bytes, is_listing };
         let charge = budget.try_charge(&context.connection, demand);
         Ok(charge

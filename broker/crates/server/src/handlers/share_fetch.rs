@@ -161,8 +161,7 @@ async fn serve(
     let pending = apply_acks(&mut lookup, request, member);
     let mut results: BTreeMap<TopicIdPartition, PartitionResult> = BTreeMap::new();
     let mut error = ErrorCode::None;
-    // A request that cannot acquire anything only acknowledges or updates the session, and does not wait. It
-    // would otherwise hold a copy of a session that is full of unknown partitions, which no budget accounts for.
+    // A request that cannot acquire anything only acknowledges or updates the session, and does not wait.
     if !partitions.all.is_empty() && request.max_records > 0 && request.max_bytes != 0 {
         match fetch(&mut lookup, request, member, &partitions.all).await {
             Ok(fetched) => {
