@@ -18,6 +18,7 @@ pub mod java_text;
 pub mod load_history;
 pub mod logging;
 pub mod pattern;
+pub mod per_owner;
 pub mod principal;
 pub mod prometheus;
 pub mod protobuf;

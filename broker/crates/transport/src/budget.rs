@@ -19,7 +19,7 @@ use broker_security::context::ConnectionInfo;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::per_principal::PerPrincipal;
+use super::per_principal::{PerPrincipal, owner};
 
 /// The bytes per semaphore permit.
 pub(super) const UNIT_BYTES: usize = 1024;
@@ -128,14 +128,14 @@ impl MemoryBudget {
             huge_overcommit: Arc::new(Overcommit::new(OVERCOMMITTED_HUGE_MAX)),
             waiting: Arc::default(),
             share: Arc::new(Share::new(capacity_units)),
-            shares: Arc::new(PerPrincipal::new()),
+            shares: Arc::default(),
         }
     }
 
     /// Returns a handle to this budget that is limited to the share of the connection's current principal.
     #[must_use]
     pub fn share_of(&self, connection: &ConnectionInfo) -> Self {
-        let share = self.shares.get(connection, || Share::new(self.capacity_units / 4 * 3));
+        let share = self.shares.get(owner(connection), || Share::new(self.capacity_units / 4 * 3));
         Self { share, ..self.clone() }
     }
 

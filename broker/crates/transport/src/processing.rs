@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::budget::{UNIT_BYTES, WaiterGuard, units};
-use super::per_principal::PerPrincipal;
+use super::per_principal::{PerPrincipal, owner};
 
 /// The number of listings (see [`Demand::is_listing`]) that one principal may run at a time.
 const LISTINGS_PER_SHARE: usize = 8;
@@ -92,7 +92,7 @@ impl ProcessingBudget {
             total: Pool::new(2 * share_units as usize, 2 * LISTINGS_PER_SHARE),
             share_units,
             oversized: Arc::new(Semaphore::new(1)),
-            shares: PerPrincipal::new(),
+            shares: PerPrincipal::default(),
             delayed: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
         }
@@ -213,7 +213,8 @@ impl ProcessingBudget {
 
     /// Returns the share of the connection's principal. A share exists while a charge refers to it.
     fn share(&self, connection: &ConnectionInfo) -> Arc<Pool> {
-        self.shares.get(connection, || Pool::new(self.share_units as usize, LISTINGS_PER_SHARE))
+        self.shares
+            .get(owner(connection), || Pool::new(self.share_units as usize, LISTINGS_PER_SHARE))
     }
 }
 
