@@ -12,6 +12,7 @@ pub mod clock;
 pub mod extensions;
 pub mod fair_cache;
 pub mod fair_pool;
+pub mod fair_semaphore;
 pub mod fair_share;
 pub mod internal_topics;
 pub mod java_text;

@@ -5,13 +5,16 @@
 
 use axum::http::StatusCode;
 use broker_common::fair_pool::{Charge, FairPool};
+use broker_common::fair_semaphore::{FairPermit, FairSemaphore};
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::error::ApiError;
 
 /// The number of requests that read records at the same time. Further requests wait.
 const CONCURRENT_REQUESTS: usize = 4;
+
+/// One user may have only one of this many requests, so that another user does not have to wait.
+const RESERVED_REQUESTS: usize = 2;
 
 /// The limit for unsent responses. One user's share is enough for the largest record that the console decompresses.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
@@ -19,7 +22,7 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// The limits that all requests for records share.
 #[derive(Debug)]
 pub(super) struct RecordMemory {
-    requests: Semaphore,
+    requests: FairSemaphore<Option<String>>,
     /// The bytes of unsent responses per user. The user is `None` if the console requires no login.
     responses: FairPool<Option<String>>,
 }
@@ -33,12 +36,18 @@ struct ChargedBody {
 impl RecordMemory {
     pub(super) fn new() -> Self {
         let responses = FairPool::new(RESPONSE_BYTES_MAX);
-        Self { requests: Semaphore::new(CONCURRENT_REQUESTS), responses }
+        Self {
+            requests: FairSemaphore::new(
+                RESERVED_REQUESTS,
+                CONCURRENT_REQUESTS - RESERVED_REQUESTS,
+            ),
+            responses,
+        }
     }
 
-    /// Waits until the request may read records. The semaphore is never closed, so the result is always `Some`.
-    pub(super) async fn admit(&self) -> Option<SemaphorePermit<'_>> {
-        self.requests.acquire().await.ok()
+    /// Waits until a request of `user` may read records.
+    pub(super) async fn admit(&self, user: Option<String>) -> FairPermit {
+        self.requests.acquire(user).await
     }
 
     /// Charges a response body to `user` until the returned bytes are dropped.

@@ -112,7 +112,7 @@ pub(super) async fn page(
     Path(topic): Path<String>,
     Query(query): Query<RecordsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let _permit = memory.admit().await;
+    let _permit = memory.admit(user.user.clone()).await;
     let page = read_page(&user.cluster, &schemas, topic, query).await?;
     let json = serde_json::to_vec(&page)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
@@ -244,7 +244,7 @@ pub(super) async fn download_field(
     // This rejects an unknown or unauthorized topic at once. Reading would treat it as leaderless and retry.
     topics::partitions(&user.cluster, &[&topic]).await?;
     let topic_partition = TopicPartition::new(&*topic, partition);
-    let _permit = memory.admit().await;
+    let _permit = memory.admit(user.user.clone()).await;
     let record = browse::read_record(&user.cluster, &topic_partition, offset).await?;
     let missing =
         || ApiError::not_found(format!("{topic_partition} has no record at offset {offset}"));
