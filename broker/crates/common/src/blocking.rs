@@ -10,7 +10,6 @@
 use std::cell::Cell;
 use std::io;
 use std::num::NonZeroUsize;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
@@ -18,7 +17,6 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use storage_fs::fs::watch::{BlockingHook, Latency, set_blocking_hook};
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// How long a worker waits for a [`DiskPermit`] before it assumes that the holders are blocked.
 const PERMIT_WAIT: Duration = Duration::from_millis(1);
@@ -33,10 +31,14 @@ struct Permits {
     disk: AtomicUsize,
     /// True if a wait for a disk permit has timed out and no permit has been released since.
     is_disk_stuck: AtomicBool,
-    /// The number of [`HeavyPermit`]s in use.
-    heavy: Mutex<usize>,
+    heavy: Mutex<HeavyQueue>,
     heavy_released: Condvar,
-    cpu: LazyLock<Semaphore>,
+}
+
+/// The numbers of [`HeavyPermit`]s so far. They are granted in the order of the requests.
+struct HeavyQueue {
+    requested: usize,
+    released: usize,
 }
 
 impl Permits {
@@ -44,9 +46,8 @@ impl Permits {
         Self {
             disk: AtomicUsize::new(disk),
             is_disk_stuck: AtomicBool::new(false),
-            heavy: Mutex::new(0),
+            heavy: Mutex::new(HeavyQueue { requested: 0, released: 0 }),
             heavy_released: Condvar::new(),
-            cpu: LazyLock::new(|| Semaphore::new((cores() / 2).max(1))),
         }
     }
 }
@@ -62,14 +63,19 @@ fn cores() -> usize {
     available_parallelism().map_or(1, usize::from)
 }
 
+/// Returns the number of cores, or `TOKIO_WORKER_THREADS` if it is set.
+pub fn parallelism() -> usize {
+    let configured = std::env::var("TOKIO_WORKER_THREADS").ok();
+    let configured = configured.and_then(|count| count.parse::<NonZeroUsize>().ok());
+    configured.map_or_else(cores, usize::from)
+}
+
 /// Builds the runtime of a node. It has one worker per core, or `TOKIO_WORKER_THREADS`, plus one.
 ///
 /// # Errors
 /// Returns an error if the runtime's threads or descriptors cannot be created.
 pub fn runtime() -> io::Result<Runtime> {
-    let configured = std::env::var("TOKIO_WORKER_THREADS").ok();
-    let configured = configured.and_then(|count| count.parse::<NonZeroUsize>().ok());
-    let permits = configured.map_or_else(cores, usize::from);
+    let permits = parallelism();
     let shared: &'static Permits = Box::leak(Box::new(Permits::new(permits)));
     Builder::new_multi_thread()
         .enable_all()
@@ -159,31 +165,25 @@ pub fn allow_heavy<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Acquires a permit for CPU-heavy work that clients can request without limit. At most half of the cores run such
-/// work.
-pub async fn cpu_permit() -> Option<SemaphorePermit<'static>> {
-    // The semaphore is never closed.
-    PERMITS.get().cpu.acquire().await.ok()
-}
-
 /// A permit for [`allow_heavy`], released on drop.
 struct HeavyPermit;
 
 impl HeavyPermit {
     fn acquire() -> Self {
         let permits_max = cores();
-        let mut taken = PERMITS.get().heavy.lock();
-        while *taken >= permits_max {
-            PERMITS.get().heavy_released.wait(&mut taken);
+        let mut queue = PERMITS.get().heavy.lock();
+        let ticket = queue.requested;
+        queue.requested += 1;
+        while ticket >= queue.released + permits_max {
+            PERMITS.get().heavy_released.wait(&mut queue);
         }
-        *taken += 1;
         Self
     }
 }
 
 impl Drop for HeavyPermit {
     fn drop(&mut self) {
-        *PERMITS.get().heavy.lock() -= 1;
-        PERMITS.get().heavy_released.notify_one();
+        PERMITS.get().heavy.lock().released += 1;
+        PERMITS.get().heavy_released.notify_all();
     }
 }

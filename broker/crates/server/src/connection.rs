@@ -359,7 +359,11 @@ impl Connection<'_> {
                         self.info.is_charged() || self.input.large_frame_bytes().is_some();
                     let check_after = if holds_memory { CHARGED_WRITE_TIMEOUT } else { stall_max };
                     let until = self.cap_to_auth_deadline(now + check_after);
-                    let writable = tokio::time::timeout_at(until, self.transport.writable()).await;
+                    let writable = tokio::select! {
+                        biased;
+                        writable = tokio::time::timeout_at(until, self.transport.writable()) => writable,
+                        () = poll_fn(|cx| self.pending.poll_queued(cx)) => continue,
+                    };
                     if let Some(auth_deadline) = &mut self.auth_deadline {
                         auth_deadline.pause(Instant::now());
                     }

@@ -14,6 +14,7 @@ use broker_coordinator::runtime::ShardTask;
 use broker_coordinator::share::key::ShareKey;
 use broker_security::{Authorizer, Decision, Purpose};
 use broker_security::{Operation, Resource};
+use broker_transport::cpu::CpuTurns;
 use protocol_codec::{StrBytes, Uuid};
 use storage::catch_panic;
 use tokio::time::timeout;
@@ -25,7 +26,11 @@ use crate::share::persister;
 const INITIALIZE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs background tasks until the coordinator stops. Spawn it once.
-pub(crate) async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authorizer>) {
+pub(crate) async fn run(
+    context: Arc<ShareContext>,
+    authorizer: Arc<dyn Authorizer>,
+    cpu: Arc<CpuTurns>,
+) {
     loop {
         let tasks = context.groups.next_tasks().await;
         if tasks.is_empty() {
@@ -45,9 +50,22 @@ pub(crate) async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authoriz
                 continue;
             }
             // A task's cost is bounded by its group's size, and each group has at most one task.
-            let authorizer = authorizer.clone();
-            tokio::task::spawn_blocking(move || {
-                run_blocking(&context.groups, &*authorizer, scheduled)
+            let (authorizer, cpu) = (authorizer.clone(), cpu.clone());
+            let subscriber = match &scheduled.task.spec {
+                TaskSpec::Topics { expressions, .. } => {
+                    expressions.first().map(|(_, subscriber)| subscriber.0.connection.clone())
+                }
+                _ => None,
+            };
+            spawn(async move {
+                let turn = match subscriber {
+                    Some(connection) => Some(cpu.background_turn(&connection).await),
+                    None => None,
+                };
+                tokio::task::spawn_blocking(move || {
+                    run_blocking(&context.groups, &*authorizer, scheduled);
+                    drop(turn);
+                });
             });
         }
     }

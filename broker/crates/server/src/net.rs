@@ -12,6 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use broker_transport::budget::MemoryBudget;
 use broker_transport::buffers::BufferPool;
+use broker_transport::cpu::CpuTurns;
 use broker_transport::processing::ProcessingBudget;
 use tokio::sync::watch;
 
@@ -53,6 +54,8 @@ pub struct NetContext {
     pub response_budget: MemoryBudget,
     /// The budget for decoding and processing requests. Its capacity equals that for large requests.
     pub processing: ProcessingBudget,
+    /// The turns of principals at slow work.
+    pub cpu: Arc<CpuTurns>,
     pub(crate) socket_buffers: SocketBuffers,
     pub open_connections: Arc<OpenConnections>,
     pub rejections: RejectionLog,
@@ -125,6 +128,7 @@ impl NetContext {
                 2 * budget.capacity_bytes() as u64 / UNAUTH_BUDGET_DIVISOR,
             ),
             response_budget: MemoryBudget::new(2 * budget.capacity_bytes() as u64),
+            cpu: Arc::new(CpuTurns::new(broker_common::blocking::parallelism())),
             processing: ProcessingBudget::new(budget.capacity_bytes()),
             socket_buffers: SocketBuffers::new(socket_bytes),
             budget,

@@ -5,6 +5,7 @@
 pub mod auth_deadline;
 pub mod budget;
 pub mod buffers;
+pub mod cpu;
 pub mod input;
 pub mod min_read_rate;
 pub mod output;

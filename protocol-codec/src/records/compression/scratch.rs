@@ -23,11 +23,15 @@ const LARGE_WINDOWS_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The bytes of all [`Reservation`]s, and the signal that one was released.
 static RESERVED: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
 
+/// Held by the thread that waits for [`RESERVED`], so that smaller windows cannot keep overtaking its window.
+static FIRST_IN_LINE: Mutex<()> = Mutex::new(());
+
 /// A part of [`LARGE_WINDOWS_BYTES_MAX`], which is released on drop.
 struct Reservation(usize);
 
 impl Reservation {
     fn acquire(bytes: usize) -> Self {
+        let _first = FIRST_IN_LINE.lock().unwrap_or_else(PoisonError::into_inner);
         let is_full = |used: &mut usize| *used > 0 && *used + bytes > LARGE_WINDOWS_BYTES_MAX;
         let used = RESERVED.0.lock().unwrap_or_else(PoisonError::into_inner);
         *RESERVED.1.wait_while(used, is_full).unwrap_or_else(PoisonError::into_inner) += bytes;

@@ -26,6 +26,7 @@ use tests::topics::{create_topic, try_create_topic};
 
 use requests::{LongStrings, Schema, Shape, TOPIC};
 
+mod records;
 mod requests;
 mod sessions;
 

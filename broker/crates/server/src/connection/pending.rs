@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use broker_security::context::ConnectionInfo;
 use broker_transport::budget::MemoryBudget;
+use broker_transport::cpu;
 use broker_transport::output::Output;
 use broker_transport::processing::Demand;
 
@@ -115,6 +116,15 @@ impl<'a> InFlightRequests<'a> {
         }
         let is_released = was_held && !self.connection.is_held();
         is_released || matches!(self.slots.front(), Some(Slot::Finished(_)))
+    }
+
+    /// Polls the requests if one waits for a turn at the CPU, and always returns `Pending`. A client that does not read its
+    /// responses could otherwise keep the turn from other connections.
+    pub(crate) fn poll_queued(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.running > 0 && cpu::is_queued(self.connection) {
+            self.poll(cx);
+        }
+        Poll::Pending
     }
 
     /// Moves the finished responses at the front to `output`, and returns how long to throttle the client.

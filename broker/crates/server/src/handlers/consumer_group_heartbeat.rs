@@ -27,6 +27,8 @@ pub(crate) async fn handle(
     if context.api_version < VERSION_OWN_MEMBER_ID && is_new {
         request.member_id = random_suffix();
     }
+    let compiles = request.subscribed_topic_regex.as_ref().is_some_and(|item| !item.is_empty());
+    let turn = if compiles { Some(broker.net().cpu.turn(&context.connection).await) } else { None };
     let groups = broker.groups().on_behalf_of(context.connection.principal());
-    groups.consumer_group_heartbeat(client(context), Subscriber::new(context), request).await
+    groups.consumer_group_heartbeat(client(context), Subscriber::new(context), request, turn).await
 }

@@ -24,6 +24,7 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
+    let _turn = broker.net().cpu.turn(&context.connection).await;
     blocking::allow_heavy(|| describe_all(broker, context, &request))
 }
 

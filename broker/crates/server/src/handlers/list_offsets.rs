@@ -1,5 +1,6 @@
 //! ListOffsets: looks up offsets by timestamp, including the special timestamps for earliest, latest and so on.
 //!
+//! A search by timestamp may decompress batches, so it waits for a turn at the CPU.
 //! The lookups that may need tiered storage run concurrently after all others, until the request's timeout.
 
 use std::collections::HashMap;
@@ -91,17 +92,19 @@ impl Visible {
     }
 }
 
-/// A lookup by timestamp in a log that may have remote records.
-struct TieredLookup {
+/// A lookup by timestamp.
+struct Search {
     partition: Arc<Partition>,
     log: Arc<Log>,
+    /// Whether the log may have remote records.
+    is_tiered: bool,
     query: TimestampQuery,
     visible: Visible,
 }
 
 enum Lookup {
     Done(TimestampAndOffset),
-    Tiered(TieredLookup),
+    Search(Search),
 }
 
 pub(crate) async fn handle(
@@ -113,15 +116,25 @@ pub(crate) async fn handle(
     if lookups.is_empty() {
         return response;
     }
+    let mut results = HashMap::new();
+    let mut tiered = Vec::new();
+    for (key, lookup) in lookups {
+        if lookup.is_tiered {
+            tiered.push((key, lookup));
+        } else {
+            results.insert(key, lookup.run(broker, context).await);
+        }
+    }
     let requested = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
     let configured = || broker.tier().map(|tier| tier.tier_config().list_offsets_timeout);
     let timeout = requested.map(Duration::from_millis).or_else(configured).unwrap_or_default();
     let deadline = Instant::now() + timeout.min(context.session_time());
-    let pending = lookups.iter().map(|(key, lookup)| async move {
-        let found = broker.net().processing.long_poll(context, deadline, lookup.run(broker)).await;
+    let pending = tiered.iter().map(|(key, lookup)| async move {
+        let found =
+            broker.net().processing.long_poll(context, deadline, lookup.run(broker, context)).await;
         (*key, found.unwrap_or(Err(ErrorCode::RequestTimedOut)))
     });
-    let results: HashMap<_, _> = join_all(pending).await.into_iter().collect();
+    results.extend(join_all(pending).await);
     for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             if let Some(found) = results.get(&(&*topic.name, partition.partition_index)) {
@@ -137,7 +150,7 @@ fn find_local<'a>(
     broker: &Broker,
     context: &RequestContext,
     request: &'a Request,
-) -> (Response, Vec<(PartitionName<'a>, TieredLookup)>) {
+) -> (Response, Vec<(PartitionName<'a>, Search)>) {
     let (topics, mut lookups) = (broker.replicas().topics(), Vec::new());
     let requester = Requester::from_request(request);
     // A partition that is listed twice gets a single error.
@@ -168,7 +181,7 @@ fn find_local<'a>(
             };
             let found = found.map(|lookup| match lookup {
                 Lookup::Done(found) => found,
-                Lookup::Tiered(lookup) => {
+                Lookup::Search(lookup) => {
                     lookups.push(((&*topic.name, partition.partition_index), lookup));
                     NOT_FOUND
                 }
@@ -234,12 +247,8 @@ fn find(
         MAX_TIMESTAMP => TimestampQuery::Largest,
         timestamp => TimestampQuery::AtLeast(timestamp),
     };
-    if log.is_tiered() {
-        let (partition, log) = (Arc::clone(partition), Arc::clone(log));
-        return Ok(Lookup::Tiered(TieredLookup { partition, log, query, visible }));
-    }
-    let found = query.run_local(log).map_err(|error| storage_error(partition, &error.into()))?;
-    visible.filter(found.map(from_record)).map(Lookup::Done)
+    let (partition, log, is_tiered) = (Arc::clone(partition), Arc::clone(log), log.is_tiered());
+    Ok(Lookup::Search(Search { partition, log, is_tiered, query, visible }))
 }
 
 /// Returns the offset for [`LATEST_TIERED`] or [`EARLIEST_PENDING_UPLOAD`], if there is one.
@@ -253,10 +262,22 @@ fn tiered_offset(log: &Log, special: i64) -> Option<Offset> {
     }
 }
 
-impl TieredLookup {
-    async fn run(&self, broker: &Broker) -> Result<TimestampAndOffset, ErrorCode> {
+impl Search {
+    async fn run(
+        &self,
+        broker: &Broker,
+        context: &RequestContext,
+    ) -> Result<TimestampAndOffset, ErrorCode> {
         let key = (self.partition.topic_id(), self.partition.topic_partition().partition);
-        let found = self.query.run(broker.tier().map(Arc::as_ref), key, &self.log).await;
+        let tier = broker.tier().map(Arc::as_ref);
+        let search = Box::pin(async move {
+            if self.is_tiered {
+                self.query.run(tier, key, &self.log).await
+            } else {
+                self.query.run_local(&self.log).map_err(LookupError::from)
+            }
+        });
+        let found = broker.net().cpu.read(&context.connection, self.log.dir().path(), search).await;
         let found = found.map_err(|error| storage_error(&self.partition, &error))?;
         self.visible.filter(found.map(from_record))
     }

@@ -19,6 +19,7 @@ pub(crate) async fn handle(
     request: Request,
 ) -> Response {
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
+    let turn = broker.net().cpu.turn(&context.connection).await;
     let pattern = match pattern.map(|pattern| Pattern::new(&pattern)).transpose() {
         Ok(pattern) => pattern,
         Err(_) => {
@@ -26,6 +27,7 @@ pub(crate) async fn handle(
             return Response { error_code, ..Default::default() };
         }
     };
+    drop(turn);
     // A filter with only unknown states matches nothing.
     let any_state = request.state_filters.is_empty();
     let (mut states, mut unknown_state_filters) = (Vec::new(), Vec::new());
@@ -46,6 +48,7 @@ pub(crate) async fn handle(
     };
     let response = match broker.transactions().list(filter).await {
         Ok(mut transaction_states) => {
+            let _turn = broker.net().cpu.turn(&context.connection).await;
             // Matching can be slow, so it runs outside the coordinator and only on IDs that the client may describe.
             transaction_states.retain(|state| {
                 let id = &state.transactional_id;

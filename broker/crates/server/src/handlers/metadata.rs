@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use broker_common::blocking;
 use broker_replication::replica_manager::LocalTopics;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -203,7 +202,8 @@ impl MetadataView<'_> {
                 // Yield, so that the connection can notice if the client has disconnected.
                 yield_now().await;
             }
-            let _turn = if is_long { blocking::cpu_permit().await } else { None };
+            let (cpu, connection) = (&self.broker.net().cpu, &self.context.connection);
+            let _turn = if is_long { Some(cpu.turn(connection).await) } else { None };
             for topic in chunk {
                 let found = find(self.image, topic);
                 // A topic is described once, even if it was requested both by name and by id.

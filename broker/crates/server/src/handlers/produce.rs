@@ -1,11 +1,13 @@
 //! Produce: appends one batch to each partition in the request.
 //!
 //! Everything up to the append runs inline, without switching tasks. Only `acks=all` waits, until the batch is
-//! committed. The first batch of a transaction is appended after verification ([`transactions`]).
+//! committed. The first batch of a transaction is appended after verification ([`transactions`]), and a batch that is
+//! slow to validate may wait for its turn ([`queue`]).
 
 mod acks;
 mod check;
 mod leaders;
+mod queue;
 mod rejection;
 mod transactions;
 
@@ -13,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::blocking;
+use broker_common::fair_semaphore::FairPermit;
 use broker_common::watchdog;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
@@ -22,6 +25,7 @@ use broker_replication::produce_wait::DelayedProduce;
 use broker_replication::replica_manager::TopicReplicas;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol_codec::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, Request, Response, TopicProduceData,
@@ -39,6 +43,7 @@ use storage::{
 use self::acks::Acks;
 use self::check::{BatchValidator, is_early_error};
 use self::leaders::{add_leader_hints, find_topic};
+use self::queue::{Placement, QueuedBatch, Turn};
 use self::rejection::{BatchRejection, append_rejection, empty_response, set_error};
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
@@ -109,6 +114,7 @@ struct ProduceContext<'a> {
     /// How the first batch of a transaction is verified.
     first_in_transaction: Verification,
     unverified: Vec<UnverifiedBatch>,
+    queued: Vec<QueuedBatch>,
     record_errors_left: usize,
 }
 
@@ -132,6 +138,10 @@ pub(crate) async fn handle(
     }
     let mut produce = ProduceContext::new(broker, context, required_acks);
     let mut response = with_group_commit(|| produce.append_all(request));
+    if !produce.queued.is_empty() {
+        let _first = context.connection.hold();
+        Box::pin(produce.append_queued(&mut response)).await;
+    }
     if !produce.unverified.is_empty() {
         let _first = context.connection.hold();
         // Boxed, so that the future of an ordinary request stays small.
@@ -200,6 +210,7 @@ impl<'a> ProduceContext<'a> {
             has_resigned: false,
             first_in_transaction: VERSIONS.initial_verification(version, &config),
             unverified: Vec::new(),
+            queued: Vec::new(),
             record_errors_left: RECORD_ERRORS_MAX,
         }
     }
@@ -280,7 +291,7 @@ impl<'a> ProduceContext<'a> {
         }
     }
 
-    /// Writes the result of an append to the response. `None` means that the batch awaits verification.
+    /// Writes the result of an append to the response. `None` means that the batch is queued or awaits verification.
     fn set_result(
         &self,
         partition: &mut PartitionProduceResponse,
@@ -330,13 +341,38 @@ impl<'a> ProduceContext<'a> {
         let Some(Records::Memory(records)) = &data.records else {
             return Err(RecordError::NoBatch.code().into());
         };
+        let placement = Placement {
+            number: self.count,
+            leader_epoch: leadership.epoch,
+            verification: self.first_in_transaction,
+        };
+        self.append_records((partition, log), records, placement, None)
+    }
+
+    /// Validates and appends one batch. `permit` is the turn at the CPU that the request has waited for, if any.
+    fn append_records(
+        &mut self,
+        (partition, log): (&Arc<Partition>, &Arc<Log>),
+        records: &Bytes,
+        placement: Placement,
+        permit: Option<FairPermit>,
+    ) -> Result<Option<AppendInfo>, BatchRejection> {
+        if !self.queued.is_empty() {
+            self.enqueue(partition, records, placement);
+            return Ok(None);
+        }
+        let mut turn = Turn { broker: self.broker, context: self.context, permit };
         let config = log.config();
         if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
             return Err(BatchRejection::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
         }
-        let batch = match self.validator.validate(records, &config) {
-            Ok(batch) => batch,
-            Err(error) => {
+        let batch = match self.validator.validate(records, &config, &mut turn) {
+            Some(Ok(batch)) => batch,
+            None => {
+                self.enqueue(partition, records, placement);
+                return Ok(None);
+            }
+            Some(Err(error)) => {
                 let rejection = BatchRejection::from_record_error(
                     &error,
                     partition.topic_partition(),
@@ -346,16 +382,26 @@ impl<'a> ProduceContext<'a> {
                 return Err(if is_early { rejection } else { rejection.with_log_start(log) });
             }
         };
-        if config.produce_checks.is_some() {
-            self.validator.run_checks(self.broker, partition.topic_partition(), &batch, &config)?;
+        if config.produce_checks.is_some()
+            && !self.validator.run_checks(
+                self.broker,
+                partition.topic_partition(),
+                &batch,
+                &config,
+                &mut turn,
+            )?
+        {
+            self.enqueue(partition, records, placement);
+            return Ok(None);
         }
-        let (epoch, verification) = (leadership.epoch, self.first_in_transaction);
-        match self.write((partition, log), &batch, epoch, verification, self.count)? {
+        drop(turn);
+        let Placement { number, leader_epoch, verification } = placement;
+        match self.write((partition, log), &batch, leader_epoch, verification, number)? {
             WriteOutcome::Appended(appended) => Ok(Some(appended)),
             WriteOutcome::NeedsVerification(guard) => {
-                self.reserve_marker(&topic.name, data.index, batch.header().producer_id)?;
-                let (number, partition) = (self.count, partition.clone());
-                let leader_epoch = leadership.epoch;
+                let at = partition.topic_partition();
+                self.reserve_marker(&at.topic, at.partition, batch.header().producer_id)?;
+                let partition = partition.clone();
                 self.unverified.push(UnverifiedBatch {
                     number,
                     partition,

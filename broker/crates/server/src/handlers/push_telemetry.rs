@@ -11,6 +11,7 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
+    let _turn = broker.net().cpu.turn(&context.connection).await;
     let client = TelemetryClient::new(request.client_instance_id, context);
     let subscription = subscription::for_client(&broker.image().configs, &client);
     let now_ms = broker.clock().monotonic_ms();

@@ -111,6 +111,7 @@ impl Gauges for BrokerGauges {
         }
         broker.fetch_sessions().collect(out);
         broker.net().processing.collect(out);
+        broker.net().cpu.collect(out);
         broker.telemetry().collect(broker.clock().monotonic_ms(), out);
         let now = u64::try_from(now_ms).unwrap_or(0);
         let now = UnixTime::since_unix_epoch(Duration::from_millis(now));

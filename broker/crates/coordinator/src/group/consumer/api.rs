@@ -1,6 +1,7 @@
 //! Entry points for the request handlers of consumer groups.
 
 use broker_common::blocking;
+use broker_common::fair_semaphore::FairPermit;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::consumer_group_describe::DescribedGroup;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
@@ -13,19 +14,20 @@ use crate::group::event::{ClientInfo, Event, GroupResponse};
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {
-    /// Handles ConsumerGroupHeartbeat.
+    /// Handles ConsumerGroupHeartbeat. A request with a regular expression needs a `turn` at the CPU to compile it.
     pub async fn consumer_group_heartbeat(
         &self,
         client: ClientInfo,
         viewer: Subscriber,
         request: Request,
+        turn: Option<FairPermit>,
     ) -> Response {
         let assignors: Vec<_> =
             self.config().consumer.assignors.iter().map(|item| item.name()).collect();
-        let compiles = request.subscribed_topic_regex.as_ref().is_some_and(|item| !item.is_empty());
-        if let Err(rejected) = blocking::allow_if(compiles, || check(&request, &assignors)) {
+        if let Err(rejected) = blocking::allow_if(turn.is_some(), || check(&request, &assignors)) {
             return error_response(&rejected);
         }
+        drop(turn);
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
         let beat = Box::new(ConsumerHeartbeat::new(request, client, viewer));
         let event = |token| Event::ConsumerHeartbeat(token, beat);

@@ -10,6 +10,7 @@ use protocol_codec::records::{
 use simulation_hooks::Defect;
 use storage::{Compaction, CompressionType, LogConfig, TimestampType, TopicPartition};
 
+use super::queue::Turn;
 use super::rejection::BatchRejection;
 use crate::broker::Broker;
 
@@ -33,12 +34,13 @@ pub(super) struct BatchValidator {
 
 impl BatchValidator {
     /// Validates a batch: inline while the request's decompressed size is small, and as blocking work after that. The
-    /// size is only known during decompression.
+    /// size is only known during decompression. Returns `None` if blocking work has to wait for a turn.
     pub(super) fn validate(
         &mut self,
         records: &Bytes,
         config: &LogConfig,
-    ) -> Result<ValidatedBatch, RecordError> {
+        turn: &mut Turn<'_>,
+    ) -> Option<Result<ValidatedBatch, RecordError>> {
         let now_ms = self.now_ms;
         let mut rules = produce_rules(config, self.version, self.compressed);
         if self.is_own_write && !Defect::RejectsLargeDeliveries.is_injected() {
@@ -48,6 +50,9 @@ impl BatchValidator {
         }
         let budget = DECOMPRESSED_INLINE_MAX.saturating_sub(self.decompressed);
         let work = ValidationCost::estimate(records, &rules, budget);
+        if work != ValidationCost::Short && !turn.try_take() {
+            return None;
+        }
         let mut checked = match work {
             ValidationCost::Short => {
                 rules.decompressed_budget = budget;
@@ -61,15 +66,20 @@ impl BatchValidator {
         let has_decompressed =
             !matches!(checked, Err(RecordError::Records(ReadError::Decompress(_))));
         if work == ValidationCost::Short && !has_decompressed {
+            // The inline attempt has used up the budget.
+            self.decompressed = DECOMPRESSED_INLINE_MAX;
+            if !turn.try_take() {
+                return None;
+            }
             rules.decompressed_budget = usize::MAX;
             checked = blocking::allow(|| validate_produce(records, &rules, now_ms));
         }
         let decompressed = checked.as_ref().map_or(budget, ValidatedBatch::decompressed_bytes);
         self.decompressed = self.decompressed.saturating_add(decompressed);
-        checked
+        Some(checked)
     }
 
-    /// Runs the topic's produce checks on a valid batch.
+    /// Runs the topic's produce checks on a valid batch. Returns `false` if they have to wait for a turn.
     #[inline(never)]
     pub(super) fn run_checks(
         &self,
@@ -77,7 +87,8 @@ impl BatchValidator {
         partition: &TopicPartition,
         batch: &ValidatedBatch,
         config: &LogConfig,
-    ) -> Result<(), BatchRejection> {
+        turn: &mut Turn<'_>,
+    ) -> Result<bool, BatchRejection> {
         let produced = ProducedBatch {
             node: broker.node(),
             partition,
@@ -86,8 +97,12 @@ impl BatchValidator {
         };
         let is_long = batch.size().max(batch.decompressed_bytes())
             > DECOMPRESSED_INLINE_MAX / EXPECTED_COMPRESSION_RATIO;
+        if is_long && !turn.try_take() {
+            return Ok(false);
+        }
         let run = || produce_checks(config).iter().try_for_each(|check| check.check(&produced));
-        Ok(blocking::allow_if(is_long, run)?)
+        blocking::allow_if(is_long, run)?;
+        Ok(true)
     }
 }
 

@@ -80,7 +80,7 @@ impl ProduceContext<'_> {
         }
     }
 
-    fn set_result_at(
+    pub(super) fn set_result_at(
         &self,
         response: &mut Response,
         number: usize,

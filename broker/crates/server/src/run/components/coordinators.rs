@@ -24,7 +24,11 @@ impl Component for Coordinators {
             spawn(broker.transactions().clone().run());
             spawn(crate::transaction::markers::run(broker.transaction_context().clone()));
             let shares = broker.share_context();
-            spawn(group_tasks::run(shares.clone(), broker.authorizer().clone()));
+            spawn(group_tasks::run(
+                shares.clone(),
+                broker.authorizer().clone(),
+                broker.net().cpu.clone(),
+            ));
             spawn(broker.shares().coordinator().clone().run());
             spawn(ShareManager::run(shares.clone(), local_producer(broker)));
             spawn(share::compaction::enable(shares.clone()));

@@ -1,0 +1,129 @@
+//! Queues the batches whose validation has to wait for a turn at the CPU (see `broker_transport::cpu`).
+//!
+//! The later batches of the request queue too, and no other request on the connection starts, so batches are appended in
+//! arrival order.
+
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::fair_semaphore::FairPermit;
+use broker_common::watchdog;
+use broker_replication::Partition;
+use broker_security::context::RequestContext;
+use broker_transport::budget::OVERCOMMIT_TIME_MAX;
+use bytes::Bytes;
+use protocol_codec::messages::produce::Response;
+use protocol_codec::{ErrorCode, LeaderEpoch};
+use storage::{AppendInfo, Verification, with_group_commit};
+
+use super::ProduceContext;
+use super::rejection::BatchRejection;
+use crate::broker::Broker;
+
+/// How often a queued request checks whether another principal needs its memory.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The conditions under which a batch is appended.
+#[derive(Clone, Copy)]
+pub(super) struct Placement {
+    /// The index of the batch in the request.
+    pub(super) number: usize,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) verification: Verification,
+}
+
+/// A batch that has yet to be validated.
+pub(super) struct QueuedBatch {
+    partition: Arc<Partition>,
+    records: Bytes,
+    placement: Placement,
+}
+
+/// The turn for validating one batch. It is taken only if the validation is slow.
+pub(super) struct Turn<'a> {
+    pub(super) broker: &'a Broker,
+    pub(super) context: &'a RequestContext,
+    pub(super) permit: Option<FairPermit>,
+}
+
+impl Turn<'_> {
+    /// Takes the turn if that needs no wait. Returns whether it is held.
+    #[inline(never)]
+    pub(super) fn try_take(&mut self) -> bool {
+        if self.permit.is_none() && !must_give_way(self.broker, self.context) {
+            self.permit = self.broker.net().cpu.try_turn(&self.context.connection);
+        }
+        self.permit.is_some()
+    }
+}
+
+/// Returns whether the request has kept its frame for too long while another principal cannot receive one.
+fn must_give_way(broker: &Broker, context: &RequestContext) -> bool {
+    broker.net().budget.starves_a_principal() && context.received.elapsed() >= OVERCOMMIT_TIME_MAX
+}
+
+/// Waits for a turn. Returns `None` if the request must give way.
+async fn wait_for_turn(broker: &Broker, context: &RequestContext) -> Option<FairPermit> {
+    let mut turn = pin!(broker.net().cpu.turn(&context.connection));
+    while !must_give_way(broker, context) {
+        if let Ok(permit) = tokio::time::timeout(CHECK_INTERVAL, &mut turn).await {
+            return Some(permit);
+        }
+    }
+    None
+}
+
+impl ProduceContext<'_> {
+    #[cold]
+    pub(super) fn enqueue(
+        &mut self,
+        partition: &Arc<Partition>,
+        records: &Bytes,
+        placement: Placement,
+    ) {
+        self.queued.push(QueuedBatch {
+            partition: partition.clone(),
+            records: records.clone(),
+            placement,
+        });
+    }
+
+    /// Validates and appends all queued batches.
+    pub(super) async fn append_queued(&mut self, response: &mut Response) {
+        let mut queue = VecDeque::from(std::mem::take(&mut self.queued));
+        while !queue.is_empty() {
+            let mut permit = wait_for_turn(self.broker, self.context).await;
+            let has_turn = permit.is_some();
+            self.validator.now_ms = self.broker.clock().wall_ms();
+            with_group_commit(|| {
+                while let Some(batch) = queue.pop_front() {
+                    let appended = if has_turn {
+                        self.resume(&batch, permit.take())
+                    } else {
+                        Err(ErrorCode::RequestTimedOut.into())
+                    };
+                    if let Some(again) = self.queued.pop() {
+                        queue.push_front(again);
+                        break;
+                    }
+                    let bytes = batch.records.len() as u64;
+                    self.set_result_at(response, batch.placement.number, appended, bytes);
+                }
+            });
+        }
+    }
+
+    fn resume(
+        &mut self,
+        batch: &QueuedBatch,
+        permit: Option<FairPermit>,
+    ) -> Result<Option<AppendInfo>, BatchRejection> {
+        let (log, leadership) = batch.partition.leader_log(None)?;
+        if watchdog::is_abandoned() || leadership.epoch != batch.placement.leader_epoch {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
+        self.append_records((&batch.partition, log), &batch.records, batch.placement, permit)
+    }
+}
