@@ -45,6 +45,8 @@ pub(super) fn recompress(
     let length = i32::try_from(size - LOG_OVERHEAD);
     header.batch_length = length.map_err(|_| RecordError::TooLarge { size, max })?;
     header.attributes = header.attributes.with_compression(kind);
+    // The compressor reserves space for incompressible records.
+    packed.shrink_to_fit();
     header.crc = header.checksum(&packed);
     Ok(scan.validated_batch(header, packed.into()))
 }

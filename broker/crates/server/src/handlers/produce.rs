@@ -401,14 +401,8 @@ impl<'a> ProduceContext<'a> {
             WriteOutcome::NeedsVerification(guard) => {
                 let at = partition.topic_partition();
                 self.reserve_marker(&at.topic, at.partition, batch.header().producer_id)?;
-                let partition = partition.clone();
-                self.unverified.push(UnverifiedBatch {
-                    number,
-                    partition,
-                    leader_epoch,
-                    batch,
-                    guard,
-                });
+                self.unverified
+                    .push(UnverifiedBatch::new(partition, records, batch, placement, guard));
                 Ok(None)
             }
         }

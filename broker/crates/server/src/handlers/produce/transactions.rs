@@ -10,12 +10,14 @@ use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use broker_replication::Partition;
 use broker_replication::inter_broker::TopicPartitionKey;
 use broker_replication::partition::PartitionError;
+use bytes::Bytes;
 use protocol_codec::messages::produce::Response;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, StrBytes};
 use simulation_hooks::Defect;
 use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
+use super::queue::Placement;
 use super::rejection::BatchRejection;
 use super::{ProduceContext, WriteOutcome};
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
@@ -28,17 +30,36 @@ pub(super) const VERSIONS: TransactionalApi =
 #[derive(Debug)]
 pub(super) struct UnverifiedBatch {
     /// The index of the batch in the request.
-    pub(super) number: usize,
-    pub(super) partition: Arc<Partition>,
-    pub(super) leader_epoch: LeaderEpoch,
-    pub(super) batch: ValidatedBatch,
-    pub(super) guard: VerificationGuard,
+    number: usize,
+    partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    producer: ProducerIdAndEpoch,
+    /// The batch as it was received. It keeps the frame charged to the memory budget.
+    records: Bytes,
+    /// `None` if recompression made the batch larger than that charge. It is then recompressed again after the wait.
+    batch: Option<ValidatedBatch>,
+    guard: VerificationGuard,
 }
 
 impl UnverifiedBatch {
-    fn producer(&self) -> ProducerIdAndEpoch {
-        let header = self.batch.header();
-        ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch }
+    pub(super) fn new(
+        partition: &Arc<Partition>,
+        records: &Bytes,
+        batch: ValidatedBatch,
+        placement: Placement,
+        guard: VerificationGuard,
+    ) -> Self {
+        let header = batch.header();
+        let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
+        Self {
+            number: placement.number,
+            partition: partition.clone(),
+            leader_epoch: placement.leader_epoch,
+            producer,
+            records: records.clone(),
+            batch: (batch.size() <= records.len()).then_some(batch),
+            guard,
+        }
     }
 }
 
@@ -47,7 +68,7 @@ impl ProduceContext<'_> {
     pub(super) async fn verify(&mut self, transactional_id: StrBytes, response: &mut Response) {
         for _ in 0..VERIFICATIONS_MAX {
             let waiting = std::mem::take(&mut self.unverified);
-            let Some(producer) = waiting.first().map(UnverifiedBatch::producer) else { return };
+            let Some(producer) = waiting.first().map(|first| first.producer) else { return };
             let mut partitions = Partitions::new();
             for pending in &waiting {
                 let (topic, index) = partition_key(&pending.partition);
@@ -60,7 +81,7 @@ impl ProduceContext<'_> {
             with_group_commit(|| {
                 for pending in waiting {
                     let rejection = match &missing {
-                        _ if pending.producer() != producer => {
+                        _ if pending.producer != producer => {
                             Some(ErrorCode::InvalidProducerIdMapping.into())
                         }
                         _ if Defect::SkipsVerification.is_injected() => None,
@@ -68,15 +89,16 @@ impl ProduceContext<'_> {
                         Ok(_) => Some(self.not_in_transaction()),
                         Err(error) => Some(self.verification_failed(*error)),
                     };
-                    let (number, bytes) = (pending.number, pending.batch.size() as u64);
+                    let (number, bytes) = (pending.number, pending.records.len() as u64);
                     let appended = rejection.map_or_else(|| self.append_verified(pending), Err);
                     self.set_result_at(response, number, appended, bytes);
                 }
             });
+            self.append_queued(response).await;
         }
         for pending in std::mem::take(&mut self.unverified) {
             let rejection = Err(self.verification_failed(ErrorCode::ConcurrentTransactions));
-            self.set_result_at(response, pending.number, rejection, pending.batch.size() as u64);
+            self.set_result_at(response, pending.number, rejection, pending.records.len() as u64);
         }
     }
 
@@ -100,7 +122,16 @@ impl ProduceContext<'_> {
     ) -> Result<Option<AppendInfo>, BatchRejection> {
         let log = pending.partition.log().ok_or(PartitionError::Offline)?;
         let (target, verified) = ((&pending.partition, log), Verification::Done(pending.guard));
-        match self.write(target, &pending.batch, pending.leader_epoch, verified, pending.number)? {
+        let Some(batch) = pending.batch.as_ref().filter(|_| self.queued.is_empty()) else {
+            let placement = Placement {
+                number: pending.number,
+                leader_epoch: pending.leader_epoch,
+                verification: verified,
+            };
+            self.enqueue(&pending.partition, &pending.records, placement);
+            return Ok(None);
+        };
+        match self.write(target, batch, pending.leader_epoch, verified, pending.number)? {
             WriteOutcome::Appended(appended) => Ok(Some(appended)),
             WriteOutcome::NeedsVerification(guard) => {
                 self.unverified.push(UnverifiedBatch { guard, ..pending });
