@@ -173,7 +173,7 @@ impl<'a> Decompressor<'a> {
             }
             CodecStream::Gzip(stream) => stream.fill(&mut self.scratch),
             CodecStream::Snappy(stream) => stream.fill(&mut self.scratch, remaining),
-            CodecStream::Lz4(stream) => stream.fill(&mut self.scratch),
+            CodecStream::Lz4(stream) => stream.fill(&mut self.scratch, remaining),
             CodecStream::Zstd(stream) => {
                 // zstd touches its window only as output fills it, so a small batch never waits.
                 if self.produced > scratch::CACHED_WINDOW_MAX {

@@ -18,9 +18,10 @@
 use std::hash::Hasher;
 
 use bytes::Buf;
+use lz4_flex::block::DecompressError::OutputTooSmall;
 use twox_hash::XxHash32;
 
-use super::scratch::Scratch;
+use super::scratch::{CACHED_WINDOW_MAX, Scratch};
 use super::{CompressError, DecompressError};
 use crate::records::Compression;
 
@@ -78,8 +79,13 @@ impl<'a> Stream<'a> {
         self.input.len()
     }
 
-    /// Decompresses one block into the start of the window. Returns the number of bytes, or 0 at the end.
-    pub(super) fn fill(&mut self, scratch: &mut Scratch) -> Result<usize, DecompressError> {
+    /// Decompresses one block into the start of the window. Returns the number of bytes, or 0 at the end. If the
+    /// result exceeds `remaining`, the window may not contain the block.
+    pub(super) fn fill(
+        &mut self,
+        scratch: &mut Scratch,
+        remaining: usize,
+    ) -> Result<usize, DecompressError> {
         while !self.finished {
             let field = self.get_u32()?;
             let len = (field & !STORED) as usize;
@@ -96,7 +102,7 @@ impl<'a> Stream<'a> {
             if self.block_checksums && self.get_u32()? != XxHash32::oneshot(0, data) {
                 return Err(corrupt("block checksum mismatch"));
             }
-            let written = self.decode(data, field & STORED != 0, scratch)?;
+            let written = self.decode(data, field & STORED != 0, scratch, remaining)?;
             if written > 0 {
                 return Ok(written);
             }
@@ -109,6 +115,7 @@ impl<'a> Stream<'a> {
         data: &[u8],
         stored: bool,
         scratch: &mut Scratch,
+        remaining: usize,
     ) -> Result<usize, DecompressError> {
         let written = if stored {
             Scratch::window_of(&mut scratch.window, data.len()).copy_from_slice(data);
@@ -116,8 +123,13 @@ impl<'a> Stream<'a> {
         } else {
             // Size the window by the input, so that a small block cannot force a large allocation.
             let max_len = self.max_block.min(data.len() * MAX_RATIO + RATIO_SLACK);
-            let window = Scratch::window_of(&mut scratch.window, max_len);
-            lz4_flex::block::decompress_into(data, window).map_err(|_| corrupt("invalid block"))?
+            let len = max_len.min(remaining.max(CACHED_WINDOW_MAX));
+            let window = Scratch::window_of(&mut scratch.window, len);
+            match lz4_flex::block::decompress_into(data, window) {
+                // The caller reports a size above the limit as `TooLarge`.
+                Err(OutputTooSmall { .. }) if len < max_len => return Ok(max_len),
+                written => written.map_err(|_| corrupt("invalid block"))?,
+            }
         };
         if let Some(checksum) = &mut self.content_checksum {
             checksum.write(scratch.window.get(..written).unwrap_or_default());

@@ -7,6 +7,7 @@
 //! large windows of the process therefore share one limit, and a thread waits until its window fits.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use flate2::Decompress;
@@ -46,6 +47,38 @@ impl Drop for Reservation {
     }
 }
 
+/// The total size of what all threads cache, which is enough for about 100 threads that read Java's zstd batches.
+const CACHED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// The bytes of all [`CacheCharge`]s.
+static CACHED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// A part of [`CACHED_BYTES_MAX`], which is released on drop.
+#[derive(Default)]
+struct CacheCharge(usize);
+
+impl CacheCharge {
+    /// Changes the charge to `bytes` if that fits. Returns whether it did.
+    fn resize(&mut self, bytes: usize) -> bool {
+        let held = self.0;
+        let resized =
+            |total: usize| Some(total - held + bytes).filter(|sum| *sum <= CACHED_BYTES_MAX);
+        let fits = bytes == held || CACHED_BYTES.fetch_update(Relaxed, Relaxed, resized).is_ok();
+        if fits {
+            self.0 = bytes;
+        }
+        fits
+    }
+}
+
+impl Drop for CacheCharge {
+    fn drop(&mut self) {
+        if self.0 > 0 {
+            CACHED_BYTES.fetch_sub(self.0, Relaxed);
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Scratch {
     /// The initialized output buffer, which `window_of` grows.
@@ -54,6 +87,7 @@ pub(super) struct Scratch {
     pub(super) zstd: Option<DCtx<'static>>,
     pub(super) zstd_compress: Option<CCtx<'static>>,
     reservation: Option<Reservation>,
+    charge: CacheCharge,
 }
 
 impl Scratch {
@@ -85,7 +119,7 @@ pub(super) fn take() -> Scratch {
     CACHED.try_with(Cell::take).ok().flatten().unwrap_or_default()
 }
 
-/// Caches `scratch` for the next batch on this thread.
+/// Caches `scratch` for the next batch on this thread, unless the caches of all threads are too large.
 pub(super) fn release(mut scratch: Scratch) {
     if scratch.window.len() > CACHED_WINDOW_MAX {
         scratch.window = Vec::new();
@@ -97,6 +131,26 @@ pub(super) fn release(mut scratch: Scratch) {
         scratch.zstd_compress = None;
     }
     scratch.reservation = None;
+    let bytes = scratch.window.len()
+        + scratch.zstd.as_ref().map_or(0, |context| context.sizeof())
+        + scratch.zstd_compress.as_ref().map_or(0, |context| context.sizeof());
+    if !scratch.charge.resize(bytes) {
+        return;
+    }
     // The thread-local is unavailable while the thread exits.
     let _ = CACHED.try_with(|kept| kept.set(Some(scratch)));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_scratch_space_is_charged_to_a_total_limit() {
+        release(Scratch { window: vec![0; 1000], ..Scratch::default() });
+        let mut cached = take();
+        assert_eq!(cached.charge.0, 1000);
+        assert!(!CacheCharge::default().resize(CACHED_BYTES_MAX));
+        assert!(cached.charge.resize(0));
+    }
 }
