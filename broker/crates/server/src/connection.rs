@@ -518,7 +518,12 @@ impl Connection<'_> {
     /// Returns the time of the next timeout check.
     fn deadline(&self, may_read: bool) -> Instant {
         if let Some(until) = self.muted_until {
-            return until;
+            // A partial large frame may have to give way while the client is throttled.
+            let check = self
+                .input
+                .large_frame_bytes()
+                .map(|_| min_read_rate::first_check_at(Instant::now()));
+            return check.map_or(until, |check| check.min(until));
         }
         if self.waits_for_frame(may_read) {
             return min_read_rate::first_check_at(self.last_activity);
