@@ -8,7 +8,7 @@
 //!
 //! A client decides how long its partial frames hold memory. Connections therefore use [`MemoryBudget::share_of`],
 //! which limits one principal to three quarters of the capacity and to one frame that exceeds it. Several principals can
-//! fill the capacity, so that frame is what guarantees progress: principals get it in turn, and lose it after
+//! fill the capacity, so that frame guarantees progress: principals get it in turn, and lose it after
 //! [`OVERCOMMIT_TIME_MAX`] if another principal is waiting.
 
 use std::sync::Arc;

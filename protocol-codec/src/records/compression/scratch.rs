@@ -47,7 +47,7 @@ impl Drop for Reservation {
     }
 }
 
-/// The total size of what all threads cache, which is enough for about 100 threads that read Java's zstd batches.
+/// The total size of the caches of all threads, which is enough for about 100 threads that read Java's zstd batches.
 const CACHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The bytes of all [`CacheCharge`]s.
