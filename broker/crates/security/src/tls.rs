@@ -25,7 +25,7 @@ mod expiry;
 mod explain;
 mod hosts;
 mod identity;
-mod mapping;
+pub(crate) mod mapping;
 mod material;
 mod name;
 mod node;

@@ -4,7 +4,7 @@
 //! The rules use Java's regex and replacement semantics. A rule must match the whole DN, and then replaces every
 //! occurrence, so `.*` matches twice.
 
-use fancy_regex::{Captures, Regex, RegexBuilder};
+use fancy_regex::{Regex, RegexBuilder};
 
 use self::translate::{Unsupported, translate};
 
@@ -30,10 +30,7 @@ enum Rule {
 
 #[derive(Debug)]
 struct Rewrite {
-    /// Matches the whole DN.
-    whole: Regex,
-    /// The same pattern without anchors, for replacement.
-    part: Regex,
+    expression: JavaRegex,
     replacement: String,
     case: Case,
 }
@@ -114,18 +111,10 @@ impl MappingRules {
 
 impl Rewrite {
     fn new(expression: &str, replacement: &str, case: &str) -> Result<Self, RuleError> {
-        let translated = translate(expression)
-            .map_err(|error| RuleError::Unsupported(expression.to_owned(), error))?;
-        let compile = |pattern: &str| {
-            let built = RegexBuilder::new(pattern).backtrack_limit(BACKTRACKS_MAX).build();
-            built.map_err(|error| RuleError::Expression(expression.to_owned(), error.into()))
-        };
-        let part = compile(&translated)?;
-        let whole = compile(&format!(r"\A(?:{translated})\z"))?;
-        let groups = part.captures_len().saturating_sub(1);
+        let expression = JavaRegex::new(expression)?;
+        let groups = expression.part.captures_len().saturating_sub(1);
         Ok(Self {
-            whole,
-            part,
+            expression,
             replacement: java::escape_unknown_groups(replacement, groups),
             case: match case {
                 "L" => Case::Lower,
@@ -136,16 +125,62 @@ impl Rewrite {
     }
 
     fn apply(&self, name: &str) -> Result<Option<String>, MappingError> {
-        let too_long = |_| MappingError::TooLong(name.to_owned());
-        if !self.whole.is_match(name).map_err(too_long)? {
+        if !self.expression.matches(name)? {
             return Ok(None);
         }
+        let short = self.expression.replace(name, &self.replacement, usize::MAX)?;
+        Ok(Some(match self.case {
+            Case::Unchanged => short,
+            Case::Lower => short.to_lowercase(),
+            Case::Upper => short.to_uppercase(),
+        }))
+    }
+}
+
+/// A regular expression with Java's syntax and semantics.
+#[derive(Debug)]
+pub(crate) struct JavaRegex {
+    /// Matches the whole name.
+    whole: Regex,
+    /// The same pattern without anchors, for replacement.
+    part: Regex,
+}
+
+impl JavaRegex {
+    pub(crate) fn new(expression: &str) -> Result<Self, RuleError> {
+        let translated = translate(expression)
+            .map_err(|error| RuleError::Unsupported(expression.to_owned(), error))?;
+        let compile = |pattern: &str| {
+            let built = RegexBuilder::new(pattern).backtrack_limit(BACKTRACKS_MAX).build();
+            built.map_err(|error| RuleError::Expression(expression.to_owned(), error.into()))
+        };
+        Ok(Self { part: compile(&translated)?, whole: compile(&format!(r"\A(?:{translated})\z"))? })
+    }
+
+    /// Returns whether the expression matches all of `name`.
+    pub(crate) fn matches(&self, name: &str) -> Result<bool, MappingError> {
+        self.whole.is_match(name).map_err(|_| MappingError::TooLong(name.to_owned()))
+    }
+
+    /// Replaces the first `limit` matches in `name`.
+    pub(crate) fn replace(
+        &self,
+        name: &str,
+        replacement: &str,
+        limit: usize,
+    ) -> Result<String, MappingError> {
+        let too_long = |_| MappingError::TooLong(name.to_owned());
         let mut short = String::new();
         let (mut copied, mut from) = (0, 0);
-        while let Some(found) = self.part.captures_from_pos(name, from).map_err(too_long)? {
+        for _ in 0..limit {
+            let Some(found) = self.part.captures_from_pos(name, from).map_err(too_long)? else {
+                break;
+            };
             let Some(all) = found.get(0) else { break };
             short.push_str(name.get(copied..all.start()).unwrap_or_default());
-            self.replace(&found, &mut short)?;
+            java::replace(replacement, &self.part, &found, &mut short).map_err(|reason| {
+                MappingError::Replacement { replacement: replacement.to_owned(), reason }
+            })?;
             copied = all.end();
             // After an empty match, continue after the next character.
             let next = name.get(copied..).and_then(|rest| rest.chars().next());
@@ -156,18 +191,7 @@ impl Rewrite {
             };
         }
         short.push_str(name.get(copied..).unwrap_or_default());
-        Ok(Some(match self.case {
-            Case::Unchanged => short,
-            Case::Lower => short.to_lowercase(),
-            Case::Upper => short.to_uppercase(),
-        }))
-    }
-
-    fn replace(&self, found: &Captures<'_, str>, short: &mut String) -> Result<(), MappingError> {
-        java::replace(&self.replacement, &self.part, found, short).map_err(|reason| {
-            let replacement = self.replacement.clone();
-            MappingError::Replacement { replacement, reason }
-        })
+        Ok(short)
     }
 }
 
