@@ -6,6 +6,7 @@ use std::time::Instant;
 use broker::cli::{self, Invocation};
 use broker_common::logging;
 use broker_common::logging::{LogFormat, LoggingError};
+use broker_config::jvm::SystemProperties;
 use broker_config::{BrokerConfig, LoadedConfig};
 use broker_server::run;
 
@@ -31,6 +32,12 @@ impl Fatal {
 
 fn main() -> ExitCode {
     let started = Instant::now();
+    // The Kerberos library reads the location of its config only from the environment.
+    #[expect(unsafe_code, reason = "there is no safe way to set a variable")]
+    if let Some(file) = SystemProperties::of_process().get("java.security.krb5.conf") {
+        // SAFETY: The process has no other thread yet.
+        unsafe { std::env::set_var("KRB5_CONFIG", file) };
+    }
     let sources = match cli::parse() {
         Invocation::Serve(sources) => sources,
         Invocation::Run(command) => return command.run(),

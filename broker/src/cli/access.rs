@@ -1,6 +1,7 @@
 //! Finds the nodes that a command connects to and the credentials for them, which come from options, a client config
 //! file or the configuration of a local node.
 
+mod kerberos;
 pub(super) mod properties;
 mod security_args;
 mod token;
@@ -221,6 +222,10 @@ impl ClientAccess {
 
     fn load_login<'a>(&mut self, value: impl Fn(&str) -> Option<&'a str>) -> Result<(), String> {
         let mechanism = mechanism(value("sasl.mechanism").unwrap_or("GSSAPI"))?;
+        if mechanism == SaslMechanism::Gssapi {
+            self.login = Some(kerberos::identity(value)?);
+            return Ok(());
+        }
         let jaas = LoginModules::parse(value("sasl.jaas.config").unwrap_or_default());
         let jaas = jaas.map_err(|reason| format!("sasl.jaas.config: {reason}"))?;
         if mechanism == SaslMechanism::OauthBearer {
@@ -236,8 +241,13 @@ impl ClientAccess {
         let is_by_token =
             jaas.option("tokenauth").is_some_and(|is| is.eq_ignore_ascii_case("true"));
         let (user, password) = (user.to_owned(), password.to_owned());
-        self.login =
-            Some(SaslIdentity { mechanism, user, password, is_delegation_token: is_by_token });
+        self.login = Some(SaslIdentity {
+            mechanism,
+            user,
+            password,
+            is_delegation_token: is_by_token,
+            kerberos: None,
+        });
         Ok(())
     }
 

@@ -69,6 +69,8 @@ pub(super) struct Connection {
     has_responded: bool,
     /// The SASL credentials, if the listener requires them.
     identity: Arc<ArcSwapOption<SaslIdentity>>,
+    /// The peer's host, which is part of its Kerberos principal.
+    host: Arc<str>,
     client_id: Arc<str>,
     /// The time of the next re-authentication.
     reauth_at: Option<Instant>,
@@ -84,7 +86,7 @@ struct InFlight {
 }
 
 impl Connection {
-    pub(super) fn new(transport: Transport, config: &ClientConfig) -> Self {
+    pub(super) fn new(transport: Transport, peer: &Address, config: &ClientConfig) -> Self {
         let (pool, budget) = (config.pool.clone(), config.budget.clone());
         Self {
             transport,
@@ -94,6 +96,7 @@ impl Connection {
             request_timeout: config.request_timeout,
             has_responded: false,
             identity: config.security.sasl.clone(),
+            host: peer.host.clone(),
             client_id: config.client_id.clone(),
             reauth_at: None,
             traffic: config.traffic.clone(),

@@ -10,12 +10,14 @@ pub enum SaslMechanism {
     ScramSha512,
     /// For clients only, because nodes do not fetch tokens.
     OauthBearer,
+    /// Kerberos.
+    Gssapi,
 }
 
 impl SaslMechanism {
     /// All supported mechanisms.
-    pub const ALL: [Self; 4] =
-        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OauthBearer];
+    pub const ALL: [Self; 5] =
+        [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OauthBearer, Self::Gssapi];
 
     /// Returns the SASL name, such as `SCRAM-SHA-256`.
     pub fn name(self) -> &'static str {
@@ -24,6 +26,7 @@ impl SaslMechanism {
             Self::ScramSha256 => "SCRAM-SHA-256",
             Self::ScramSha512 => "SCRAM-SHA-512",
             Self::OauthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 
@@ -38,6 +41,7 @@ impl SaslMechanism {
             Self::Plain => "PlainLoginModule",
             Self::ScramSha256 | Self::ScramSha512 => "ScramLoginModule",
             Self::OauthBearer => "OAuthBearerLoginModule",
+            Self::Gssapi => "Krb5LoginModule",
         }
     }
 }

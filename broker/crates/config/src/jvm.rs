@@ -44,6 +44,12 @@ impl SystemProperties {
         }
     }
 
+    /// Parses the JVM options in the environment of this process.
+    pub fn of_process() -> Self {
+        let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
+        Self::parse(&VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>())
+    }
+
     /// Returns the value of a property and the variable that defines it.
     pub fn setting(&self, name: &str) -> Option<&Setting> {
         self.properties.get(name)

@@ -22,6 +22,7 @@ mod image_console;
 mod initial_topics;
 mod jaas;
 pub mod jvm;
+pub mod kerberos;
 mod listener_keys;
 pub mod listeners;
 mod live;

@@ -9,6 +9,7 @@ use broker_common::sasl_mechanism::SaslMechanism;
 
 use super::error::ConfigError;
 use super::jaas::LoginModules;
+use super::kerberos::{KerberosConfig, KerberosLogin, Keytab, LoginError, SERVICE_NAME};
 use super::listener_keys::ListenerKeys;
 use super::listeners::{Endpoint, Listeners};
 use super::oauth::OauthConfig;
@@ -62,6 +63,8 @@ pub struct EnabledMechanism {
     pub jaas: Arc<LoginModules>,
     /// The token validation config, for OAUTHBEARER only.
     pub oauth: Option<OauthConfig>,
+    /// The keytab and the name rules, for GSSAPI only.
+    pub kerberos: Option<KerberosConfig>,
     /// The session lifetime, after which clients must re-authenticate (`connections.max.reauth.ms`).
     pub max_reauth: Option<Duration>,
 }
@@ -75,6 +78,20 @@ pub struct SaslIdentity {
     pub password: String,
     /// Whether `user` and `password` are the ID and HMAC of a delegation token.
     pub is_delegation_token: bool,
+    /// The source of tickets, for GSSAPI only. `user` is then only a name for messages.
+    pub kerberos: Option<Arc<KerberosLogin>>,
+}
+
+impl From<KerberosLogin> for SaslIdentity {
+    fn from(login: KerberosLogin) -> Self {
+        Self {
+            mechanism: SaslMechanism::Gssapi,
+            user: login.tickets.principal().unwrap_or("the owner of the ticket cache").to_owned(),
+            password: String::new(),
+            is_delegation_token: false,
+            kerberos: Some(Arc::new(login)),
+        }
+    }
 }
 
 impl SaslConfig {
@@ -95,6 +112,13 @@ impl SaslConfig {
             listener.mechanisms.iter().filter_map(move |entry| Some((name, entry.oauth.as_ref()?)))
         });
         listeners.flat_map(|(name, oauth)| oauth.warnings(name)).collect()
+    }
+
+    /// Returns the names and the Kerberos configs of all GSSAPI listeners.
+    pub fn kerberos(&self) -> impl Iterator<Item = (&str, &KerberosConfig)> {
+        self.listeners.iter().filter_map(|(name, listener)| {
+            Some((&**name, listener.mechanisms.iter().find_map(|entry| entry.kerberos.as_ref())?))
+        })
     }
 
     /// Returns the SASL/PLAIN users as pairs of listener and username.
@@ -221,12 +245,32 @@ impl SaslReader<'_> {
             let oauth = (mechanism == SaslMechanism::OauthBearer)
                 .then(|| OauthConfig::for_listener(self.layers, listener, &jaas))
                 .transpose()?;
+            let kerberos = (mechanism == SaslMechanism::Gssapi)
+                .then(|| self.kerberos(listener, &jaas))
+                .transpose()?;
             let keys = ListenerKeys { mechanism: Some(mechanism), ..keys };
             let max_reauth = Some(keys.number("connections.max.reauth.ms")?).filter(|ms| *ms > 0);
             let max_reauth = max_reauth.map(Duration::from_millis);
-            enabled.push(EnabledMechanism { mechanism, jaas, oauth, max_reauth });
+            enabled.push(EnabledMechanism { mechanism, jaas, oauth, kerberos, max_reauth });
         }
         Ok(enabled)
+    }
+
+    fn kerberos(&self, listener: &str, jaas: &LoginModules) -> Result<KerberosConfig, ConfigError> {
+        let keys =
+            ListenerKeys { layers: self.layers, listener, mechanism: Some(SaslMechanism::Gssapi) };
+        let keytab = Keytab::from_jaas(jaas)
+            .map_err(|error| keys.rejected(ENABLED, self.kerberos_error(listener, &error)))?;
+        Ok(KerberosConfig { keytab, rules: keys.list("sasl.kerberos.principal.to.local.rules")? })
+    }
+
+    fn kerberos_error(&self, listener: &str, error: &LoginError) -> String {
+        match error {
+            LoginError::NoKeytab => {
+                format!("{error} in {}", self.jaas_key(listener, SaslMechanism::Gssapi))
+            }
+            _ => error.to_string(),
+        }
     }
 
     /// Rejects a custom server callback handler. Ignoring it would authenticate clients by other rules than the
@@ -242,6 +286,9 @@ impl SaslReader<'_> {
             }
             SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => {
                 "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler"
+            }
+            SaslMechanism::Gssapi => {
+                "org.apache.kafka.common.security.authenticator.SaslServerCallbackHandler"
             }
             // `OauthConfig` checks the handler of this mechanism.
             SaslMechanism::OauthBearer => return Ok(()),
@@ -294,6 +341,13 @@ impl SaslReader<'_> {
             ));
         }
         let jaas = self.jaas(listener, mechanism)?;
+        if mechanism == SaslMechanism::Gssapi {
+            let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
+            let login = KerberosLogin::from_jaas(&jaas, keys.text(SERVICE_NAME)?.as_deref());
+            return login
+                .map(SaslIdentity::from)
+                .map_err(|error| reject(self.kerberos_error(listener, &error)));
+        }
         let user = jaas.option("username").filter(|user| !user.is_empty());
         // An empty password would let any client authenticate as a node.
         let password = jaas.option("password").filter(|password| !password.is_empty());
@@ -305,7 +359,7 @@ impl SaslReader<'_> {
             )));
         };
         let (user, password) = (user.to_owned(), password.to_owned());
-        Ok(SaslIdentity { mechanism, user, password, is_delegation_token: false })
+        Ok(SaslIdentity { mechanism, user, password, is_delegation_token: false, kerberos: None })
     }
 
     /// Returns `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the only form that Kafka reads for a listener.
@@ -340,19 +394,15 @@ impl SaslReader<'_> {
 
 /// An unsupported SASL mechanism. `names` lists the supported ones.
 #[derive(Debug, thiserror::Error)]
-enum MechanismError {
-    #[error("GSSAPI (Kerberos, the default) is not implemented yet; use one of {names}")]
-    Kerberos { names: String },
-    #[error("{name} is not supported; use one of {names}")]
-    Unknown { name: String, names: String },
+#[error("{name} is not supported; use one of {names}")]
+struct UnknownMechanism {
+    name: String,
+    names: String,
 }
 
-fn parse_mechanism(name: &str) -> Result<SaslMechanism, MechanismError> {
+fn parse_mechanism(name: &str) -> Result<SaslMechanism, UnknownMechanism> {
     let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-    SaslMechanism::from_name(name).ok_or_else(|| match name {
-        "GSSAPI" => MechanismError::Kerberos { names },
-        _ => MechanismError::Unknown { name: name.to_owned(), names },
-    })
+    SaslMechanism::from_name(name).ok_or_else(|| UnknownMechanism { name: name.to_owned(), names })
 }
 
 /// Omits the password, to keep it out of logs.

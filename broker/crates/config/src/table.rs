@@ -111,6 +111,7 @@ pub fn strip_listener_prefix(name: &str) -> Option<&str> {
     let (_listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
     let per_mechanism = MECHANISM_KEYS.iter().find(|base| key.ends_with(**base));
     let key = key.strip_prefix("oauthbearer.").unwrap_or(key);
+    let key = key.strip_prefix("gssapi.").unwrap_or(key);
     Some(per_mechanism.copied().unwrap_or(key))
 }
 

@@ -120,7 +120,9 @@ pub(super) fn mechanism(
         let number = match wanted {
             SaslMechanism::ScramSha256 => 1,
             SaslMechanism::ScramSha512 => 2,
-            SaslMechanism::Plain | SaslMechanism::OauthBearer => return false,
+            SaslMechanism::Plain | SaslMechanism::OauthBearer | SaslMechanism::Gssapi => {
+                return false;
+            }
         };
         image.scram.for_user(user).any(|credential| credential.mechanism == number)
     };

@@ -207,8 +207,13 @@ impl ConsoleUsers {
         let named = jwt.as_ref().and_then(|token| token.claims.get(subject)?.as_str());
         let user = named.map_or(user, str::to_owned);
         let was_single_broker = auth::is_single_broker(&self.broker);
-        let identity =
-            SaslIdentity { mechanism, user: user.clone(), password, is_delegation_token: false };
+        let identity = SaslIdentity {
+            mechanism,
+            user: user.clone(),
+            password,
+            is_delegation_token: false,
+            kerberos: None,
+        };
         let local_ip = addrs.local.ip();
         let client = self.client.clone();
         let connected =

@@ -240,6 +240,10 @@ fn node_principals<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<NodePrinc
     let nodes = to_brokers.into_iter().chain(to_controllers);
     let principals = nodes.filter_map(|(listener, identity)| {
         let principal = match (identity, config.listeners.protocol(listener)) {
+            (Some(identity), _) if identity.mechanism == SaslMechanism::Gssapi => {
+                let (_, own) = config.sasl.kerberos().find(|(name, _)| *name == listener)?;
+                Principal::user(&crate::kerberos::own_user(own)?)
+            }
             (Some(identity), _) => Principal::user(&identity.user),
             (None, SecurityProtocol::Ssl) => certificate_principal(config, tls, listener)?,
             (None, _) => Principal::anonymous(),

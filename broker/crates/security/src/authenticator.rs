@@ -4,6 +4,7 @@
 //! disconnected at its next request.
 
 mod scram_users;
+mod slow_steps;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 
 use self::failures::{FailureCounts, FailureSource, Recorded, sanitize};
 use self::scram_users::{Decoys, ListenerUsers, NodeKeyCache};
+use self::slow_steps::SlowSteps;
 use super::sasl::exchange::{FrameKind, Framing, Now, SaslExchange, SaslProgress, SaslViolation};
 use super::sasl::mechanism::{AuthFailure, Credential, Mechanism};
 use super::sasl::plain::PlainServer;
@@ -29,6 +31,7 @@ use super::sasl::revocations::{Revocations, Revoked};
 use super::sasl::scram::ScramServer;
 use crate::context::ConnectionInfo;
 use crate::delegation_tokens::is_orphaned;
+use crate::kerberos::{Acceptor, GssapiServer};
 use crate::metrics::NO_MECHANISM;
 use crate::metrics::{LoginMetrics, LoginOutcome};
 use crate::oauth::{OauthServer, TokenValidators};
@@ -51,6 +54,8 @@ pub struct Authenticator {
     own_keys: NodeKeyCache,
     validators: TokenValidators,
     decoys: Decoys,
+    kerberos: Arc<Acceptor>,
+    slow_steps: SlowSteps,
 }
 
 /// The reason why a SaslHandshake is rejected.
@@ -77,6 +82,8 @@ impl Authenticator {
             own_keys: NodeKeyCache::default(),
             validators,
             decoys: Decoys::default(),
+            kerberos: Arc::default(),
+            slow_steps: SlowSteps::default(),
         }
     }
 
@@ -338,6 +345,10 @@ impl Authenticator {
                 // Every listener with OAUTHBEARER has this config.
                 let oauth = enabled.oauth.as_ref()?;
                 return Some(Box::new(OauthServer::new(self.validators.get(oauth))));
+            }
+            SaslMechanism::Gssapi => {
+                let config = enabled.kerberos.clone()?;
+                return Some(Box::new(GssapiServer::new(self.kerberos.clone(), config)));
             }
             SaslMechanism::ScramSha256 => ScramMechanism::Sha256,
             SaslMechanism::ScramSha512 => ScramMechanism::Sha512,

@@ -15,6 +15,7 @@
 //! | `delegation_tokens.rs` | delegation tokens (KIP-48) |
 //! | `http_client.rs` | HTTPS client for identity providers and schema registries |
 //! | `oauth.rs` | OAUTHBEARER token validation |
+//! | `kerberos.rs` | Kerberos (GSSAPI) |
 //! | `metrics.rs` | authentication and authorizer metrics |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
@@ -27,6 +28,7 @@ pub mod context;
 pub mod core_dumps;
 pub mod delegation_tokens;
 pub mod http_client;
+pub mod kerberos;
 pub mod metrics;
 pub mod oauth;
 pub mod sasl;

@@ -23,7 +23,7 @@ const RESPONSE_BYTES: usize = 256;
 #[derive(Debug)]
 pub(crate) enum Reply {
     Response(Response),
-    /// A Produce with acks=0 has no response.
+    /// A Produce with acks=0 and the last raw GSSAPI token have no response.
     Nothing,
 }
 

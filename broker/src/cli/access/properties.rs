@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use broker_config::hint::nearest;
+use broker_config::kerberos::SERVICE_NAME;
 use broker_config::{LoginModules, SecurityProtocol, properties};
 
 pub(in crate::cli) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
@@ -17,6 +18,8 @@ pub(super) const JAAS: &str = "sasl.jaas.config";
 pub(super) const CA_FILE: &str = "ssl.truststore.location";
 pub(super) const CERTIFICATE_FILE: &str = "ssl.certificate.location";
 pub(super) const KEY_FILE: &str = "ssl.key.location";
+pub(super) const KERBEROS_KEYTAB: &str = "sasl.kerberos.keytab";
+pub(super) const KERBEROS_PRINCIPAL: &str = "sasl.kerberos.principal";
 const PROTOCOL: &str = "security.protocol";
 const CA_PEM: &str = "ssl.truststore.certificates";
 const CERTIFICATE_PEM: &str = "ssl.keystore.certificate.chain";
@@ -30,11 +33,14 @@ const TLS_ENABLED: &str = "tls.enabled";
 const SKIP_VERIFY: &str = "tls.insecure_skip_verify";
 
 /// The supported keys whose values may be displayed.
-const PUBLIC_KEYS: [&str; 19] = [
+const PUBLIC_KEYS: [&str; 22] = [
     BOOTSTRAP_SERVERS,
     PROTOCOL,
     MECHANISM,
     USERNAME,
+    KERBEROS_KEYTAB,
+    KERBEROS_PRINCIPAL,
+    SERVICE_NAME,
     CA_FILE,
     CERTIFICATE_FILE,
     KEY_FILE,
@@ -256,6 +262,15 @@ impl ClientConfigs {
 
     pub(super) fn uses_oauth(&self) -> bool {
         self.get(MECHANISM).is_some_and(|name| name.eq_ignore_ascii_case("OAUTHBEARER"))
+    }
+
+    /// Returns whether GSSAPI is selected. Config files often omit it, because it is the default of other clients.
+    pub(super) fn uses_kerberos(&self) -> bool {
+        if let Some(name) = self.get(MECHANISM) {
+            return name.eq_ignore_ascii_case("GSSAPI");
+        }
+        let has_keys = self.0.keys().any(|key| key.starts_with("sasl.kerberos."));
+        self.user().is_none() && (has_keys || self.jaas_option("serviceName").is_some())
     }
 
     pub(in crate::cli) fn user(&self) -> Option<String> {

@@ -125,7 +125,10 @@ impl SecurityArgs {
     pub(in crate::cli) fn configs(&self, file: Option<&Path>) -> Result<ClientConfigs, String> {
         let mut configs = file.map(ClientConfigs::read).transpose()?.unwrap_or_default();
         configs.apply_overrides(&self.client_configs)?;
-        let needs_default = file.is_none() && configs.user().is_none() && !configs.uses_oauth();
+        let needs_default = file.is_none()
+            && configs.user().is_none()
+            && !configs.uses_oauth()
+            && !configs.uses_kerberos();
         let default_user = variable(USER_VARIABLE).filter(|_| needs_default);
         let user = self.sasl_user.clone().or(default_user);
         if let Some(user) = &user {
@@ -173,6 +176,10 @@ impl SecurityArgs {
             })?;
             return Ok(access);
         }
+        if configs.uses_kerberos() {
+            access.login = Some(super::kerberos::identity(|key| configs.get(key))?);
+            return Ok(access);
+        }
         if configs.get(MECHANISM).is_none() {
             let selected = self.selected_mechanism.clone();
             access.choice = Some(MechanismChoice { allows_plain: is_server_verified, selected });
@@ -198,7 +205,7 @@ impl SecurityArgs {
         };
         let token_option = configs.jaas_option("tokenauth");
         let is_delegation_token = token_option.is_some_and(|is| is.eq_ignore_ascii_case("true"));
-        Ok(SaslIdentity { mechanism, user, password, is_delegation_token })
+        Ok(SaslIdentity { mechanism, user, password, is_delegation_token, kerberos: None })
     }
 
     fn prompt_once(&self, user: &str) -> Result<String, String> {

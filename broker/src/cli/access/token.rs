@@ -129,6 +129,7 @@ impl TokenRetriever {
             user: "the owner of this token".to_owned(),
             password: token + &self.extensions,
             is_delegation_token: false,
+            kerberos: None,
         };
         Ok(Token { identity, lifetime })
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use broker_admin::doctor::{Check, Finding};
 use broker_config::{BrokerConfig, Sources, validate_sources};
 use broker_security::advice::hostname_mismatches;
+use broker_security::kerberos;
 use broker_security::tls::NodeTls;
 use rustls_pki_types::UnixTime;
 
@@ -26,8 +27,23 @@ pub(super) fn check(file: PathBuf, environment: Vec<(String, String)>) -> Config
     let Ok(loaded) = BrokerConfig::load(&sources) else {
         return ConfigFindings { findings, ..ConfigFindings::default() };
     };
+    findings.extend(kerberos_problem(&loaded.config));
     findings.extend(certificates(&loaded.config));
     ConfigFindings { findings, log_dirs: loaded.config.storage.log_dirs }
+}
+
+/// Checks the keytabs, and that the KDC issues tickets for the connections to other nodes.
+fn kerberos_problem(config: &BrokerConfig) -> Option<Finding> {
+    let identities = config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers);
+    let mut logins = identities.filter_map(|identity| identity.kerberos.as_deref());
+    let message = match kerberos::check(&config.sasl) {
+        Err(error) => error.to_string(),
+        Ok(()) => {
+            let error = logins.try_for_each(kerberos::check_login).err()?;
+            format!("this node cannot obtain a Kerberos ticket: {error}")
+        }
+    };
+    Some(Finding::problem(Check::Config, message))
 }
 
 fn certificates(config: &BrokerConfig) -> Vec<Finding> {

@@ -6,6 +6,7 @@ use broker_common::salt;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::ScramMechanism;
 use broker_config::SaslIdentity;
+use broker_security::kerberos::{GssapiClient, KerberosError};
 use broker_security::sasl::plain;
 use broker_security::sasl::scram::ScramClient;
 use bytes::Bytes;
@@ -28,6 +29,8 @@ pub(crate) enum SaslError {
     Rejected { user: String, reason: String },
     #[error("failed to authenticate the server: {0}")]
     InvalidServer(String),
+    #[error("Kerberos authentication failed: {0}")]
+    Kerberos(#[from] KerberosError),
     #[error("authentication timed out after {} s", .0.as_secs())]
     TimedOut(Duration),
 }
@@ -45,6 +48,7 @@ pub(super) async fn authenticate(
             let message = plain::client_message(&identity.user, &identity.password);
             exchange.send_token(message).await?.session_lifetime_ms
         }
+        SaslMechanism::Gssapi => exchange.gssapi().await?,
         SaslMechanism::ScramSha256 => exchange.scram(ScramMechanism::Sha256).await?,
         SaslMechanism::ScramSha512 => exchange.scram(ScramMechanism::Sha512).await?,
         SaslMechanism::OauthBearer => exchange.oauth_bearer().await?,
@@ -72,6 +76,17 @@ impl SaslExchange<'_> {
             "mechanism {mechanism} is not enabled; the broker offers {}",
             enabled.join(", ")
         )))
+    }
+
+    /// Runs GSSAPI (RFC 4752), which also authenticates the server.
+    async fn gssapi(&mut self) -> Result<i64, SaslError> {
+        let Some(login) = self.identity.kerberos.clone() else {
+            return Err(self.rejected("GSSAPI needs a keytab or a ticket cache".to_owned()));
+        };
+        let (mut client, ticket) = GssapiClient::start(&login, &self.connection.host).await?;
+        let proof = self.send_token(ticket).await?.auth_bytes;
+        let offer = self.send_token(client.verify_server(&proof)?).await?.auth_bytes;
+        Ok(self.send_token(client.finish(&offer)?).await?.session_lifetime_ms)
     }
 
     /// Runs SCRAM, which also authenticates the server.

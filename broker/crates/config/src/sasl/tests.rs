@@ -65,7 +65,7 @@ fn each_invalid_config_has_a_specific_error() {
         org.apache.kafka.common.security.plain.PlainLoginModule required \
         username=\"admin\" password=\"\" user_admin=\"1\";";
     for (at, replacement, expected) in [
-        (2, NONE, "GSSAPI (Kerberos, the default) is not implemented yet"),
+        (2, NONE, "GSSAPI (Kerberos, the default mechanism) needs a keytab"),
         (2, "sasl.enabled.mechanisms=PLAIN,GSSAPI", "GSSAPI"),
         (2, "sasl.enabled.mechanisms=SCRAM-SHA-256", "the list must contain PLAIN"),
         (
@@ -90,6 +90,29 @@ fn each_invalid_config_has_a_specific_error() {
     assert!(message.contains("PLAIN on listener SASL_PLAINTEXT has no users;"), "{message}");
     let message = load(&[&no_users[..], &["sasl.jaas.config=a.B required;"]].concat()).unwrap_err();
     assert!(message.contains("without the listener and mechanism prefix"), "{message}");
+}
+
+#[test]
+fn reads_kerberos_login_and_rules() {
+    let read = |options: &str, other: &str| {
+        let jaas = format!(
+            "listener.name.sasl_plaintext.gssapi.sasl.jaas.config=\
+             com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true \
+             keyTab=\"file:/k\" principal=\"kafka/a@B\" {options};"
+        );
+        load(&[LISTENER, INTER_BROKER, "sasl.mechanism.inter.broker.protocol=GSSAPI", &jaas, other])
+    };
+    let service = |config: SaslConfig| config.to_brokers.unwrap().kerberos.unwrap().service.clone();
+    let rules = "sasl.kerberos.principal.to.local.rules=RULE:[1:$1], DEFAULT";
+    let config = read("serviceName=a", rules).unwrap();
+    let (_, kerberos) = config.kerberos().next().unwrap();
+    assert_eq!(kerberos.keytab, Keytab { path: "/k".into(), principal: "kafka/a@B".into() });
+    assert_eq!(kerberos.rules, ["RULE:[1:$1]", "DEFAULT"]);
+    assert_eq!(service(config), "a");
+    let prefixed = "listener.name.sasl_plaintext.gssapi.sasl.kerberos.service.name=b";
+    assert_eq!(service(read("", prefixed).unwrap()), "b");
+    assert!(read("serviceName=a", prefixed).unwrap_err().contains("remove one of them"));
+    assert!(read("", rules).unwrap_err().contains("needs the service name"));
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub(super) const SHARE_INITIALIZE: &str =
 pub(super) const JAVA_PLUGIN: &str = "Barnabas cannot load Java classes.";
 pub(super) const JAVA_METRICS: &str = "Barnabas has no JMX or Java metrics reporters. It serves Prometheus metrics at \
     barnabas.http.listeners.";
+pub(super) const KERBEROS_RENEWAL: &str = "There is no renewal thread. The Kerberos library obtains a new ticket from the \
+    keytab when a connection needs one and half of the old ticket's lifetime has passed.";
 pub(super) const JAVA_LOGIN: &str = "Barnabas cannot load Java classes. A node authenticates to other nodes with the username \
     and password in sasl.jaas.config.";
 pub(super) const JAVA_RANDOM: &str =
@@ -78,8 +80,6 @@ pub(super) const TIER_FOLLOWER: &str =
 
 // Not implemented yet.
 
-pub(super) const KERBEROS: &str =
-    "Barnabas does not support Kerberos yet, and does not start if a listener uses GSSAPI.";
 pub(super) const OAUTH_CLIENT: &str = "Nodes cannot authenticate to each other with OAUTHBEARER yet, and do not start if they are \
     configured to. This key does not affect how the tokens of clients are validated.";
 pub(super) const WARMUP_TASKS: &str = "Streams groups have no warm-up tasks yet.";

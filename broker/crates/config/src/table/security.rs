@@ -36,21 +36,20 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The JAAS config of a SASL mechanism. For a listener it needs a prefix: \
          listener.name.LISTENER.MECHANISM.sasl.jaas.config."),
     string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").per_broker()
-        .not_implemented(reasons::KERBEROS,
+        .not_applicable(reasons::KERBEROS_RENEWAL,
         "Path of the kinit command."),
     long("sasl.kerberos.min.time.before.relogin").default("60000").per_broker()
-        .not_implemented(reasons::KERBEROS,
+        .not_applicable(reasons::KERBEROS_RENEWAL,
         "The minimum time between two Kerberos logins."),
-    list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker()
-        .not_implemented(reasons::KERBEROS,
+    list("sasl.kerberos.principal.to.local.rules").default("DEFAULT").per_broker().implemented(
         "Rules that map Kerberos principals to short names."),
-    string("sasl.kerberos.service.name").per_broker().not_implemented(reasons::KERBEROS,
-        "The Kerberos name of the broker."),
+    string("sasl.kerberos.service.name").per_broker().implemented(
+        "The first component of the Kerberos principals of the other nodes, usually kafka."),
     double("sasl.kerberos.ticket.renew.jitter").default("0.05").per_broker()
-        .not_implemented(reasons::KERBEROS,
+        .not_applicable(reasons::KERBEROS_RENEWAL,
         "The jitter of the Kerberos renewal time."),
     double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker()
-        .not_implemented(reasons::KERBEROS,
+        .not_applicable(reasons::KERBEROS_RENEWAL,
         "The fraction of a ticket's lifetime after which it is renewed."),
     class("sasl.login.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
         "The class that handles SASL login callbacks."),

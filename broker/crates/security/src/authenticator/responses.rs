@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use broker_common::blocking;
 use broker_common::sasl_mechanism::SaslMechanism;
 use protocol_codec::messages::{sasl_authenticate, sasl_handshake};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -100,16 +101,34 @@ pub async fn authenticate(
     }
 }
 
-/// Handles a raw SASL message, as sent after SaslHandshake v0. Returns `None` on failure, because this framing cannot
-/// carry an error.
+/// The response to a raw SASL message.
+#[derive(Debug)]
+pub enum BareReply {
+    Message(Vec<u8>),
+    /// The last message of GSSAPI has no response, not even an empty one.
+    Nothing,
+}
+
+/// Handles a raw SASL message, as sent after SaslHandshake v0 or by a GSSAPI client without a handshake. Returns `None`
+/// on failure, because this framing cannot carry an error.
 pub async fn bare_message(
-    authenticator: &Authenticator,
+    authenticator: &Arc<Authenticator>,
     client: &ConnectionInfo,
     wall_ms: i64,
     message: &[u8],
-) -> Option<Vec<u8>> {
+) -> Option<BareReply> {
+    let selected = client.exchange()?.lock().mechanism();
+    let mechanism = selected.unwrap_or(SaslMechanism::Gssapi);
+    if selected.is_none() {
+        // If this fails, no exchange is in progress, so the step fails too.
+        let request = sasl_handshake::Request { mechanism: mechanism.name().into() };
+        handshake(authenticator, client, 0, request).await;
+    }
     let progress = step(authenticator, client, wall_ms, message).await?.ok()?;
-    Some(progress.response)
+    if mechanism == SaslMechanism::Gssapi && progress.authenticated.is_some() {
+        return Some(BareReply::Nothing);
+    }
+    Some(BareReply::Message(progress.response))
 }
 
 /// A failed authentication as it is reported to the client.
@@ -133,12 +152,18 @@ async fn step(
     wall_ms: i64,
     message: &[u8],
 ) -> Option<Result<SaslProgress, AuthenticationFailed>> {
-    let now = Now { instant: Instant::now(), wall_ms };
-    let (mechanism, is_authenticated) = {
+    let (mechanism, is_authenticated, is_slow) = {
         let exchange = client.exchange()?.lock();
-        (exchange.mechanism()?, exchange.is_authenticated())
+        (exchange.mechanism()?, exchange.is_authenticated(), exchange.is_slow(message))
     };
-    let rejection = match authenticator.step(client, message, now)? {
+    let run = || authenticator.step(client, message, Now { instant: Instant::now(), wall_ms });
+    let result = if is_slow {
+        let _permits = authenticator.slow_steps.acquire(mechanism, client.peer.ip()).await;
+        blocking::allow(run)
+    } else {
+        run()
+    };
+    let rejection = match result? {
         Ok(progress) => return Some(Ok(progress)),
         Err(rejection) => rejection,
     };

@@ -12,7 +12,7 @@ use protocol_codec::messages::{Message, Request, sasl_authenticate, sasl_handsha
 use protocol_codec::wire::Reader;
 
 use super::Authenticator;
-use super::responses::{self, SaslReply};
+use super::responses::{self, BareReply, SaslReply};
 use crate::context::ConnectionInfo;
 use crate::sasl::exchange::FrameKind;
 
@@ -21,7 +21,7 @@ use crate::sasl::exchange::FrameKind;
 pub enum FrameOutcome {
     /// The frame is an ordinary request, which the caller handles.
     Request(Bytes),
-    /// The frame was part of the exchange. Send this response.
+    /// The frame was part of the exchange. Send this response, which may be empty.
     Respond(Bytes),
     /// Authentication failed. Send this response, which may be empty, and close the connection.
     Reject(Bytes),
@@ -43,6 +43,9 @@ pub async fn receive(
     {
         let reply = responses::bare_message(authenticator, client, wall_ms, &frame).await;
         let reply = reply.ok_or_else(|| io::Error::other("authentication failed"))?;
+        let BareReply::Message(reply) = reply else {
+            return Ok(FrameOutcome::Respond(Bytes::new()));
+        };
         let length = u32::try_from(reply.len()).unwrap_or(u32::MAX);
         return Ok(FrameOutcome::Respond([&length.to_be_bytes(), &reply[..]].concat().into()));
     }

@@ -18,6 +18,9 @@ const FRAMES_MAX: u8 = 32;
 /// The minimum time between re-authentications, as in Kafka.
 const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
+/// The first byte of a GSS-API token (RFC 2743, section 3.1). No API key starts with it.
+const GSSAPI_TOKEN_TAG: i16 = 0x60;
+
 /// The SASL state of one connection.
 #[derive(Debug, Default)]
 pub struct SaslExchange {
@@ -143,6 +146,8 @@ impl SaslExchange {
         let name = || key.map_or("an unknown request".to_owned(), |key| key.to_string());
         match (&self.state, key) {
             (State::Authenticating { framing: Framing::Bare, .. }, _) => Ok(FrameKind::Bare),
+            // Older Go clients start GSSAPI without a handshake, which Kafka allowed before 4.0.
+            (State::Initial, None) if api.is_some_and(|api| api >> 8 == GSSAPI_TOKEN_TAG) => Ok(FrameKind::Bare),
             (State::Initial, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
             | (State::AwaitingHandshake, Some(ApiKey::SaslHandshake))
             // A second handshake is admitted so that it gets an error response.
@@ -240,6 +245,11 @@ impl SaslExchange {
             State::Authenticating { mechanism, .. } => Some(*mechanism),
             _ => None,
         }
+    }
+
+    /// Returns whether [`SaslExchange::step`] needs its own thread for this message.
+    pub fn is_slow(&self, message: &[u8]) -> bool {
+        matches!(&self.state, State::Authenticating { server, .. } if server.is_slow(message))
     }
 
     /// Processes one SASL message, or returns `None` if no exchange is in progress. After an error, all frames are

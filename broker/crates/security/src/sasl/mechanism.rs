@@ -12,6 +12,11 @@ pub trait Mechanism: fmt::Debug + Send {
     /// The message is malformed or the credentials are invalid.
     fn step(&mut self, message: &[u8], now_ms: i64) -> Result<SaslStep, AuthFailure>;
 
+    /// Returns whether the step for this message takes milliseconds or reads files, and so needs its own thread.
+    fn is_slow(&self, _message: &[u8]) -> bool {
+        false
+    }
+
     /// Returns the unverified username that the client sent, for logging.
     fn claimed_user(&self) -> Option<&str>;
 }
@@ -46,6 +51,8 @@ pub enum Credential {
     DelegationToken { id: Box<str> },
     /// An OAUTHBEARER token.
     Bearer,
+    /// A Kerberos ticket.
+    Kerberos,
 }
 
 /// A failed authentication.

@@ -114,11 +114,20 @@ fn validate_local(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError
         checked.map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
     }
     let replaces = matches!(change.operations, ConfigOperations::Replace(_));
-    if !replaces && !changes.iter().any(|(name, _)| name.contains(".ssl.")) {
+    let affects = |part: &str| replaces || changes.iter().any(|(name, _)| name.contains(part));
+    let (affects_tls, affects_sasl) = (affects(".ssl."), affects("sasl."));
+    if !affects_tls && !affects_sasl {
         return Ok(());
     }
     // `validate_broker_changes` reports invalid configs, with Kafka's messages.
     let Ok(changed) = broker.config().with_broker_changes(replaces, changes) else { return Ok(()) };
+    if affects_sasl {
+        blocking::allow(|| broker_security::kerberos::check(&changed.sasl))
+            .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()))?;
+    }
+    if !affects_tls {
+        return Ok(());
+    }
     blocking::allow(|| broker.tls().check(&changed)).map_err(|error| {
         let rejected = "Validation of dynamic config update of SSLFactory failed";
         ApiError::new(ErrorCode::InvalidRequest, format!("{rejected}: {error}"))

@@ -132,7 +132,7 @@ fn requester_credential(connection: &ConnectionInfo) -> Option<RequesterCredenti
     match exchange.lock().credential()? {
         Credential::Scram { mechanism, .. } => Some(RequesterCredential::Scram(*mechanism)),
         Credential::Configured { .. } => Some(RequesterCredential::Jaas),
-        Credential::Bearer => Some(RequesterCredential::External),
+        Credential::Bearer | Credential::Kerberos => Some(RequesterCredential::External),
         Credential::DelegationToken { .. } => None,
     }
 }

@@ -1,6 +1,6 @@
 //! SaslAuthenticate: carries one message of the chosen SASL mechanism.
 
-use broker_security::authenticator::responses;
+use broker_security::authenticator::responses::{self, BareReply};
 use broker_security::context::RequestContext;
 use protocol_codec::messages::sasl_authenticate::{Request, Response};
 
@@ -28,6 +28,9 @@ pub(crate) async fn raw_token(
 ) -> Result<CompletedRequest, Fault> {
     let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
     let response = responses::bare_message(broker.authenticator(), client, wall_ms, message).await;
-    let response = response.ok_or(Fault::Rejected(None))?;
-    Ok(Reply::Response(crate::response::Response::bare(&response)).into())
+    let reply = match response.ok_or(Fault::Rejected(None))? {
+        BareReply::Message(message) => Reply::Response(crate::response::Response::bare(&message)),
+        BareReply::Nothing => Reply::Nothing,
+    };
+    Ok(reply.into())
 }

@@ -41,6 +41,7 @@ use broker_replication::connectivity::Connectivity;
 use broker_replication::connectivity_monitor;
 use broker_security::advice;
 use broker_security::authenticator::Authenticator;
+use broker_security::kerberos::{self, KerberosError};
 use broker_security::tls::{NodeTls, TlsError};
 use controller::command::RegisterBroker;
 use controller::image::brokers::BrokerFeature;
@@ -121,6 +122,8 @@ pub enum StartError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
+    Kerberos(#[from] KerberosError),
+    #[error(transparent)]
     Bucket(#[from] broker_bucket::BucketError),
     #[error(transparent)]
     Bind(#[from] BindError),
@@ -155,6 +158,7 @@ impl StartError {
         matches!(
             self,
             Self::Tls(_)
+                | Self::Kerberos(_)
                 | Self::Bucket(_)
                 | Self::Sandboxed(_)
                 | Self::DataDirs(DataDirsError::ForeignNode { .. })
@@ -197,6 +201,7 @@ pub(super) async fn start(
     host: Arc<dyn Host>,
 ) -> Result<Node, StartError> {
     let tls = Arc::new(NodeTls::open(&config)?);
+    kerberos::check(&config.sasl)?;
     let metrics = Arc::new(Metrics::new());
     let authenticator = Arc::new(Authenticator::new(&config.sasl, metrics.logins.clone()));
     let to_peers = PeerSecurity::new(&config.listeners, &tls, &config.sasl);

@@ -151,6 +151,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/security/sasl.rs", "session_expires_without_reauthentication"),
     ("connection.failed.authentication.delay.ms",
      "tests/tests/it/security/sasl.rs", "failed_authentication_is_delayed"),
+    ("sasl.kerberos.principal.to.local.rules sasl.kerberos.service.name",
+     "broker/crates/config/src/sasl/tests.rs", "reads_kerberos_login_and_rules"),
     ("sasl.server.max.receive.size",
      "tests/tests/it/security/sasl.rs", "limits_request_size_before_authentication"),
     ("listeners", "tests/tests/it/startup.rs", "a_port_in_use_is_named"),

@@ -1,0 +1,74 @@
+//! Kerberos authentication: the SASL mechanism GSSAPI (RFC 4752), without a security layer.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `gss.rs` | loads and calls the MIT Kerberos library |
+//! | `server.rs`, `client.rs` | the two sides of the exchange |
+//! | `rules.rs` | maps principals to usernames |
+
+mod client;
+mod gss;
+mod rules;
+mod server;
+
+use broker_config::SaslConfig;
+use broker_config::kerberos::{KerberosConfig, KerberosLogin, Keytab};
+
+pub use client::GssapiClient;
+pub use gss::KerberosError;
+pub use rules::NameRules;
+pub(crate) use server::{Acceptor, GssapiServer};
+
+/// The bit that offers or selects neither integrity nor encryption. Kafka leaves both to TLS.
+const NO_SECURITY_LAYER: u8 = 1;
+
+/// The library scans the keytab for each authentication. An entry has about 100 bytes.
+const KEYTAB_BYTES_MAX: u64 = 16 << 20;
+
+/// Checks that each GSSAPI listener can accept clients. This reads files, but does not contact the KDC.
+///
+/// # Errors
+/// The library is missing, a rule is invalid, or a keytab lacks the listener's principal.
+pub fn check(config: &SaslConfig) -> Result<(), KerberosError> {
+    for (listener, kerberos) in config.kerberos() {
+        NameRules::parse(&kerberos.rules)
+            .and_then(|_| Acceptor::default().credentials(&kerberos.keytab))
+            .map_err(|error| {
+                KerberosError::new(format!("GSSAPI on listener {listener}: {error}"))
+            })?;
+    }
+    Ok(())
+}
+
+/// Checks that `login` has or obtains a ticket. This blocks until the KDC responds.
+///
+/// # Errors
+/// The credentials are missing, or the KDC is unreachable or rejects them.
+pub fn check_login(login: &KerberosLogin) -> Result<(), KerberosError> {
+    client::credentials(&login.tickets).map(drop)
+}
+
+/// Returns the username of a listener's own principal, or `None` if it cannot be mapped.
+pub(crate) fn own_user(config: &KerberosConfig) -> Option<String> {
+    let principal = gss::Name::principal(&config.keytab.principal).ok()?.text().ok()?;
+    NameRules::parse(&config.rules).ok()?.apply(&principal, &default_realm()).ok()
+}
+
+/// Returns `default_realm` of `krb5.conf`, or an empty string if there is none.
+fn default_realm() -> String {
+    let qualified = gss::Name::principal("user").and_then(|name| name.text()).unwrap_or_default();
+    qualified.strip_prefix("user@").unwrap_or_default().to_owned()
+}
+
+/// Returns the library's name for a keytab. A device or a pipe is rejected, because reading it may never end.
+fn keytab_name(keytab: &Keytab) -> Result<String, KerberosError> {
+    let path = keytab.path.display();
+    let reason = match keytab.path.metadata() {
+        Ok(file) if file.is_file() && file.len() <= KEYTAB_BYTES_MAX => {
+            return Ok(format!("FILE:{path}"));
+        }
+        Ok(_) => format!("expected a regular file of at most {KEYTAB_BYTES_MAX} bytes"),
+        Err(error) => error.to_string(),
+    };
+    Err(KerberosError::new(format!("cannot read the keytab {path}: {reason}")))
+}

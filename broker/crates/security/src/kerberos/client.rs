@@ -1,0 +1,125 @@
+//! The client side of GSSAPI, for nodes and the CLI.
+//!
+//! With a keytab, the library keeps the tickets in memory. It replaces them when a connection needs them after half of
+//! their lifetime, and keeps the old ones if that fails.
+
+use std::net::IpAddr;
+
+use broker_config::kerberos::{KerberosLogin, TicketSource};
+use tokio::sync::{Semaphore, oneshot};
+
+use super::gss::{Context, Credentials, KerberosError, Name, Usage};
+use super::{NO_SECURITY_LAYER, keytab_name};
+
+/// Limits the threads that wait for the KDC. Like the library's ticket cache, it belongs to the process.
+static KDC_THREADS: Semaphore = Semaphore::const_new(16);
+
+/// `KDC_ERR_S_PRINCIPAL_UNKNOWN` (RFC 4120).
+const UNKNOWN_SERVICE: u8 = 7;
+
+/// The client side of one GSSAPI exchange. It also authenticates the server.
+#[derive(Debug)]
+pub struct GssapiClient {
+    context: Context,
+    credentials: Credentials,
+    server: Name,
+}
+
+impl GssapiClient {
+    /// Obtains a ticket for the broker on `host`, and returns the first message.
+    ///
+    /// # Errors
+    /// The library or the credentials are missing, or the KDC issues no ticket.
+    pub async fn start(
+        login: &KerberosLogin,
+        host: &str,
+    ) -> Result<(Self, Vec<u8>), KerberosError> {
+        let permit = KDC_THREADS.acquire().await;
+        let (login, host) = (login.clone(), host.to_lowercase());
+        let (sender, receiver) = oneshot::channel();
+        // On Tokio's blocking pool, a KDC that hangs would delay the shutdown.
+        let thread = std::thread::Builder::new().name("kerberos".to_owned()).spawn(move || {
+            let _permit = permit;
+            let _cancelled = sender.send(Self::start_blocking(&login, &host));
+        });
+        thread.map_err(|error| KerberosError::new(format!("cannot start a thread: {error}")))?;
+        receiver.await.map_err(|_| KerberosError::new("the Kerberos thread panicked"))?
+    }
+
+    fn start_blocking(login: &KerberosLogin, host: &str) -> Result<(Self, Vec<u8>), KerberosError> {
+        let credentials = credentials(&login.tickets)?;
+        let mut unknown = Vec::new();
+        for server in server_names(login, host)? {
+            let mut context = Context::new()?;
+            match context.initiate(&credentials, &server, &[]) {
+                Ok(token) => return Ok((Self { context, credentials, server }, token)),
+                Err(error) if error.code == Some(UNKNOWN_SERVICE) => {
+                    unknown.push(error.to_string())
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        unknown.dedup();
+        Err(KerberosError::new(format!(
+            "{}; check sasl.kerberos.service.name, and use the host name in the broker's principal",
+            unknown.join(", ")
+        )))
+    }
+
+    /// Verifies the response to the first message, and returns the second message.
+    ///
+    /// # Errors
+    /// The server does not have the key of its principal.
+    pub fn verify_server(&mut self, token: &[u8]) -> Result<Vec<u8>, KerberosError> {
+        self.context.initiate(&self.credentials, &self.server, token)
+    }
+
+    /// Returns the last message, which selects no security layer from the server's offer.
+    ///
+    /// # Errors
+    /// The offer is invalid, or requires a security layer.
+    pub fn finish(mut self, offer: &[u8]) -> Result<Vec<u8>, KerberosError> {
+        match self.context.unwrap(offer)?[..] {
+            [layers, _, _, _] if layers & NO_SECURITY_LAYER != 0 => {
+                self.context.wrap(&[NO_SECURITY_LAYER, 0, 0, 0])
+            }
+            _ => Err(KerberosError::new("the server requires a SASL security layer")),
+        }
+    }
+}
+
+/// Loads the client's tickets. With a keytab, this contacts the KDC if they are missing or due for renewal.
+pub(super) fn credentials(tickets: &TicketSource) -> Result<Credentials, KerberosError> {
+    let store = match tickets {
+        TicketSource::Keytab(keytab) => vec![
+            (c"client_keytab", keytab_name(keytab)?),
+            (c"ccache", format!("MEMORY:{}", keytab.principal)),
+        ],
+        TicketSource::Cache { name, .. } => {
+            name.iter().map(|name| (c"ccache", name.clone())).collect()
+        }
+    };
+    let name = tickets.principal().map(Name::principal).transpose()?;
+    Credentials::acquire(name.as_ref(), Usage::Initiate, &store)
+}
+
+/// Returns the principals that the broker on `host` may have, the most likely one first.
+fn server_names(login: &KerberosLogin, host: &str) -> Result<Vec<Name>, KerberosError> {
+    let (service, address) = (&login.service, host.parse::<IpAddr>().ok());
+    // Java uses a fully qualified name unchanged, but by default the library replaces it with the result of a reverse
+    // lookup. An empty realm stands for the client's realm.
+    let mut names =
+        vec![Name::principal(&format!("{service}/{host}@"))?, Name::service(service, host)?];
+    if address.is_some() || !host.contains('.') {
+        names.reverse();
+    }
+    // The CLI connects to a local node over the loopback interface, with that node's own keytab.
+    let is_local = host == "localhost" || address.is_some_and(|address| address.is_loopback());
+    if let Some(own) = login.tickets.principal()
+        && is_local
+        && own.starts_with(&format!("{service}/"))
+    {
+        names.push(Name::principal(own)?);
+    }
+    Ok(names)
+}

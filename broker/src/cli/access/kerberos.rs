@@ -1,0 +1,46 @@
+//! The Kerberos credentials of a command, from the configs of the Java client or librdkafka.
+
+use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::jvm::SystemProperties;
+use broker_config::kerberos::{KerberosLogin, Keytab, SERVICE_NAME, TicketSource};
+use broker_config::{LoginModules, SaslIdentity};
+
+use super::properties::{JAAS, KERBEROS_KEYTAB, KERBEROS_PRINCIPAL};
+
+/// librdkafka's default for `sasl.kerberos.service.name`.
+const DEFAULT_SERVICE: &str = "kafka";
+
+/// Returns the configured credentials, or else those of the default ticket cache.
+pub(super) fn identity<'a>(
+    value: impl Fn(&str) -> Option<&'a str>,
+) -> Result<SaslIdentity, String> {
+    let principal = value(KERBEROS_PRINCIPAL).map(str::to_owned);
+    let service = value(SERVICE_NAME).unwrap_or(DEFAULT_SERVICE).to_owned();
+    if let Some(path) = value(KERBEROS_KEYTAB) {
+        let principal =
+            principal.ok_or_else(|| format!("{KERBEROS_KEYTAB} requires {KERBEROS_PRINCIPAL}"))?;
+        let tickets = TicketSource::Keytab(Keytab { path: path.into(), principal });
+        return Ok(KerberosLogin { tickets, service }.into());
+    }
+    let jaas = match value(JAAS) {
+        Some(text) => Some(LoginModules::parse(text).map_err(|error| format!("{JAAS}: {error}"))?),
+        None => client_section()?,
+    };
+    let login = match jaas {
+        Some(jaas) => KerberosLogin::from_jaas(&jaas, value(SERVICE_NAME))
+            .map_err(|error| error.to_string())?,
+        None => KerberosLogin { tickets: TicketSource::Cache { name: None, principal }, service },
+    };
+    Ok(login.into())
+}
+
+/// Returns the Kerberos module in the `KafkaClient` section of the JAAS file that the JVM options name.
+fn client_section() -> Result<Option<LoginModules>, String> {
+    let properties = SystemProperties::of_process();
+    let Some(path) = properties.get("java.security.auth.login.config") else { return Ok(None) };
+    let text = broker_common::bounded_file::read_to_string(path)
+        .map_err(|error| format!("cannot read {path}: {error}"))?;
+    let sections = LoginModules::parse_file(&text).map_err(|error| format!("{path}: {error}"))?;
+    let modules = sections.get("KafkaClient").map(|all| all.only(SaslMechanism::Gssapi.module()));
+    Ok(modules.filter(|modules| !modules.is_empty()))
+}
