@@ -63,6 +63,8 @@ pub struct EnabledMechanism {
     pub jaas: Arc<LoginModules>,
     /// The token validation config, for OAUTHBEARER only.
     pub oauth: Option<OauthConfig>,
+    /// Whether PLAIN also accepts the passwords of SCRAM users (`barnabas.sasl.plain.scram.users`).
+    pub accepts_scram_users: bool,
     /// The keytab and the name rules, for GSSAPI only.
     pub kerberos: Option<KerberosConfig>,
     /// The session lifetime, after which clients must re-authenticate (`connections.max.reauth.ms`).
@@ -239,7 +241,9 @@ impl SaslReader<'_> {
             })?;
             self.check_callback_handler(listener, mechanism)?;
             let jaas = Arc::new(self.jaas(listener, mechanism)?);
-            if mechanism == SaslMechanism::Plain && jaas.plain_users().next().is_none() {
+            let is_plain = mechanism == SaslMechanism::Plain;
+            let accepts_scram_users = is_plain && keys.flag("barnabas.sasl.plain.scram.users")?;
+            if is_plain && !accepts_scram_users && jaas.plain_users().next().is_none() {
                 return Err(self.no_plain_users(listener));
             }
             let oauth = (mechanism == SaslMechanism::OauthBearer)
@@ -251,7 +255,14 @@ impl SaslReader<'_> {
             let keys = ListenerKeys { mechanism: Some(mechanism), ..keys };
             let max_reauth = Some(keys.number("connections.max.reauth.ms")?).filter(|ms| *ms > 0);
             let max_reauth = max_reauth.map(Duration::from_millis);
-            enabled.push(EnabledMechanism { mechanism, jaas, oauth, kerberos, max_reauth });
+            enabled.push(EnabledMechanism {
+                mechanism,
+                jaas,
+                oauth,
+                accepts_scram_users,
+                kerberos,
+                max_reauth,
+            });
         }
         Ok(enabled)
     }

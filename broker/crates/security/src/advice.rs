@@ -145,7 +145,10 @@ fn missing_super_users(
         listeners().any(|name| {
             let Some(sasl) = config.sasl.listener(name) else { return false };
             sasl.mechanisms.iter().any(|entry| match entry.mechanism {
-                SaslMechanism::Plain => entry.jaas.plain_password(user).is_some(),
+                SaslMechanism::Plain => {
+                    entry.jaas.plain_password(user).is_some()
+                        || (entry.accepts_scram_users && has_scram(config, scram, user))
+                }
                 // An identity provider can issue a token for any name.
                 _ => ScramMechanism::from_sasl(entry.mechanism)
                     .is_none_or(|_| has_scram(config, scram, user)),

@@ -339,7 +339,16 @@ impl Authenticator {
         let mechanism = match enabled.mechanism {
             SaslMechanism::Plain => {
                 let listener = client.listener.clone();
-                return Some(Box::new(PlainServer::new(listener, enabled.jaas.clone())));
+                let mut server = PlainServer::new(listener.clone(), enabled.jaas.clone());
+                if enabled.accepts_scram_users {
+                    let users = ListenerUsers {
+                        authenticator: self.clone(),
+                        listener,
+                        node_identity: None,
+                    };
+                    server = server.with_scram_users(Arc::new(users));
+                }
+                return Some(Box::new(server));
             }
             SaslMechanism::OauthBearer => {
                 // Every listener with OAUTHBEARER has this config.

@@ -1,9 +1,17 @@
 //! SCRAM credentials: bootstrap users, and propagation of new users to all brokers before the response.
 
-use protocol_codec::messages::{alter_user_scram_credentials, describe_user_scram_credentials};
+use std::num::NonZeroU32;
+
+use broker_common::scram::ScramMechanism;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{
+    alter_user_scram_credentials, describe_user_scram_credentials, metadata, sasl_authenticate,
+    sasl_handshake,
+};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
+use tests::secured::Secured;
 
 use crate::api::alter_user_scram_credentials::set;
 
@@ -62,4 +70,55 @@ fn new_user_reaches_all_brokers_before_the_response() {
             assert_eq!(users(client).last().map(|(user, _)| user), Some(&name));
         }
     }
+}
+
+/// Returns an authenticated connection, or `None` if the broker rejects the password.
+fn plain_login(bootstrap: &str, user: &str, password: &str) -> Option<Client> {
+    let mut client = Client::connect(bootstrap);
+    assert_eq!(
+        client.call(1, &sasl_handshake::Request { mechanism: "PLAIN".into() }).error_code,
+        0
+    );
+    let auth_bytes = format!("\0{user}\0{password}").into();
+    let error_code = client.call(2, &sasl_authenticate::Request { auth_bytes }).error_code;
+    assert!([0, ErrorCode::SaslAuthenticationFailed.code()].contains(&error_code));
+    (error_code == 0).then_some(client)
+}
+
+#[test]
+fn plain_accepts_stored_users_if_enabled() {
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let node = secured.node().with("barnabas.add.scram", "SCRAM-SHA-256=[name=erin,password=e]");
+    let bootstrap = node.bootstrap();
+    let broker = node.start();
+    assert!(plain_login(&bootstrap, "erin", "e").is_none());
+    broker.stop();
+
+    let node = node.with("barnabas.sasl.plain.scram.users", "true");
+    let _broker = node.start();
+    assert!(plain_login(&bootstrap, "erin", "e").is_some());
+    let mut admin = Client::connect_as(&secured.admin(), &bootstrap);
+    let mut set_password = |password: &str| {
+        let (mut user, iterations) = (set("dave", 2, 4096), NonZeroU32::new(4096).unwrap());
+        user.salted_password =
+            ScramMechanism::Sha512.salted_password(password, &user.salt, iterations).into();
+        let request =
+            alter_user_scram_credentials::Request { upsertions: vec![user], ..Default::default() };
+        assert_eq!(admin.call(0, &request).results[0].error_code, 0);
+    };
+    set_password("first");
+    let mut dave = plain_login(&bootstrap, "dave", "first").unwrap();
+    set_password("second");
+    assert!(plain_login(&bootstrap, "dave", "first").is_none());
+    assert!(plain_login(&bootstrap, "dave", "second").is_some());
+    assert!(dave.try_call(1, &metadata::Request::default()).is_some());
+
+    let deletions = vec![alter_user_scram_credentials::ScramCredentialDeletion {
+        name: "dave".into(),
+        mechanism: 2,
+    }];
+    let request = alter_user_scram_credentials::Request { deletions, ..Default::default() };
+    assert_eq!(admin.call(0, &request).results[0].error_code, 0);
+    assert!(dave.try_call(1, &metadata::Request::default()).is_none());
+    assert!(plain_login(&bootstrap, "dave", "second").is_none());
 }

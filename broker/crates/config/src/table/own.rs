@@ -86,6 +86,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The maximum bytes per second at which a broker sends, and separately receives, existing records \
          for replicas that reassignments are adding. Newly produced records do not count. Kafka's \
          replication throttle takes precedence for the replicas that it lists."),
+    boolean("barnabas.sasl.plain.scram.users").default("false").implemented(
+        "Whether SASL/PLAIN also accepts the passwords of SCRAM users, in addition to the users in \
+         the JAAS config."),
     long("barnabas.scrub.bytes.per.second").default("8388608").min(1).implemented(
         "The read rate of the scrub, across all log directories."),
     long("barnabas.scrub.interval.ms").default("604800000").min(-1).implemented(

@@ -1,25 +1,61 @@
 //! SASL/PLAIN (RFC 4616): the username and the cleartext password in one message.
 
 use std::fmt;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use broker_common::principal::Principal;
+use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::LoginModules;
 use subtle::ConstantTimeEq as _;
 
 use super::mechanism::{AuthFailure, Credential, Login, Mechanism, SaslStep};
+use super::scram::{MESSAGE_BYTES_MAX, ScramUsers};
 
 /// The server side of PLAIN. The users come from the listener's JAAS config (`user_NAME="PASSWORD"`).
 pub struct PlainServer {
     listener: Arc<str>,
     users: Arc<LoginModules>,
+    scram_users: Option<Arc<dyn ScramUsers>>,
     claimed: Option<String>,
 }
 
 impl PlainServer {
     /// Starts an exchange on `listener`.
     pub fn new(listener: Arc<str>, users: Arc<LoginModules>) -> Self {
-        Self { listener, users, claimed: None }
+        Self { listener, users, scram_users: None, claimed: None }
+    }
+
+    /// Also accepts the passwords of these SCRAM users.
+    pub(crate) fn with_scram_users(self, users: Arc<dyn ScramUsers>) -> Self {
+        Self { scram_users: Some(users), ..self }
+    }
+
+    fn verify(&self, user: &str, password: &str) -> Result<Login, AuthFailure> {
+        let expected = self.users.plain_password(user);
+        if is_password(expected, password) {
+            let credential =
+                Credential::Configured { listener: (&*self.listener).into(), user: user.into() };
+            return Ok(Login { principal: Principal::user(user), expires_at_ms: None, credential });
+        }
+        let mut user_exists = expected.is_some();
+        if let Some(users) = &self.scram_users
+            && user.len() <= MESSAGE_BYTES_MAX
+        {
+            for mechanism in ScramMechanism::ALL {
+                // Hashing with a decoy takes as long, so timing does not reveal whether the user exists.
+                let decoy = users.decoy(mechanism, user, false);
+                let (keys, login) = users.user(mechanism, user).unzip();
+                user_exists |= login.is_some();
+                if is_scram_password(mechanism, keys.unwrap_or(decoy), password)
+                    && let Some(login) = login
+                {
+                    return Ok(login);
+                }
+            }
+        }
+        let failure = AuthFailure::public("Authentication failed: Invalid username or password");
+        Err(failure.with_user_exists(user_exists))
     }
 }
 
@@ -49,23 +85,23 @@ impl Mechanism for PlainServer {
         if password.is_empty() {
             return reject("password not specified");
         }
-        let expected = self.users.plain_password(user);
-        if !is_password(expected, password) {
-            let rejected = reject("Invalid username or password");
-            return rejected.map_err(|rejection| rejection.with_user_exists(expected.is_some()));
-        }
+        let login = self.verify(user, password)?;
         if !authorization_id.is_empty() && authorization_id != user {
             return reject("Client requested an authorization id that is different from username");
         }
-        let login = Login {
-            principal: Principal::user(user),
-            expires_at_ms: None,
-            credential: Credential::Configured {
-                listener: (&*self.listener).into(),
-                user: user.into(),
-            },
-        };
         Ok(SaslStep::Done { response: Vec::new(), login })
+    }
+
+    /// A valid JAAS user, such as another node, never waits behind the hashing of other passwords.
+    fn is_slow(&self, message: &[u8]) -> bool {
+        if self.scram_users.is_none() {
+            return false;
+        }
+        let message = String::from_utf8_lossy(message);
+        let mut parts = message.split('\0').skip(1);
+        let credentials = parts.next().zip(parts.next());
+        credentials
+            .is_some_and(|(user, password)| !is_password(self.users.plain_password(user), password))
     }
 
     fn claimed_user(&self) -> Option<&str> {
@@ -80,6 +116,12 @@ fn is_password(expected: Option<&str>, given: &str) -> bool {
         |text: &str| aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
     let is_equal = digest(expected.unwrap_or_default()).as_ref().ct_eq(digest(given).as_ref());
     bool::from(is_equal) && expected.is_some()
+}
+
+fn is_scram_password(mechanism: ScramMechanism, expected: ScramKeys, given: &str) -> bool {
+    let Some(iterations) = NonZeroU32::new(expected.iterations) else { return false };
+    let keys = ScramKeys::from_password(mechanism, given, expected.salt, iterations);
+    keys.stored_key.ct_eq(&expected.stored_key).into()
 }
 
 /// Returns the client's PLAIN message.

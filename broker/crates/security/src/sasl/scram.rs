@@ -22,7 +22,7 @@ use super::mechanism::{AuthFailure, Login, Mechanism, SaslStep};
 
 /// The size limit of a client message, which is normally a few hundred bytes. The first message is retained and partly
 /// echoed, so without a limit an unauthenticated client could hold three copies of 512 KiB.
-const MESSAGE_BYTES_MAX: usize = 8 << 10;
+pub(super) const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
 /// The credential store of a SCRAM server.
 pub trait ScramUsers: fmt::Debug + Send + Sync {

@@ -153,6 +153,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/security/sasl.rs", "failed_authentication_is_delayed"),
     ("sasl.kerberos.principal.to.local.rules sasl.kerberos.service.name",
      "broker/crates/config/src/sasl/tests.rs", "reads_kerberos_login_and_rules"),
+    ("barnabas.sasl.plain.scram.users",
+     "tests/tests/it/security/users.rs", "plain_accepts_stored_users_if_enabled"),
     ("sasl.server.max.receive.size",
      "tests/tests/it/security/sasl.rs", "limits_request_size_before_authentication"),
     ("listeners", "tests/tests/it/startup.rs", "a_port_in_use_is_named"),
