@@ -23,6 +23,7 @@ use self::changes::{AddArgs, ListArgs, RemoveArgs};
 use super::failure::{self, Failure};
 use super::output::exit;
 use super::session::{ConnectArgs, block_on};
+use super::style::escape_lines;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {
@@ -104,7 +105,7 @@ impl AclCommand {
         };
         match args.check() {
             Ok((is_allowed, report)) => {
-                exit(io::stdout().write_all(report.as_bytes()).map(|()| is_allowed))
+                exit(io::stdout().write_all(escape_lines(&report).as_bytes()).map(|()| is_allowed))
             }
             Err(failure) => failure::exit(Err(failure)),
         }

@@ -40,6 +40,7 @@ use self::voters::VoterArgs;
 use super::failure;
 use super::output::{exit, print_stderr};
 use super::session::{ConnectArgs, Output, OutputArgs, block_on};
+use super::style::escape_lines;
 
 /// The polling interval of `--wait`. Clients are not notified when a replica rejoins the ISR.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -197,7 +198,7 @@ impl StatusArgs {
         if self.watch && !self.is_json() && out.is_terminal() {
             out.write_all(CLEAR.as_bytes())?;
         }
-        out.write_all(output.as_bytes())?;
+        out.write_all(escape_lines(output).as_bytes())?;
         out.flush()
     }
 

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::failure::Failure;
 use super::session::{OutputArgs, Printable};
-use super::style::print_dry_run;
+use super::style::{escape_lines, print_dry_run};
 
 #[derive(Debug, Args)]
 pub(super) struct ConfirmArgs {
@@ -64,7 +64,7 @@ impl ConfirmArgs {
         if is_decided {
             return Ok(proceeds);
         }
-        write!(io::stderr(), "{prompt} [y/N] ")?;
+        write!(io::stderr(), "{} [y/N] ", escape_lines(prompt))?;
         let mut reply = String::new();
         io::stdin().lock().read_line(&mut reply)?;
         match reply.trim() {

@@ -15,6 +15,7 @@ use broker_admin::doctor::{self, Check, Finding, Level, NotChecked, Report};
 use broker_admin::status::ClusterView;
 use broker_client::Security;
 use broker_common::sort::CollectBTree as _;
+use broker_common::terminal;
 use clap::Args;
 
 use super::access::BootstrapTarget;
@@ -132,9 +133,13 @@ impl Printable for Report {
         for (level, style) in [(Level::Problem, Style::Bad), (Level::Advice, Style::Warning)] {
             let label = style.paint(<&str>::from(level));
             let findings = self.findings.iter().filter(|finding| finding.level == level);
-            lines.extend(findings.map(|finding| format!("{label}: {}\n", finding.message)));
+            lines.extend(
+                findings
+                    .map(|finding| format!("{label}: {}\n", terminal::escape(&finding.message))),
+            );
         }
         for NotChecked { check, reason } in &self.not_checked {
+            let reason = terminal::escape(reason);
             lines.push(format!("not checked: {}: {reason}\n", <&str>::from(*check)));
         }
         lines.concat()

@@ -27,7 +27,7 @@ mod topics;
 mod topics_describe;
 
 use std::ffi::OsString;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -37,6 +37,7 @@ use clap::error::{ContextKind, ErrorKind};
 
 use super::KAFKA_VERSION;
 use super::failure::{self, Failure, FailureKind};
+use super::style::escape_lines;
 
 /// An emulated Kafka tool.
 struct Tool {
@@ -167,9 +168,10 @@ fn parse_and_run<O: ToolOptions>(call: &ToolCall) -> Result<(), Failure> {
     }
 }
 
-/// Writes to stdout.
+/// Writes to stdout. Control characters are escaped only on a terminal, because scripts need the exact names.
 fn print(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout();
+    let text = if out.is_terminal() { escape_lines(text) } else { text.to_owned() };
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
 }

@@ -3,8 +3,11 @@
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
+use broker_common::terminal;
 use protocol_codec::json::JsonWriter;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
+
+use super::style::escape_lines;
 
 pub(super) use broker_common::units::size;
 
@@ -110,7 +113,7 @@ impl Value {
         let _ = match self {
             Self::Int(value) => write!(out, "{value}"),
             Self::Bool(value) => write!(out, "{value}"),
-            Self::Text(text) | Self::Json(text) => write!(out, "{text}"),
+            Self::Text(text) | Self::Json(text) => write!(out, "{}", terminal::escape(text)),
             Self::Bytes(bytes) => write!(out, "{}", escaped(bytes)),
             Self::Pairs(pairs) => {
                 let shown: Vec<String> = pairs
@@ -224,7 +227,7 @@ pub(super) fn stdout() -> BufWriter<StdoutLock<'static>> {
 /// Prints a message to stderr, prefixed with the program name.
 pub(super) fn print_stderr(message: &str) {
     // There is nowhere to report a failure to write to stderr.
-    let _ = writeln!(io::stderr(), "barnabas: {message}");
+    let _ = writeln!(io::stderr(), "barnabas: {}", escape_lines(message));
 }
 
 /// Converts a command's result to an exit code. A closed stdout counts as success.

@@ -15,6 +15,7 @@ use super::failure::Failure;
 use super::listener;
 use super::local_node;
 use super::runtime::Runtime;
+use super::style::escape_lines;
 use super::unreachable;
 
 /// The client ID of the CLI.
@@ -208,7 +209,7 @@ impl OutputArgs {
             Output::Table => value.text(),
             Output::Json => serde_json::to_string_pretty(value).map_err(io::Error::from)? + "\n",
         };
-        Ok(io::stdout().write_all(text.as_bytes())?)
+        Ok(io::stdout().write_all(escape_lines(&text).as_bytes())?)
     }
 
     /// Prints one update of `--watch`. A terminal is cleared first, and JSON is printed on a single line.
@@ -216,11 +217,13 @@ impl OutputArgs {
         const CLEAR: &str = "\x1b[H\x1b[2J";
         let mut out = io::stdout().lock();
         let text = match self.format() {
-            Output::Table if out.is_terminal() => CLEAR.to_owned() + &value.text(),
             Output::Table => value.text(),
             Output::Json => serde_json::to_string(value).map_err(io::Error::from)? + "\n",
         };
-        out.write_all(text.as_bytes())?;
+        if matches!(self.format(), Output::Table) && out.is_terminal() {
+            out.write_all(CLEAR.as_bytes())?;
+        }
+        out.write_all(escape_lines(&text).as_bytes())?;
         Ok(out.flush()?)
     }
 }

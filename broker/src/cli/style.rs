@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::OnceLock;
 
 use anstyle::AnsiColor;
+use broker_common::terminal;
 
 static COLOURED: OnceLock<ColouredStreams> = OnceLock::new();
 
@@ -70,6 +71,20 @@ fn uses_colour(is_terminal: bool, variable: impl Fn(&str) -> Option<String>) -> 
     variable("NO_COLOR").is_none() && (is_forced || is_capable)
 }
 
+/// Escapes the control characters in a command's output, except for line breaks, tabs and styles.
+pub(super) fn escape_lines(text: &str) -> String {
+    terminal::escape_except(text, &['\n', '\t'], is_enabled())
+}
+
+/// Escapes the control characters in a table cell, except for styles.
+pub(super) fn escape_cell(text: &str) -> String {
+    terminal::escape_except(text, &[], is_enabled())
+}
+
+fn is_enabled() -> bool {
+    COLOURED.get().is_some_and(|streams| streams.stdout || streams.stderr)
+}
+
 /// Returns the number of characters that a terminal displays for `text`, which may contain styles.
 pub(super) fn visible_width(text: &str) -> usize {
     let mut parts = text.split('\x1b');
@@ -90,7 +105,7 @@ pub(super) fn print_dry_run() {
 
 fn print_line(style: Style, sentence: &str) {
     // There is nowhere to report a failure to write to stderr.
-    let _ = writeln!(io::stderr(), "{}", style.paint_stderr(sentence));
+    let _ = writeln!(io::stderr(), "{}", style.paint_stderr(escape_lines(sentence)));
 }
 
 /// Formats a count as `1 partition` or `3 partitions`.

@@ -30,6 +30,7 @@ pub mod scram;
 pub mod sort;
 pub mod systemd;
 pub mod task;
+pub mod terminal;
 pub mod test_seeds;
 pub mod units;
 pub mod watchdog;

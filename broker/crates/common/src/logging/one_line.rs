@@ -3,6 +3,8 @@
 
 use std::io::{self, Write};
 
+use crate::terminal;
+
 /// A writer that expects one whole event per `write` call.
 #[derive(Debug)]
 pub(super) struct OneLine<W> {
@@ -11,30 +13,17 @@ pub(super) struct OneLine<W> {
     pub(super) colours: bool,
 }
 
-const ESCAPE: u8 = 0x1b;
-
 impl<W: Write> Write for OneLine<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let text = event.strip_suffix(b"\n").unwrap_or(event);
-        let is_plain = |byte: &u8| match *byte {
-            b'\t' => true,
-            ESCAPE => self.colours,
-            byte => !byte.is_ascii_control(),
-        };
-        if text.iter().all(is_plain) {
+        if text.iter().all(|byte| (b' '..=b'~').contains(byte)) {
             self.to.write_all(event)?;
             return Ok(event.len());
         }
-        let mut line = Vec::with_capacity(event.len() + 10);
-        for byte in text {
-            if is_plain(byte) {
-                line.push(*byte);
-            } else {
-                line.extend(byte.escape_ascii());
-            }
-        }
-        line.push(b'\n');
-        self.to.write_all(&line)?;
+        let mut line =
+            terminal::escape_except(&String::from_utf8_lossy(text), &['\t'], self.colours);
+        line.push('\n');
+        self.to.write_all(line.as_bytes())?;
         Ok(event.len())
     }
 
