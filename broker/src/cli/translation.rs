@@ -10,6 +10,7 @@ mod tests;
 
 use std::io::{self, IsTerminal as _};
 
+use broker_common::shell;
 use clap::Command;
 
 use super::output::print_stderr;
@@ -124,7 +125,6 @@ pub(super) fn announce(arguments: &[String]) {
 
 /// Formats arguments for a shell, without secrets.
 fn display(arguments: &[String]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:=/@+".contains(c);
     let mut follows_secret_flag = false;
     let shown = arguments.iter().map(|word| {
         let (flag, value) = split_flag(word);
@@ -132,8 +132,7 @@ fn display(arguments: &[String]) -> String {
         match std::mem::replace(&mut follows_secret_flag, is_secret_flag && value.is_none()) {
             true => "...".to_owned(),
             false if is_secret_flag && value.is_some() => format!("{flag} ..."),
-            false if word.chars().all(is_plain) => word.clone(),
-            false => format!("'{}'", word.replace('\'', r"'\''")),
+            false => shell::quote(word),
         }
     });
     shown.collect::<Vec<_>>().join(" ")

@@ -4,6 +4,7 @@ use broker_admin::topics;
 use broker_admin::transactions;
 use broker_admin::transactions::{OpenTransaction, Transaction, TransactionListing};
 use broker_client::cluster::Cluster;
+use broker_common::shell;
 use clap::{Args, Subcommand};
 use storage::TopicPartition;
 
@@ -176,8 +177,10 @@ impl AbortArgs {
         if let (Some(entry), []) = (active.first(), &hanging[..]) {
             let id = entry.transactional_id.as_deref().unwrap_or_default();
             return Err(Failure::new(format!(
-                "no transaction is hanging in this partition; the open one belongs to {id}, so \
-                 abort it with barnabas txn abort {id}"
+                "no transaction is hanging in this partition; the open one belongs to {}, so \
+                 abort it with barnabas txn abort {}",
+                shell::quote(id),
+                shell::operand(id)
             )));
         }
         let shown = OpenTransactions { all: hanging, zone: ZoneArgs::default() };

@@ -8,6 +8,7 @@ use broker_admin::users;
 use broker_admin::users::User;
 use broker_client::cluster::Cluster;
 use broker_common::scram::ScramMechanism;
+use broker_common::shell;
 use clap::{Args, Subcommand, ValueEnum};
 
 use self::password::PasswordArgs;
@@ -122,7 +123,8 @@ impl AddArgs {
             if !users::list(&cluster, Some(&self.name)).await?.is_empty() {
                 let name = &self.name;
                 return Err(Failure::new(format!(
-                    "user {name} already exists; change the password with barnabas user password {name}"
+                    "user {name} already exists; change the password with barnabas user password {}",
+                    shell::operand(name)
                 )));
             }
             let password = self.password.read(&self.name)?;

@@ -12,6 +12,7 @@ mod docs;
 mod matrix;
 mod metadata_limits;
 mod metrics;
+mod names;
 mod oauth;
 mod principals;
 mod quotas;

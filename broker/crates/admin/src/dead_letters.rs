@@ -2,6 +2,7 @@
 //! lost records only in their log.
 
 use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::shell;
 
 use super::configs::{Config, ConfigTarget, describe, describe_for_topics};
 
@@ -34,10 +35,12 @@ fn find_problem(topic: &str, broker_configs: &[Config], enable: Option<&Config>)
         Some(Some("true")) => None,
         None if broker_value(CREATE) == Some("true") => None,
         None => Some(format!(
-            "it does not exist; run barnabas topic create {topic} --set {ENABLE}=true"
+            "it does not exist; run barnabas topic create {}",
+            shell::operand_with(topic, &format!("--set {ENABLE}=true"))
         )),
         Some(_) => Some(format!(
-            "it is not enabled as a DLQ; run barnabas config set --topic {topic} {ENABLE}=true"
+            "it is not enabled as a DLQ; run barnabas config set {} {ENABLE}=true",
+            shell::option("--topic", topic)
         )),
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
 use broker_client::json_api::{call, call_each};
 use broker_client::topic::Topic;
+use broker_common::shell;
 use broker_schedule::format::offset_key;
 use protocol_codec::{ErrorCode, Offset, TopicPartition};
 use serde::de::DeserializeOwned;
@@ -135,7 +136,7 @@ pub async fn implicit_key(
     match record {
         None => Err(invalid(format!(
             "there is no committed record {position}; barnabas schedule pending {} lists the next records",
-            partition.topic
+            shell::operand(&partition.topic)
         ))),
         Some(record) if record.key.is_some() => Err(invalid(format!(
             "the record {position} has a key, and a later record of that key may have replaced it; \

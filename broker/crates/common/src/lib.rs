@@ -27,6 +27,7 @@ pub mod rlimit;
 pub mod salt;
 pub mod sasl_mechanism;
 pub mod scram;
+pub mod shell;
 pub mod sort;
 pub mod systemd;
 pub mod task;

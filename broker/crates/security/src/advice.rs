@@ -3,6 +3,7 @@
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::ScramMechanism;
+use broker_common::shell;
 use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::tls::ClientAuth;
 use broker_config::{AuthorizerConfig, BrokerConfig, Endpoint, SecurityProtocol};
@@ -204,8 +205,9 @@ fn stale_bootstrap_user(user: &BootstrapUser, scram: &ScramImage) -> Option<Stri
     };
     Some(format!(
         "barnabas.add.scram is ignored: {name} {reason}, and the cluster metadata takes \
-         precedence. To apply this password, run barnabas user {command} {name}. If no authorized \
-         user can authenticate, add another user here and to super.users"
+         precedence. To apply this password, run barnabas user {command} {}. If no authorized \
+         user can authenticate, add another user here and to super.users",
+        shell::operand(name)
     ))
 }
 

@@ -4,6 +4,7 @@ use broker_admin::configs;
 use broker_admin::configs::{AlterConfigOp, ConfigTarget};
 use broker_admin::{schedule, topics};
 use broker_client::cluster::Cluster;
+use broker_common::shell;
 use clap::Args;
 
 use super::assignment::{ReplicaAssignment, parse_assignment};
@@ -93,9 +94,10 @@ impl AlterArgs {
             schedules.iter().filter(|it| it.target == self.topic && it.partition_count < count)
         {
             print_stderr(&format!(
-                "the schedule topic {0} needs as many partitions as its target; run barnabas topic \
-                 alter {0} --partitions {count}",
-                schedule.topic
+                "the schedule topic {} needs as many partitions as its target; run barnabas topic \
+                 alter {}",
+                schedule.topic,
+                shell::operand_with(&schedule.topic, &format!("--partitions {count}"))
             ));
         }
     }

@@ -4,6 +4,7 @@ use broker_admin::offsets::{self, Position};
 use broker_admin::offsets::{OffsetSpec, Offsets};
 use broker_admin::topics;
 use broker_client::cluster::ClusterError;
+use broker_common::shell;
 use clap::Args;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
@@ -89,7 +90,8 @@ impl TrimArgs {
         let topic = &self.topic;
         Failure::new(format!(
             "topic {topic} is compacted and cannot be trimmed; to allow it, run barnabas topic \
-             alter {topic} --set cleanup.policy=compact,delete"
+             alter {}",
+            shell::operand_with(topic, "--set cleanup.policy=compact,delete")
         ))
     }
 

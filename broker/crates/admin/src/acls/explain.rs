@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use broker_common::principal::Principal;
+use broker_common::shell;
 use broker_config::AuthorizerConfig;
 use broker_security::audit::MatchingRule;
 use broker_security::standard;
@@ -240,18 +241,18 @@ fn arguments(acl: &AclBinding) -> String {
     let name = acl.principal.strip_prefix("User:").filter(|name| !name.contains(':'));
     let name = name.unwrap_or(&acl.principal);
     let mut output =
-        format!("--user {} --operation {}", quoted(name), operation_name(acl.operation));
+        format!("{} --operation {}", shell::option("--user", name), operation_name(acl.operation));
     let kind = ResourceType::ALL.into_iter().find(|kind| kind.code() == acl.resource_type);
     // Writing to a string cannot fail.
     let _ = match kind {
         None | Some(ResourceType::Cluster) => write!(output, " --cluster"),
-        Some(kind) => write!(output, " {} {}", option(kind), quoted(&acl.resource_name)),
+        Some(kind) => write!(output, " {}", shell::option(option(kind), &acl.resource_name)),
     };
     if acl.pattern_type == PREFIXED {
         output.push_str(" --prefixed");
     }
     if &*acl.host != WILDCARD {
-        let _ = write!(output, " --host {}", quoted(&acl.host));
+        let _ = write!(output, " {}", shell::option("--host", &acl.host));
     }
     if acl.permission_type != ALLOW {
         output.push_str(" --deny");
@@ -269,13 +270,4 @@ fn option(kind: ResourceType) -> &'static str {
         ResourceType::DelegationToken => "--delegation-token",
         ResourceType::User => "--user-principal",
     }
-}
-
-/// Quotes text as one shell word.
-fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_.:/=@,".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

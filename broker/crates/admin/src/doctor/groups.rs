@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::shell;
 
 use super::finding::{Check, Finding, Report};
 use crate::configs::{self, ConfigTarget};
@@ -61,24 +62,26 @@ async fn check_dlq(cluster: &Cluster, group: &str) -> Option<Finding> {
 
 /// Reports a group that has lag but no members.
 fn inactive_group(group: &GroupLag) -> Finding {
-    let (name, lag) = (&group.group, group.lag.unwrap_or_default());
+    let (name, lag) = (shell::quote(&group.group), group.lag.unwrap_or_default());
     let message = format!(
         "group {name} has no members and a lag of {lag} records; start its consumers, or delete \
-         it with barnabas group delete {name}"
+         it with barnabas group delete {}",
+        shell::operand(&group.group)
     );
     Finding::advice(Check::Groups, message)
 }
 
 /// Compares two lag samples of an active group.
 fn evaluate(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
-    let (name, seconds) = (&after.group, SAMPLE_INTERVAL.as_secs());
+    let (name, seconds) = (shell::quote(&after.group), SAMPLE_INTERVAL.as_secs());
     let (lag_before, lag) = (before.lag?, after.lag?);
     let is_far = lag > LAG_MAX;
     let message = if lag > 0 && committed_total(before) == committed_total(after) {
         format!(
             "group {name} has committed no progress in {seconds} s and has a lag of {lag} \
-             records; check its consumers (barnabas group describe {name}), unless they commit \
-             less often than that"
+             records; check its consumers (barnabas group describe {}), unless they commit \
+             less often than that",
+            shell::operand(&after.group)
         )
     } else if is_far && lag >= lag_before {
         format!(

@@ -1,6 +1,7 @@
 //! Checks that schedule topics match their targets and deliver on time.
 
 use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::shell;
 
 use super::finding::{Check, Finding, Report};
 use crate::schedule::{self, TopicStatus};
@@ -33,7 +34,8 @@ fn problems(status: &TopicStatus) -> Vec<String> {
     let Some(target_count) = status.target_partition_count else {
         return vec![format!(
             "the target {target} of the schedule topic {topic} does not exist, so no record is \
-             delivered; run barnabas topic create {target} --partitions {count}, or delete {topic}"
+             delivered; run barnabas topic create {}, or delete {topic}",
+            shell::operand_with(target, &format!("--partitions {count}"))
         )];
     };
     let mut problems = Vec::new();
@@ -45,8 +47,8 @@ fn problems(status: &TopicStatus) -> Vec<String> {
         };
         problems.push(format!(
             "the schedule topic {topic} has {count} partition(s) and its target {target} has \
-             {target_count}, so {effect}; run barnabas topic alter {smaller} --partitions {}",
-            target_count.max(*count)
+             {target_count}, so {effect}; run barnabas topic alter {}",
+            shell::operand_with(smaller, &format!("--partitions {}", target_count.max(*count)))
         ));
     }
     if let Some(reason) = &backlog.error {
@@ -57,9 +59,10 @@ fn problems(status: &TopicStatus) -> Vec<String> {
         ));
     } else if backlog.lateness_ms > LATENESS_MS_MAX {
         problems.push(format!(
-            "delivery from {topic} to {target} is {} s late; run barnabas txn open {topic} to find \
+            "delivery from {topic} to {target} is {} s late; run barnabas txn open {} to find \
              a transaction that holds it, or raise barnabas.deliver.max.records.per.second",
-            backlog.lateness_ms / 1000
+            backlog.lateness_ms / 1000,
+            shell::operand(topic)
         ));
     }
     problems

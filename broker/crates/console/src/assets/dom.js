@@ -74,8 +74,9 @@ export function commandButton(text) {
 export function shellQuote(text) {
   // A terminal can interpret pasted control characters. Ctrl-U, for example, would erase the opening quote.
   /** @param {string} char */
-  const toOctal = (char) => `\\${char.charCodeAt(0).toString(8).padStart(3, "0")}`;
-  if (/[\0-\x08\x0b-\x1f\x7f]/.test(text)) return `$'${text.replace(/[\0-\x1f\x7f\\']/g, toOctal)}'`;
+  const toOctal = (char) =>
+    Array.from(new TextEncoder().encode(char), (byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
+  if (/[\0-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]/.test(text)) return `$'${text.replace(/[^ -~]|[\\']/gu, toOctal)}'`;
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
@@ -84,3 +85,13 @@ export function shellQuote(text) {
  * @param {string} text
  */
 export const shellOperand = (text) => `${text.startsWith("-") ? "-- " : ""}${shellQuote(text)}`;
+
+/**
+ * Returns a name and its options as the last arguments of a command. Empty ones are omitted.
+ * @param {string} name
+ * @param {unknown[]} options
+ */
+export function shellArguments(name, options) {
+  const words = name.startsWith("-") ? [...options, shellOperand(name)] : [name && shellQuote(name), ...options];
+  return words.filter(Boolean).join(" ");
+}

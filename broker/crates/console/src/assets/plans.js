@@ -3,7 +3,7 @@
 import { post } from "./api.js";
 import { notice } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { h } from "./dom.js";
+import { h, shellArguments } from "./dom.js";
 import { formatCount, formatNumber, formatSize, NO_VALUE, partitionName } from "./format.js";
 import { NUMBER_LIST, parseNumbers, selectionArgument, selectionFields, selectionRequest } from "./selection.js";
 import { dataTable } from "./table.js";
@@ -177,15 +177,10 @@ export function openReassignDialog(onStart) {
       submitLabel: "Start reassignment",
       wide: true,
       ...planSteps("reassignments", toRequest, onStart, validate),
-      toCommand: (values) =>
-        [
-          "barnabas cluster reassign",
-          selectionArgument(values),
-          goalOption(values),
-          values.allow_fewer_racks && "--allow-fewer-racks",
-        ]
-          .filter(Boolean)
-          .join(" "),
+      toCommand: (values) => {
+        const options = [goalOption(values), values.allow_fewer_racks && "--allow-fewer-racks"];
+        return `barnabas cluster reassign ${shellArguments(selectionArgument(values), options)}`;
+      },
       success: (_, { totals }) => `Started the reassignment of ${formatCount(totals.partitions, "partition")}.`,
     },
   );

@@ -2,7 +2,7 @@
 
 import { post } from "./api.js";
 import { openFormDialog } from "./dialog.js";
-import { shellQuote } from "./dom.js";
+import { shellArguments, shellQuote } from "./dom.js";
 import { toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
@@ -58,7 +58,9 @@ function readRecord(values, original) {
  * @param {string} partition
  */
 function produceCommand(topic, record, partition) {
-  const command = `barnabas produce ${shellQuote(topic)}${partition && ` -p ${partition}`}`;
+  /** @param {unknown[]} options */
+  const command = (options) =>
+    `barnabas produce ${shellArguments(topic, [partition && `-p ${partition}`, ...options])}`;
   // Shells differ in how echo treats backslashes, and a leading hyphen would start an option.
   /**
    * @param {unknown} text
@@ -67,21 +69,19 @@ function produceCommand(topic, record, partition) {
   const isPlain = (text) => typeof text === "string" && /^[^-]/.test(text) && !/[\\\0-\x1f]/.test(text);
   const { key, value, headers } = record;
   const json = JSON.stringify(record);
-  if (json.length > COMMAND_LENGTH_MAX) return `${command} --from-json FILE`;
+  if (json.length > COMMAND_LENGTH_MAX) return `${command(["--from-json"])} FILE`;
   if (
     !isPlain(value) ||
     (key !== null && !isPlain(key)) ||
     !headers.every((header) => isPlain(header.key) && !/[=:]/.test(header.key) && isPlain(header.value))
   ) {
-    return `printf '%s\\n' ${shellQuote(json)} | ${command} --from-json`;
+    return `printf '%s\\n' ${shellQuote(json)} | ${command(["--from-json"])}`;
   }
-  return [
-    `echo ${shellQuote(value)} | ${command}`,
+  const options = [
     key !== null && `-k ${shellQuote(key)}`,
     ...headers.map((header) => `-H ${shellQuote(headerLine(header))}`),
-  ]
-    .filter(Boolean)
-    .join(" ");
+  ];
+  return `echo ${shellQuote(value)} | ${command(options)}`;
 }
 
 /**

@@ -3,7 +3,7 @@
 import { get, post } from "./api.js";
 import { badge, notice, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { h, render } from "./dom.js";
+import { h, render, shellArguments } from "./dom.js";
 import { formatCount, formatDuration, formatNumber, formatSize, NO_VALUE, partitionName } from "./format.js";
 import { topicUrl } from "./links.js";
 import { openReassignDialog, replicaChange } from "./plans.js";
@@ -75,7 +75,8 @@ function openCancelDialog(move, status, onChange) {
       h("p", {}, CANCEL_EFFECT, !move && status.drains.length > 0 && " Drains continue."),
       dataTable({ columns: MOVE_COLUMNS.slice(0, 2), rows: cancellable, pageSize: 10 }).element,
     ],
-    toCommand: () => `barnabas cluster reassign ${move ? `${move.topic}:${move.partition} ` : ""}--cancel`,
+    toCommand: () =>
+      `barnabas cluster reassign ${shellArguments(move ? `${move.topic}:${move.partition}` : "", ["--cancel"])}`,
     onSubmit: async () => {
       const count = await post("reassignments/cancel", {
         partitions: move && [{ topic: move.topic, partition: move.partition }],

@@ -8,7 +8,7 @@
 import { get } from "./api.js";
 import { select } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { h, shellQuote } from "./dom.js";
+import { h, shellArguments, shellQuote } from "./dom.js";
 import { formatCount, formatSize, formatTime, isLocalTime, parseTimeInput, timeZoneName } from "./format.js";
 import { fetchFullRecord, isRetrievable, toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
@@ -42,23 +42,22 @@ export const filterParams = (query) => Object.fromEntries(FILTERS.map((name) => 
  * @param {string} topic
  * @param {RecordQuery} query
  * @param {number | string} count
+ * @param {string} [extra] Further options.
  */
-export function consumeCommand(topic, query, count = 50) {
+export function consumeCommand(topic, query, count = 50, extra = "") {
   const { from, partition } = query;
   const isTime = from.startsWith("@");
   // A search in the console can scan back to the start of the log, so the equivalent command starts there.
   const newest = hasFilter(query) ? "start" : `-${count}`;
   const start = from === "end" ? newest : isTime ? formatTime(Number(from.slice(1))).replace(" ", "T") : from;
-  return [
-    "barnabas consume",
-    shellQuote(topic),
+  const options = [
     `--from ${shellQuote(start)}`,
     isTime && isLocalTime() && "--zone local",
     partition && `--partition ${shellQuote(partition)}`,
     ...FILTERS.map((name) => query[name] && `--${name} ${shellQuote(query[name])}`),
-  ]
-    .filter(Boolean)
-    .join(" ");
+    extra,
+  ];
+  return `barnabas consume ${shellArguments(topic, options)}`;
 }
 
 /**
@@ -211,7 +210,9 @@ export function openExportDialog(topic, query, viewSignal) {
       ],
       submitLabel: "Export",
       toCommand: ({ count }) =>
-        `${consumeCommand(topic, query, count || 1)} -o json ${isBackward ? "| tail " : ""}-n ${count || 1} > ${shellQuote(fileName)}`,
+        isBackward
+          ? `${consumeCommand(topic, query, count || 1, "-o json")} | tail -n ${count || 1} > ${shellQuote(fileName)}`
+          : `${consumeCommand(topic, query, count || 1, `-o json -n ${count || 1}`)} > ${shellQuote(fileName)}`,
       onSubmit: async ({ count }) => {
         const { lines, filterWarning } = await exportLines(
           topic,

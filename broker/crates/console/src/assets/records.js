@@ -262,7 +262,7 @@ export async function recordsTab({ container, session, signal, query: params, on
   const showQuery = () => {
     // The URL mirrors the query, so that it survives a reload and can be shared.
     mirrorInUrl({ ...query, from: query.from === "end" ? "" : query.from, live: isLive });
-    render(command, commandButton(`${consumeCommand(topic, query)}${isLive ? " --follow" : ""}`));
+    render(command, commandButton(consumeCommand(topic, query, undefined, isLive ? "--follow" : "")));
     liveButton.setAttribute("aria-pressed", String(isLive));
   };
   /** @param {Partial<RecordQuery>} changes */

@@ -2,7 +2,7 @@
 
 import { post } from "./api.js";
 import { openFormDialog } from "./dialog.js";
-import { h, shellOperand } from "./dom.js";
+import { h, shellArguments, shellQuote } from "./dom.js";
 import { formatCount, formatNumber, isLocalTime, parseTimeInput, partitionName, timeZoneName } from "./format.js";
 import { selectionArgument, selectionFields, selectionRequest } from "./selection.js";
 import { dataTable } from "./table.js";
@@ -97,8 +97,8 @@ export function openResetOffsetsDialog(group, partition, onReset) {
       danger: true,
       wide: true,
       toCommand: (values) => {
-        const options = `--to ${cliPosition(values)}${values.topic.trim() && ` --topic ${selectionArgument(values)}`}`;
-        return `barnabas group seek ${name.startsWith("-") ? `${options} ${shellOperand(name)}` : `${shellOperand(name)} ${options}`}`;
+        const options = `--to ${cliPosition(values)}${values.topic.trim() && ` --topic ${shellQuote(selectionArgument(values))}`}`;
+        return `barnabas group seek ${shellArguments(name, [options])}`;
       },
       preview: async (values) => {
         const changes = await post("group/reset-offsets", { ...request(values), dry_run: true });

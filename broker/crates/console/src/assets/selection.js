@@ -1,7 +1,5 @@
 // Form fields that select a topic or some of its partitions, like the CLI's TOPIC[:N,N] arguments.
 
-import { shellQuote } from "./dom.js";
-
 /** The attributes of a text field that holds comma-separated numbers. */
 export const NUMBER_LIST = {
   pattern: "\\s*\\d{1,9}(\\s*,\\s*\\d{1,9})*\\s*",
@@ -39,10 +37,11 @@ export const selectionRequest = ({ topic, partitions }) => ({
 });
 
 /**
- * Returns the selection as a CLI argument, or an empty string if no topic is selected.
+ * Returns the selection as an unquoted CLI argument, or an empty string if no topic is selected.
  * @param {FormValues} values
  */
 export function selectionArgument(values) {
   const { topic, partitions } = selectionRequest(values);
-  return topic === null ? "" : shellQuote(partitions.length > 0 ? `${topic}:${partitions.join(",")}` : topic);
+  if (topic === null) return "";
+  return partitions.length > 0 ? `${topic}:${partitions.join(",")}` : topic;
 }

@@ -3,7 +3,7 @@
 import { get, post } from "./api.js";
 import { notice } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { h, shellOperand, shellQuote } from "./dom.js";
+import { h, shellArguments, shellOperand } from "./dom.js";
 import { formatCount, formatNumber, formatSize, isLocalTime, parseTimeInput, timeZoneName } from "./format.js";
 import { dataTable } from "./table.js";
 
@@ -38,7 +38,7 @@ export async function openAddPartitionsDialog(name, signal, onDone) {
     ],
     {
       submitLabel: "Add partitions",
-      toCommand: ({ count }) => `barnabas topic alter ${shellQuote(name)} --partitions ${count || "N"}`,
+      toCommand: ({ count }) => `barnabas topic alter ${shellArguments(name, ["--partitions", count || "N"])}`,
       preview: async ({ count }) => {
         await post(path, { count: Number(count), dry_run: true });
         return h(
@@ -106,16 +106,14 @@ export function openDeleteRecordsDialog(name, signal, onDone) {
       danger: true,
       wide: true,
       confirmText: name,
-      toCommand: ({ mode, time, offset, partition }) =>
-        [
-          "barnabas topic trim",
-          shellQuote(name),
+      toCommand: ({ mode, time, offset, partition }) => {
+        const options = [
           `--before ${{ end: "end", time: time || "TIME", offset: offset || "OFFSET" }[mode]}`,
           mode === "time" && isLocalTime() && "--zone local",
           partition && `--partition ${partition}`,
-        ]
-          .filter(Boolean)
-          .join(" "),
+        ];
+        return `barnabas topic trim ${shellArguments(name, options)}`;
+      },
       preview: async ({ mode, time, offset, partition }) => {
         const before = { end: "end", time: `@${parseTimeInput(time)}`, offset }[mode];
         plan = (await get(path, { before, partition }, signal)).filter((entry) => deletedOffsets(entry) > 0);

@@ -3,7 +3,7 @@
 import { get, post } from "./api.js";
 import { badge, checkbox, pageHeader } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { commandButton, h, render, shellQuote } from "./dom.js";
+import { commandButton, h, render, shellArguments, shellQuote } from "./dom.js";
 import { formatByteRate, formatNumber, formatRate, formatSize, NO_VALUE } from "./format.js";
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
@@ -99,16 +99,14 @@ function openCreateTopicDialog() {
     ],
     {
       submitLabel: "Create",
-      toCommand: (values) =>
-        [
-          "barnabas topic create",
-          shellQuote(values.name || "NAME"),
+      toCommand: (values) => {
+        const options = [
           values.partitions && `-p ${values.partitions}`,
           values.replication_factor && `-r ${values.replication_factor}`,
           ...enteredConfigs(values).map((pair) => `--set ${shellQuote(pair.join("="))}`),
-        ]
-          .filter(Boolean)
-          .join(" "),
+        ];
+        return `barnabas topic create ${shellArguments(values.name || "NAME", options)}`;
+      },
       onSubmit: async (values) => {
         const configs = enteredConfigs(values);
         const invalid = configs.find(([key, value]) => !key || value === undefined);
