@@ -42,15 +42,25 @@ pub(super) async fn guard(
     response
 }
 
-/// Applies [`guard`] to the monitoring endpoints, which name topics, unless `barnabas.http.listeners` is set. An operator
-/// who sets it may scrape the node under any name.
-pub(super) async fn guard_default_listener(
+/// Applies [`guard`] to the monitoring endpoints, which name topics and users. If `barnabas.http.listeners` is set, it
+/// applies only to browsers, so that Prometheus and load balancers may use any name of the node.
+pub(super) async fn guard_monitoring(
     State(broker): State<Arc<Broker>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let is_explicit = broker.config().http.is_explicit;
-    if is_explicit { next.run(request).await } else { guard(State(broker), request, next).await }
+    let is_exempt = broker.config().http.is_explicit && !is_browser(request.headers());
+    if is_exempt { next.run(request).await } else { guard(State(broker), request, next).await }
+}
+
+/// Returns whether a browser sent the request. Browsers omit `Sec-Fetch-Site` over plain HTTP, and some let a page
+/// replace `User-Agent`. A page can also change `Accept-Language`, but the Fetch API has no way to remove that header.
+fn is_browser(headers: &HeaderMap) -> bool {
+    let agent = headers.get(header::USER_AGENT).and_then(|value| value.to_str().ok());
+    headers.contains_key(header::ACCEPT_LANGUAGE)
+        || headers.contains_key("sec-fetch-site")
+        // All browser engines include this word, whereas "Mozilla" would also match health checkers.
+        || agent.is_some_and(|agent| agent.contains("Gecko"))
 }
 
 /// Returns the reason to reject a request, if there is one.

@@ -82,7 +82,7 @@ fn router(state: HttpState) -> Router {
     Router::new()
         .route("/metrics", get(probes::metrics))
         .route("/readyz", get(probes::readiness))
-        .route_layer(from_fn_with_state(state.clone(), guard::guard_default_listener))
+        .route_layer(from_fn_with_state(state.clone(), guard::guard_monitoring))
         .route("/healthz", get(probes::health))
         .merge(guarded)
         .with_state(state)

@@ -98,3 +98,20 @@ fn navigation_waits_for_the_session() {
     assert_eq!(errors, serde_json::json!([]));
     broker.stop();
 }
+
+#[test]
+fn a_web_page_cannot_read_metrics_through_dns_rebinding() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = Node::new().with("barnabas.http.listeners", &format!("http://{address}"));
+    let _broker = node.start();
+    for (headers, expected) in [
+        ("Host: node1.example\r\nUser-Agent: Prometheus/3.5.0", 200),
+        ("Host: localhost\r\nAccept-Language: en", 200),
+        ("Host: evil.example\r\nUser-Agent: Mozilla/5.0 (KHTML, like Gecko)", 403),
+        ("Host: evil.example\r\nUser-Agent: Prometheus/3.5.0\r\nAccept-Language:", 403),
+    ] {
+        for request in ["GET /metrics", "GET /readyz"] {
+            assert_eq!(status(&address, request, headers), expected, "{request} {headers}");
+        }
+    }
+}
