@@ -9,6 +9,7 @@ mod dead_letters;
 mod decompression;
 mod delegation_tokens;
 mod docs;
+mod dual_stack;
 mod matrix;
 mod metadata_limits;
 mod metrics;

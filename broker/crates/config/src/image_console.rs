@@ -23,9 +23,11 @@ pub(super) fn built_in(config: &BrokerConfig) -> Option<Setting> {
     if !config.http.in_image || config.http.is_explicit || !is_open {
         return None;
     }
-    let wildcard = listeners.bound.iter().find(|endpoint| endpoint.is_wildcard())?;
+    if !listeners.bound.iter().any(Endpoint::is_wildcard) {
+        return None;
+    }
     // The console does not serve IPv6 if the Kafka listener does not.
-    let host = if wildcard.host == "0.0.0.0" { "0.0.0.0" } else { "" };
+    let host = if config.jvm().is_true("java.net.preferIPv4Stack") { "0.0.0.0" } else { "" };
     let port = config.http.listeners.first()?.port;
     Some(Setting { value: format!("http://{host}:{port}"), origin: Origin::BuiltIn })
 }
@@ -47,8 +49,8 @@ mod tests {
     #[test]
     fn an_open_broker_serves_the_console_on_all_interfaces() {
         assert_eq!(http(""), ("HTTP://:9644".to_owned(), false));
-        let ipv4 = "listeners=PLAINTEXT://0.0.0.0:1 advertised.listeners=PLAINTEXT://kafka:1";
-        assert_eq!(http(ipv4), ("HTTP://0.0.0.0:9644".to_owned(), false));
+        let any = "listeners=PLAINTEXT://0.0.0.0:1 advertised.listeners=PLAINTEXT://kafka:1";
+        assert_eq!(http(any), ("HTTP://:9644".to_owned(), false));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::task::Poll;
 
+use broker_config::jvm::SystemProperties;
 use broker_config::{Endpoint, SecurityProtocol};
 use broker_security::authenticator::Authenticator;
 use broker_security::context::{ListenerInfo, ListenerKind};
@@ -36,6 +37,40 @@ pub enum BindError {
     Listen { listener: String, address: Option<SocketAddr>, error: io::Error },
 }
 
+/// The IP versions that a listener uses, and the address that it selects if its host has several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IpStack {
+    V4Only,
+    V4First,
+    V6First,
+    ResolverOrder,
+}
+
+impl IpStack {
+    /// Returns the choice of a JVM with these properties.
+    pub(crate) fn of(jvm: &SystemProperties) -> Self {
+        const PREFER_V6: &str = "java.net.preferIPv6Addresses";
+        if jvm.is_true("java.net.preferIPv4Stack") {
+            Self::V4Only
+        } else if jvm.is_true(PREFER_V6) {
+            Self::V6First
+        } else if jvm.get(PREFER_V6).is_some_and(|value| value.eq_ignore_ascii_case("system")) {
+            Self::ResolverOrder
+        } else {
+            Self::V4First
+        }
+    }
+
+    fn select(self, mut addresses: impl Iterator<Item = IpAddr>) -> Option<IpAddr> {
+        match self {
+            Self::V4Only => addresses.find(IpAddr::is_ipv4),
+            Self::V4First => addresses.min_by_key(IpAddr::is_ipv6),
+            Self::V6First => addresses.min_by_key(IpAddr::is_ipv4),
+            Self::ResolverOrder => addresses.next(),
+        }
+    }
+}
+
 /// A listener that is bound but not listening yet. Connections are refused, so clients try another broker instead of
 /// waiting.
 #[derive(Debug)]
@@ -55,8 +90,8 @@ pub(crate) struct Listener {
 }
 
 impl BoundListener {
-    /// Binds a listener. An empty host binds all interfaces. `localhost` binds both 127.0.0.1 and ::1, because clients
-    /// may resolve it to either.
+    /// Binds a listener. An empty host and 0.0.0.0 bind all IPv4 and IPv6 addresses. `localhost` binds both 127.0.0.1
+    /// and ::1, because clients may resolve it to either.
     ///
     /// # Errors
     /// The host cannot be resolved, or the address cannot be bound.
@@ -66,12 +101,13 @@ impl BoundListener {
         tls: Option<Arc<ServerTls>>,
         endpoint: &Endpoint,
         backlog: i32,
+        stack: IpStack,
     ) -> Result<Self, BindError> {
         let Endpoint { name, host, port } = endpoint;
         let port = *port;
         let mut sockets = Vec::new();
         let mut bound_port = port;
-        for (ip, required) in addresses(name, host)? {
+        for (ip, required) in addresses(name, host, stack)? {
             let address = SocketAddr::new(ip, bound_port);
             match bind(address) {
                 Ok(socket) => {
@@ -149,27 +185,30 @@ fn effective_backlog(configured: i32) -> i32 {
 }
 
 /// Returns the addresses to bind for a host, each with whether binding it must succeed.
-fn addresses(listener: &str, host: &str) -> Result<Vec<(IpAddr, bool)>, BindError> {
-    if host.is_empty() {
-        // Use one dual-stack socket, or IPv4 only if IPv6 is disabled.
-        let v6_works = Socket::new(Domain::IPV6, Type::STREAM, None).is_ok();
+fn addresses(listener: &str, host: &str, stack: IpStack) -> Result<Vec<(IpAddr, bool)>, BindError> {
+    let allows_v6 = stack != IpStack::V4Only;
+    if matches!(host, "" | "0.0.0.0") {
+        // Like Java, use one dual-stack socket, or IPv4 only if IPv6 is disabled.
+        let v6_works = allows_v6 && Socket::new(Domain::IPV6, Type::STREAM, None).is_ok();
         let any: IpAddr =
             if v6_works { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         return Ok(vec![(any, true)]);
     }
-    if host == "localhost" {
+    if host == "localhost" && allows_v6 {
         return Ok(vec![(Ipv4Addr::LOCALHOST.into(), true), (Ipv6Addr::LOCALHOST.into(), false)]);
     }
-    let resolved = (host, 0).to_socket_addrs().map_err(|error| BindError::Resolve {
+    // Like Kafka, bind only one address of a name.
+    let selected = (host, 0).to_socket_addrs().and_then(|resolved| {
+        stack.select(resolved.map(|address| address.ip())).ok_or_else(|| {
+            io::Error::other("it has no IPv4 address; remove -Djava.net.preferIPv4Stack=true")
+        })
+    });
+    let ip = selected.map_err(|error| BindError::Resolve {
         listener: listener.to_owned(),
         host: host.to_owned(),
         error,
     })?;
-    let mut addresses: Vec<(IpAddr, bool)> = resolved.map(|address| (address.ip(), true)).collect();
-    addresses.dedup();
-    // Like Kafka, bind only the first address of a name.
-    addresses.truncate(1);
-    Ok(addresses)
+    Ok(vec![(ip, true)])
 }
 
 fn local_address(socket: &Socket) -> Option<SocketAddr> {
@@ -203,6 +242,15 @@ pub(crate) fn prepare(stream: &TcpStream, settings: &super::NetSettings) -> io::
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn selects_the_address_of_a_name_as_java_does() {
+        let (v4, v6) = (IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST));
+        assert_eq!(IpStack::V4First.select([v6, v4].into_iter()), Some(v4));
+        assert_eq!(IpStack::V4First.select([v6].into_iter()), Some(v6));
+        assert_eq!(IpStack::V6First.select([v4, v6].into_iter()), Some(v6));
+        assert_eq!(IpStack::V4Only.select([v6].into_iter()), None);
+    }
 
     #[test]
     fn backlog_has_a_minimum() {

@@ -16,7 +16,7 @@ use super::super::settings;
 use crate::broker::Broker;
 use crate::connection::acceptor::spawn_acceptors;
 use crate::net::NetContext;
-use crate::net::listener::{BoundListener, Listener};
+use crate::net::listener::{BoundListener, IpStack, Listener};
 use crate::net::open_connections::OpenConnections;
 use crate::run::StartError;
 
@@ -105,7 +105,12 @@ fn bind_all(
     for endpoint in endpoints {
         let protocol = config.listeners.protocol(&endpoint.name);
         let tls = tls.server(&endpoint.name).cloned();
-        let listener = BoundListener::bind(kind, protocol, tls, endpoint, backlog)?;
+        // An IPv4 and an IPv6 listener may share a port (KIP-797), which a dual-stack socket would prevent.
+        let mut all = config.listeners.bound.iter().chain(&config.listeners.controller);
+        let shares_port = endpoint.host == "0.0.0.0"
+            && all.any(|other| other.port == endpoint.port && other.host.contains(':'));
+        let stack = if shares_port { IpStack::V4Only } else { IpStack::of(config.jvm()) };
+        let listener = BoundListener::bind(kind, protocol, tls, endpoint, backlog, stack)?;
         let is_local = listener.addresses().iter().all(|address| address.ip().is_loopback());
         if !is_local && protocol == SecurityProtocol::Plaintext {
             let danger = match kind {
