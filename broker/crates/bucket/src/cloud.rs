@@ -16,12 +16,16 @@ use object_store::{GetOptions, GetRange, ObjectStore, PutOptions};
 use crate::backend::{Backend, ObjectInfo, Progress, Response};
 use crate::diagnosis::Diagnosis;
 use crate::error::{BucketError, ErrorKind};
+use crate::http::DownloadLimit;
 
 /// The size from which an upload is signed outside of Tokio's workers. The signature hashes the whole object.
 const LARGE_UPLOAD_BYTES: usize = 256 * 1024;
 
 /// The most memory that is reserved for a download on the server's word, before its data arrives.
 const MAX_RESERVED_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The size limit of an object that is downloaded whole. It is the largest value of `segment.bytes`.
+const OBJECT_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// The client of one provider.
 pub(crate) enum Client {
@@ -84,7 +88,12 @@ impl Backend for Cloud {
     ) -> Response<'a, Bytes> {
         Box::pin(async move {
             let path = self.path(key)?;
-            let options = GetOptions { range: range.map(GetRange::Bounded), ..Default::default() };
+            let limit = range
+                .as_ref()
+                .map_or(OBJECT_BYTES_MAX, |range| range.end.saturating_sub(range.start));
+            let mut options =
+                GetOptions { range: range.map(GetRange::Bounded), ..Default::default() };
+            options.extensions.insert(DownloadLimit(limit as usize));
             let response = self.store().await?.get_opts(&path, options).await;
             let response = response.map_err(|error| self.diagnosis.of_request(&error))?;
             let length = response.range.end.saturating_sub(response.range.start);

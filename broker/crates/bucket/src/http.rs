@@ -8,8 +8,10 @@
 use std::hash::{BuildHasher as _, RandomState};
 
 use broker_common::sort::OrderBy as _;
+use http_body_util::{BodyExt as _, Limited};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+    HttpResponse, HttpResponseBody, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
@@ -20,6 +22,13 @@ use url::Url;
 
 /// The limit that ends a redirect loop. It is also the default of `reqwest`.
 const REDIRECTS_MAX: usize = 10;
+
+/// The size limit of a token, an error or a page of a listing, which `object_store` reads into memory.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+
+/// A request extension that raises the size limit of a successful response to this number of bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DownloadLimit(pub(crate) usize);
 
 /// Creates the clients for a store and for its token services.
 ///
@@ -66,8 +75,29 @@ struct Service(Client);
 
 #[async_trait::async_trait]
 impl HttpService for Service {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let download = request.extensions().get::<DownloadLimit>().map_or(0, |limit| limit.0);
+        let response = self.follow_redirects(request).await?;
+        let expected = if response.status().is_success() { download } else { 0 };
+        Ok(response.map(|body| limited(body, expected.max(RESPONSE_BYTES_MAX))))
+    }
+}
+
+fn limited(body: HttpResponseBody, bytes_max: usize) -> HttpResponseBody {
+    HttpResponseBody::new(Limited::new(body, bytes_max).map_err(move |error| {
+        match error.downcast::<HttpError>() {
+            Ok(error) => *error,
+            Err(_) => {
+                let message = format!("the response exceeds {bytes_max} bytes");
+                HttpError::new_boxed(HttpErrorKind::Decode, message.into())
+            }
+        }
+    }))
+}
+
+impl Service {
     /// Returns a redirect that it does not follow, which `object_store` reports as an error.
-    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn follow_redirects(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         if request.method() == Method::GET {
             for _ in 0..REDIRECTS_MAX {
                 let response = self.0.call(request.clone()).await?;

@@ -271,3 +271,13 @@ impl Backend for Trickle {
 async fn a_slow_download_does_not_time_out() {
     Bucket::new("memory://slow", Arc::new(Trickle)).get("k").await.unwrap();
 }
+
+#[tokio::test]
+async fn only_an_object_may_exceed_the_response_limit() {
+    let listing = format!("<ListBucketResult></ListBucketResult>{}", " ".repeat(16 << 20));
+    let length = listing.len();
+    let url = serve(move |_| (200, listing.clone())).await;
+    let bucket = open(&format!(".url=s3://b .endpoint={url} {KEYS}"), &[]).unwrap();
+    assert_eq!(bucket.get("k").await.unwrap().len(), length);
+    assert!(bucket.list("d/").await.is_err());
+}
