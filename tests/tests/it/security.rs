@@ -5,6 +5,7 @@ mod caches;
 mod certificates;
 mod clients;
 mod compose;
+mod config_files;
 mod dead_letters;
 mod decompression;
 mod delegation_tokens;
