@@ -96,6 +96,8 @@ fn ignore_reason(name: &str) -> Option<&'static str> {
     match name {
         "broker.id.generation.enable"
         | "reserved.broker.max.id"
+        | "controlled.shutdown.max.retries"
+        | "controlled.shutdown.retry.backoff.ms"
         | "control.plane.listener.name" => Some(ZOOKEEPER),
         "inter.broker.protocol.version"
         | "log.message.format.version"
