@@ -9,6 +9,7 @@ mod config_files;
 mod dead_letters;
 mod decompression;
 mod delegation_tokens;
+mod deployments;
 mod docs;
 mod dual_stack;
 mod matrix;
