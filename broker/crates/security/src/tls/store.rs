@@ -3,6 +3,7 @@
 //! File names and `ssl.keystore.type` are unreliable: since Java 9, keytool writes PKCS#12 even to `.jks` files, and
 //! Java loads them as type JKS. As in Java, a CA that is present only as part of a key's chain is not trusted.
 
+mod ber;
 mod jks;
 mod pem;
 mod pkcs12;
