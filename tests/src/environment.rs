@@ -53,6 +53,12 @@ pub fn flink() -> String {
     class_path("flink")
 }
 
+/// Returns the class path of Bouncy Castle, which is downloaded on first use.
+#[must_use]
+pub fn bouncy_castle() -> String {
+    class_path("bouncycastle")
+}
+
 fn class_path(set: &str) -> String {
     let mut fetch = Command::new(workspace().join("tests/java/fetch-jars"));
     let output = fetch.arg(set).output().expect("bash is installed");

@@ -14,7 +14,8 @@ use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::store::Store;
+use super::store::{KeyEntry, Store};
+use super::trust::is_signed_by;
 use super::{renewal, rsa_pss, unsupported};
 
 /// One or more private keys, each with its certificate chain.
@@ -46,14 +47,14 @@ impl Identity {
             return Err(IdentityError::NoCertificate);
         }
         let mut identities = Vec::new();
-        for key in store.keys {
+        for KeyEntry { key, certificates } in store.keys {
             let key = provider.key_provider.load_private_key(rsa_pss::loadable(key));
             let key = key.map_err(|error| {
                 // rustls does not report why it rejects a key, but the key's certificate may show it.
                 unsupported_key(&store.certificates)
                     .unwrap_or_else(|| IdentityError::UnusableKey(error.to_string()))
             })?;
-            let Some(chain) = chain(&*key, &store.certificates) else { continue };
+            let Some(chain) = chain(&*key, &certificates, &store.certificates) else { continue };
             if let Some(error) = unsupported_key(&chain) {
                 return Err(error);
             }
@@ -85,8 +86,11 @@ fn unsupported_key(certificates: &[CertificateDer<'_>]) -> Option<IdentityError>
 }
 
 /// Returns the certificate of `key`, followed by those of its issuers that are available.
+///
+/// After a CA has been renewed, a store may have several certificates with its subject.
 fn chain(
     key: &dyn SigningKey,
+    preferred: &[CertificateDer<'static>],
     certificates: &[CertificateDer<'static>],
 ) -> Option<Vec<CertificateDer<'static>>> {
     let public_key = key.public_key()?;
@@ -94,17 +98,26 @@ fn chain(
     let (_, public_key) = SubjectPublicKeyInfo::from_der(public_key.as_ref()).ok()?;
     let bits: &[u8] = &public_key.subject_public_key.data;
     let parse = |der| X509Certificate::from_der(der).map(|(_, parsed)| parsed).ok();
-    let mut remaining: Vec<_> =
-        certificates.iter().filter_map(|der| Some((der, parse(der.as_ref())?))).collect();
+    let mut remaining: Vec<_> = preferred
+        .iter()
+        .chain(certificates)
+        .filter_map(|der| Some((der, parse(der.as_ref())?)))
+        .collect();
     let own =
         remaining.iter().position(|(_, own)| *own.public_key().subject_public_key.data == *bits)?;
     let (own, mut last) = remaining.remove(own);
     let mut chain = vec![own.clone()];
     while last.issuer().as_raw() != last.subject().as_raw() {
-        let issues = |(_, issuer): &(_, X509Certificate<'_>)| {
-            issuer.subject().as_raw() == last.issuer().as_raw()
-        };
-        let Some(issuer) = remaining.iter().position(issues) else { break };
+        let best = remaining
+            .iter()
+            .enumerate()
+            .filter(|(_, (der, ca))| {
+                ca.subject().as_raw() == last.issuer().as_raw() && !chain.contains(*der)
+            })
+            .min_by_key(|(_, (der, ca))| {
+                (!is_signed_by(&last, ca), !preferred.contains(*der), !ca.validity().is_valid())
+            });
+        let Some((issuer, _)) = best else { break };
         let (der, issuer) = remaining.remove(issuer);
         chain.push(der.clone());
         last = issuer;

@@ -17,11 +17,19 @@ pub(super) use self::pkcs12::tlv;
 /// The contents of a keystore or truststore.
 #[derive(Debug, Default)]
 pub(super) struct Store {
-    pub(super) keys: Vec<PrivateKeyDer<'static>>,
+    pub(super) keys: Vec<KeyEntry>,
     /// All certificates in file order, including CAs.
     pub(super) certificates: Vec<CertificateDer<'static>>,
     /// The certificates that are trusted if this is a truststore.
     pub(super) trusted: Vec<CertificateDer<'static>>,
+}
+
+/// A private key of a store.
+#[derive(Debug)]
+pub(super) struct KeyEntry {
+    pub(super) key: PrivateKeyDer<'static>,
+    /// The certificates that were stored with the key. Its chain prefers them to the others in the store.
+    pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 /// The passwords of a store.

@@ -27,6 +27,8 @@ use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 use self::chain::LegacyFeature;
 use super::name;
 
+pub(super) use self::chain::is_signed_by;
+
 /// The number of subjects with legacy certificates that are logged for one truststore.
 const LOGGED_SUBJECTS_MAX: usize = 1000;
 

@@ -16,7 +16,7 @@ use bytes::{Buf, TryGetError};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{FromDer as _, OctetString, Sequence};
 
-use super::{Passwords, Store, StoreError, StoreUsage};
+use super::{KeyEntry, Passwords, Store, StoreError, StoreUsage};
 
 const SHA1_BYTES: usize = 20;
 
@@ -48,7 +48,8 @@ pub(super) fn read(
                 }
                 if purpose == StoreUsage::Identity {
                     let password = passwords.key.or(passwords.store);
-                    store.keys.push(decrypt(key, password.ok_or(StoreError::NoPassword)?)?);
+                    let key = decrypt(key, password.ok_or(StoreError::NoPassword)?)?;
+                    store.keys.push(KeyEntry { key, certificates: chain.clone() });
                 }
                 store.trusted.extend(chain.first().cloned());
                 store.certificates.extend(chain);

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Store, StoreError, StoreUsage, pkcs12};
+use super::{KeyEntry, Store, StoreError, StoreUsage, pkcs12};
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
@@ -44,6 +44,7 @@ pub(super) fn read(
             _ => {}
         }
     }
+    let keys = keys.into_iter().map(|key| KeyEntry { key, certificates: Vec::new() }).collect();
     Ok(Store { keys, ..Store::from_certificates(certificates) })
 }
 

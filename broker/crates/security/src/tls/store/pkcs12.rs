@@ -6,7 +6,7 @@ use p12_keystore::{Pkcs12Archive, PrivateKeyBag};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::ber::Element;
-use super::{Passwords, Store, StoreError};
+use super::{KeyEntry, Passwords, Store, StoreError};
 
 /// The encoded version of an archive, and the encoded identifiers of two content types.
 const VERSION: &[u8] = &[0x02, 1, 3];
@@ -31,7 +31,7 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, Stor
         .filter(|bag| !is_marked || bag.trusted || bag.local_key_id.is_some())
         .map(|bag| der(&bag.cert));
     Ok(Store {
-        keys: archive.keys.iter().map(key).collect(),
+        keys: archive.keys.iter().map(|bag| key_entry(bag, &archive)).collect(),
         trusted: trusted.collect(),
         certificates: archive.certs.iter().map(|bag| der(&bag.cert)).collect(),
     })
@@ -97,8 +97,16 @@ fn archive_of(safe: &[u8]) -> Vec<u8> {
     tlv(0x30, &[VERSION, &content_info(DATA, &tlv(0x30, &[safe]))])
 }
 
-fn key(bag: &PrivateKeyBag) -> PrivateKeyDer<'static> {
-    PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into())
+/// An ID links a key to its certificate. The issuers have no link, but keytool marks all other certificates as trusted.
+fn key_entry(bag: &PrivateKeyBag, archive: &Pkcs12Archive) -> KeyEntry {
+    let id: Option<&[u8]> = bag.local_key_id.as_ref().map(|id| id.as_ref());
+    let leaf =
+        archive.certs.iter().filter(|cert| id.is_some() && cert.local_key_id.as_deref() == id);
+    let own = leaf.chain(archive.certs.iter().filter(|cert| !cert.trusted));
+    KeyEntry {
+        key: PrivateKeyDer::Pkcs8(bag.key.as_der().to_vec().into()),
+        certificates: own.map(|cert| cert.cert.as_der().to_vec().into()).collect(),
+    }
 }
 
 /// Returns whether the error indicates a wrong password. Without a MAC, a wrong password shows up as a decryption

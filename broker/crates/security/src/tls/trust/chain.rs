@@ -133,7 +133,11 @@ fn path_length(certificate: &X509Certificate<'_>) -> Option<u32> {
     certificate.basic_constraints().ok()??.value.path_len_constraint
 }
 
-fn is_signed_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
+/// Returns whether the key of `issuer` verifies the signature of `certificate`.
+pub(in crate::tls) fn is_signed_by(
+    certificate: &X509Certificate<'_>,
+    issuer: &X509Certificate<'_>,
+) -> bool {
     let key = issuer.public_key();
     // The unsigned signature algorithm must equal the signed one.
     if certificate.signature_algorithm != certificate.signature || unsupported::key(key).is_some() {
