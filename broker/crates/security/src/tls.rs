@@ -66,6 +66,8 @@ struct ServerSide {
     config: Arc<ServerConfig>,
     /// This node's certificate, followed by its issuers.
     chain: Vec<CertificateDer<'static>>,
+    /// The chain that this node presents to other nodes. It differs only if the keystore has several keys.
+    client_chain: Vec<CertificateDer<'static>>,
     rules: MappingRules,
 }
 
@@ -80,6 +82,12 @@ pub enum PrincipalError {
     Unreadable,
     #[error(transparent)]
     Name(#[from] MappingError),
+}
+
+impl ServerSide {
+    fn expiry(&self) -> Option<Expiry> {
+        Expiry::of(&[self.chain.as_slice(), self.client_chain.as_slice()].concat())
+    }
 }
 
 impl ServerTls {
@@ -133,7 +141,7 @@ impl ServerTls {
     /// # Errors
     /// As [`Self::principal`].
     pub fn own_principal(&self) -> Result<Principal, PrincipalError> {
-        self.principal(&self.0.load().chain)
+        self.principal(&self.0.load().client_chain)
     }
 }
 

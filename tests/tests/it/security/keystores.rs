@@ -3,10 +3,13 @@
 use std::fs;
 use std::process::Command;
 
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 use tests::barnabas::Node;
+use tests::cluster::NODES;
 use tests::environment::bouncy_castle;
 use tests::java::java;
 use tests::ports::free_port;
+use tests::secured::Secured;
 use tests::tool::output_of;
 
 /// Creates a chain and OpenSSL's part of the matrix. Each store also has a previous CA with the issuer's subject.
@@ -73,4 +76,20 @@ fn every_generated_keystore_serves_a_verifiable_chain() {
         let output = output_of(client.current_dir(path), "");
         assert!(output.success, "{file}: {}", output.stderr);
     }
+}
+
+#[test]
+fn separate_server_and_client_keys_form_a_cluster() {
+    let secured = Secured::new("SSL").with("ssl.keymanager.algorithm", "PKIX");
+    let usages = [ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+    let entries = usages.map(|usage| {
+        let mut params =
+            CertificateParams::new(["localhost", "127.0.0.1"].map(str::to_owned)).unwrap();
+        params.extended_key_usages = vec![usage];
+        fs::read_to_string(secured.authority().issue_with("node", &params).pem()).unwrap()
+    });
+    fs::write(secured.authority().certificate("node").pem(), entries.concat()).unwrap();
+    let mut cluster = secured.cluster();
+    cluster.start_all();
+    cluster.stop_together(&NODES);
 }

@@ -15,8 +15,8 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::store::{KeyEntry, Store};
-use super::trust::is_signed_by;
-use super::{renewal, rsa_pss, unsupported};
+use super::trust::{PeerRole, check_leaf, is_signed_by};
+use super::{hosts, renewal, rsa_pss, unsupported};
 
 /// One or more private keys, each with its certificate chain.
 #[derive(Debug)]
@@ -67,15 +67,53 @@ impl Identity {
         if identities.is_empty() { Err(IdentityError::KeyMismatch) } else { Ok(Self(identities)) }
     }
 
-    /// Returns the certificate chain of the first key, leaf first.
-    pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
-        self.0.first().map_or(&[], |first| &first.cert)
+    /// Returns the chain, leaf first, that this node presents in `role` to a peer that accepts the CAs in `issuers`.
+    pub(super) fn chain(&self, role: PeerRole, issuers: &[&[u8]]) -> &[CertificateDer<'static>] {
+        let wanted = Wanted { role, issuers, schemes: &[], host: None };
+        self.choose(&wanted).map_or(&[], |chosen| &chosen.cert)
     }
 
-    /// Returns the first key that supports one of the peer's signature schemes.
-    fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let fits = |certified: &&Arc<CertifiedKey>| certified.key.choose_scheme(schemes).is_some();
-        self.0.iter().find(fits).cloned()
+    /// Returns the first of the keys that fit best.
+    fn choose(&self, wanted: &Wanted<'_>) -> Option<&Arc<CertifiedKey>> {
+        match self.0.as_slice() {
+            [only] => Some(only),
+            all => all.iter().min_by_key(|certified| wanted.rank(certified)),
+        }
+    }
+}
+
+/// The requirements of a handshake for this node's certificate.
+struct Wanted<'a> {
+    role: PeerRole,
+    /// The subjects of the CAs that the peer accepts. Empty if it names none.
+    issuers: &'a [&'a [u8]],
+    /// In the peer's order of preference.
+    schemes: &'a [SignatureScheme],
+    /// The server name (SNI).
+    host: Option<&'a str>,
+}
+
+impl Wanted<'_> {
+    /// Ranks a key by the criteria of Java's PKIX key manager, most important first. A lower rank is better.
+    fn rank(&self, certified: &CertifiedKey) -> ([bool; 5], Option<usize>) {
+        let Some(leaf) = renewal::leaf(&certified.cert) else { return ([true; 5], None) };
+        let scheme = self
+            .schemes
+            .iter()
+            .position(|scheme| certified.key.choose_scheme(&[*scheme]).is_some());
+        let has_issuer = certified.cert.iter().any(|der| {
+            X509Certificate::from_der(der)
+                .is_ok_and(|(_, link)| self.issuers.contains(&link.issuer().as_raw()))
+        });
+        let host = self.host.and_then(|host| hosts::server_name(host).ok());
+        let mismatches = [
+            scheme.is_none(),
+            !has_issuer,
+            check_leaf(self.role, &leaf).is_err(),
+            !leaf.validity().is_valid(),
+            host.is_some_and(|host| hosts::check(&leaf, &host).is_err()),
+        ];
+        (mismatches, scheme)
     }
 }
 
@@ -127,18 +165,18 @@ fn chain(
 
 impl ResolvesServerCert for Identity {
     fn resolve(&self, client_hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let issuers = client_hello.certificate_authorities().unwrap_or_default();
+        let issuers: Vec<&[u8]> = issuers.iter().map(|name| name.as_ref()).collect();
+        let (schemes, host) = (client_hello.signature_schemes(), client_hello.server_name());
         // If no key fits, rustls reports the real reason, such as no common cipher suite, only if it gets a key.
-        self.choose(client_hello.signature_schemes()).or_else(|| self.0.first().cloned())
+        self.choose(&Wanted { role: PeerRole::Server, issuers: &issuers, schemes, host }).cloned()
     }
 }
 
 impl ResolvesClientCert for Identity {
-    fn resolve(
-        &self,
-        _root_hint_subjects: &[&[u8]],
-        schemes: &[SignatureScheme],
-    ) -> Option<Arc<CertifiedKey>> {
-        self.choose(schemes)
+    fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let chosen = self.choose(&Wanted { role: PeerRole::Client, issuers, schemes, host: None });
+        chosen.filter(|chosen| chosen.key.choose_scheme(schemes).is_some()).cloned()
     }
 
     fn has_certs(&self) -> bool {

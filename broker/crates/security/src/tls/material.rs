@@ -140,10 +140,13 @@ impl TlsMaterial {
             ClientAuth::None | ClientAuth::IgnoredForSasl => WebPkiClientVerifier::no_client_auth(),
             auth => Arc::new(verify::ClientVerifier::new(self.trust(&provider)?, auth, &provider)),
         };
+        let issuers: Vec<&[u8]> =
+            verifier.root_hint_subjects().iter().map(|name| name.as_ref()).collect();
+        let client_chain = identity.chain(PeerRole::Client, &issuers).to_vec();
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)?
             .with_client_cert_verifier(verifier);
-        let chain = identity.chain().to_vec();
+        let chain = identity.chain(PeerRole::Server, &[]).to_vec();
         let mut server = builder.with_cert_resolver(Arc::new(identity));
         match config.client_auth {
             // Session tickets let a returning client skip the expensive part of the handshake without server-side
@@ -158,6 +161,7 @@ impl TlsMaterial {
         }
         Ok(ServerSide {
             chain,
+            client_chain,
             config: Arc::new(server),
             rules: MappingRules::parse(&config.principal_mapping_rules)?,
         })
@@ -202,7 +206,9 @@ impl TlsMaterial {
     pub(super) fn trusts_itself(&self) -> Result<(), TlsSetupError> {
         let provider = Arc::new(provider());
         let Some(identity) = self.identity(&provider)? else { return Ok(()) };
-        let Some((leaf, issuers)) = identity.chain().split_first() else { return Ok(()) };
+        let Some((leaf, issuers)) = identity.chain(PeerRole::Server, &[]).split_first() else {
+            return Ok(());
+        };
         let result =
             self.trust(&provider)?.verify(PeerRole::Server, leaf, issuers, UnixTime::now());
         match result {
@@ -217,7 +223,8 @@ impl TlsMaterial {
     /// Returns this node's certificate chain, which is empty without a keystore.
     pub(super) fn chain(&self) -> Result<Vec<CertificateDer<'static>>, TlsSetupError> {
         let identity = self.identity(&provider())?;
-        Ok(identity.map_or_else(Vec::new, |identity| identity.chain().to_vec()))
+        Ok(identity
+            .map_or_else(Vec::new, |identity| identity.chain(PeerRole::Server, &[]).to_vec()))
     }
 
     fn identity(&self, provider: &CryptoProvider) -> Result<Option<Identity>, TlsSetupError> {

@@ -79,8 +79,7 @@ impl NodeTls {
         let mut expiries = Vec::new();
         for (name, listener) in &self.0 {
             let Some(server) = &listener.server else { continue };
-            expiries
-                .extend(Expiry::of(&server.0.load().chain).map(|expiry| (name.as_str(), expiry)));
+            expiries.extend(server.0.load().expiry().map(|expiry| (name.as_str(), expiry)));
         }
         expiries
     }
@@ -173,7 +172,12 @@ impl ListenerTls {
         let server = match &self.server {
             Some(server) => {
                 let new = material.server()?;
-                may_replace(&server.0.load().chain, &new.chain, &material.config, hosts)?;
+                let old = server.0.load();
+                may_replace(&old.chain, &new.chain, &material.config, hosts)?;
+                if old.client_chain != old.chain && old.client_chain != new.client_chain {
+                    check_time(&new.client_chain, UnixTime::now())?;
+                    may_replace(&old.client_chain, &new.client_chain, &material.config, &[])?;
+                }
                 Some(new)
             }
             None => None,
@@ -228,7 +232,7 @@ impl ListenerTls {
     /// Logs a daily warning if the certificate expires soon.
     fn warn_if_expiring(&self, listener: &str, now: UnixTime) {
         let Some(server) = &self.server else { return };
-        let Some(expiry) = Expiry::of(&server.0.load().chain) else { return };
+        let Some(expiry) = server.0.load().expiry() else { return };
         let Some(warning) = expiry.warning(now) else { return };
         let days = expiry.days_left(now);
         if self.warned_days_left.swap(days, Ordering::Relaxed) != days {

@@ -28,6 +28,7 @@ use self::chain::LegacyFeature;
 use super::name;
 
 pub(super) use self::chain::is_signed_by;
+pub(super) use self::rules::check_leaf;
 
 /// The number of subjects with legacy certificates that are logged for one truststore.
 const LOGGED_SUBJECTS_MAX: usize = 1000;

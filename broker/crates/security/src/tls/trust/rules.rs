@@ -37,7 +37,7 @@ pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'
 ///
 /// # Errors
 /// Returns an error if an extension is not supported, or if it does not allow the peer's role.
-pub(super) fn check_leaf(peer: PeerRole, leaf: &X509Certificate<'_>) -> Result<(), Error> {
+pub(in crate::tls) fn check_leaf(peer: PeerRole, leaf: &X509Certificate<'_>) -> Result<(), Error> {
     check_extensions(leaf)?;
     if requires_explicit_policy(leaf) {
         return Err(Unsupported::PolicyConstraints.into());
