@@ -29,6 +29,8 @@ pub struct TlsConfig {
     /// Whether a server's certificate must match its hostname (`ssl.endpoint.identification.algorithm`).
     pub verifies_hostname: bool,
     pub principal_mapping_rules: String,
+    /// Whether a SPIFFE ID takes the place of the subject (`barnabas.ssl.principal.source`).
+    pub uses_spiffe_id: bool,
     /// Whether a reloaded certificate may change its DN (`ssl.allow.dn.changes`) or drop SANs
     /// (`ssl.allow.san.changes`).
     pub allows_dn_changes: bool,
@@ -111,6 +113,8 @@ impl TlsConfig {
             cipher_suites: keys.list("ssl.cipher.suites")?,
             verifies_hostname: keys.text("ssl.endpoint.identification.algorithm")?.is_some(),
             principal_mapping_rules: keys.text("ssl.principal.mapping.rules")?.unwrap_or_default(),
+            uses_spiffe_id: keys.text("barnabas.ssl.principal.source")?.as_deref()
+                == Some("spiffe"),
             allows_dn_changes: keys.flag("ssl.allow.dn.changes")?,
             allows_san_changes: keys.flag("ssl.allow.san.changes")?,
         })

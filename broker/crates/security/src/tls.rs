@@ -46,7 +46,7 @@ use broker_common::principal::Principal;
 use broker_config::tls::TlsConfig;
 use rustls::{CertificateError, ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use self::mapping::{MappingError, MappingRules};
 use self::material::TlsMaterial;
@@ -69,6 +69,7 @@ struct ServerSide {
     /// The chain that this node presents to other nodes. It differs only if the keystore has several keys.
     client_chain: Vec<CertificateDer<'static>>,
     rules: MappingRules,
+    uses_spiffe_id: bool,
 }
 
 /// The TLS state for outgoing connections to a listener of another node.
@@ -80,6 +81,10 @@ pub struct ClientTls(ArcSwap<ClientConfig>);
 pub enum PrincipalError {
     #[error("the client's certificate cannot be parsed")]
     Unreadable,
+    #[error(
+        "the client's certificate has a SPIFFE ID and another URI; reissue it with exactly one URI"
+    )]
+    SeveralUris,
     #[error(transparent)]
     Name(#[from] MappingError),
 }
@@ -132,7 +137,9 @@ impl ServerTls {
         if !name::is_well_formed(leaf.subject()) {
             return Err(PrincipalError::Unreadable);
         }
-        let name = self.0.load().rules.apply(&name::rfc2253(leaf.subject()))?;
+        let side = self.0.load();
+        let id = if side.uses_spiffe_id { spiffe_id(&leaf)? } else { None };
+        let name = side.rules.apply(&id.unwrap_or_else(|| name::rfc2253(leaf.subject())))?;
         Ok(Principal::user(&name))
     }
 
@@ -142,6 +149,21 @@ impl ServerTls {
     /// As [`Self::principal`].
     pub fn own_principal(&self) -> Result<Principal, PrincipalError> {
         self.principal(&self.0.load().client_chain)
+    }
+}
+
+/// Returns the SPIFFE ID of a certificate. It must be the only URI (X509-SVID specification, section 2).
+fn spiffe_id(leaf: &X509Certificate<'_>) -> Result<Option<String>, PrincipalError> {
+    let names = leaf.subject_alternative_name().map_err(|_| PrincipalError::Unreadable)?;
+    let Some(names) = names else { return Ok(None) };
+    let uris = names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    });
+    let uris: Vec<&str> = uris.collect();
+    match uris.iter().find(|uri| uri.starts_with("spiffe://")) {
+        Some(_) if uris.len() > 1 => Err(PrincipalError::SeveralUris),
+        id => Ok(id.map(|id| (*id).to_owned())),
     }
 }
 

@@ -162,6 +162,7 @@ impl TlsMaterial {
         Ok(ServerSide {
             chain,
             client_chain,
+            uses_spiffe_id: config.uses_spiffe_id,
             config: Arc::new(server),
             rules: MappingRules::parse(&config.principal_mapping_rules)?,
         })

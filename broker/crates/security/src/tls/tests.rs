@@ -496,3 +496,33 @@ fn modified_certificate_never_changes_principal() {
         }
     }
 }
+
+#[test]
+fn spiffe_id_is_the_principal() {
+    const SPIFFE: &str = "listener.name.ssl.barnabas.ssl.principal.source=spiffe";
+    const RULE: &str = r"ssl.principal.mapping.rules=RULE:^spiffe:\/\/castle\/(.*)$/$1/";
+    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let broker = files.stores("broker", &ca.issue("broker"), &[&ca.pem]);
+    let principal = |uris: &[&str], source: &str, rules: &str| {
+        let mut params = params("subject");
+        if !uris.is_empty() {
+            params.distinguished_name = rcgen::DistinguishedName::new();
+        }
+        params
+            .subject_alt_names
+            .extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
+        let client = client(&files.stores("client", &ca.sign(&params), &[&ca.pem]), &[]);
+        handshake(
+            &server(&broker, &["ssl.client.auth=required", source, rules]),
+            &client,
+            "localhost",
+        )
+    };
+    let (alice, bob) = ("spiffe://castle/alice", "spiffe://castle/bob");
+    assert_eq!(principal(&[alice], SPIFFE, "").unwrap(), "User:spiffe://castle/alice");
+    assert_eq!(principal(&[bob], SPIFFE, RULE).unwrap(), "User:bob");
+    assert_eq!(principal(&[], SPIFFE, "").unwrap(), "User:CN=subject");
+    assert_eq!(principal(&[alice], "", "").unwrap(), "User:");
+    assert_eq!(principal(&["CN=admin"], SPIFFE, "").unwrap(), "User:");
+    assert!(principal(&[alice, bob], SPIFFE, "").unwrap_err().contains("exactly one URI"));
+}

@@ -176,6 +176,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("config.providers", "broker/crates/config/src/providers.rs", "references_are_replaced"),
     ("ssl.client.auth ssl.keystore.location ssl.principal.mapping.rules ssl.truststore.location",
      "broker/crates/security/src/tls/tests.rs", "maps_client_certificate_to_principal"),
+    ("barnabas.ssl.principal.source",
+     "broker/crates/security/src/tls/tests.rs", "spiffe_id_is_the_principal"),
     ("ssl.endpoint.identification.algorithm",
      "broker/crates/security/src/tls/tests.rs", "explains_certificate_errors"),
     ("ssl.allow.dn.changes ssl.allow.san.changes",
