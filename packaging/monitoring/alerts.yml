@@ -266,6 +266,13 @@ groups:
           summary: The TLS certificate of a listener expires in less than 14 days.
           runbook: docs/operate/security.md#renewing-certificates
 
+      - alert: BarnabasRevocationListExpiring
+        expr: barnabas_crl_remaining_seconds < 6 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate revocation list expires in less than 6 hours.
+          runbook: docs/operate/security.md#revoking-certificates
+
   - name: barnabas-clients
     rules:
       # A coordinator exports no lag for a partition without a local replica, so the leader's offset is used instead.

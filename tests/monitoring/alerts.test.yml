@@ -360,6 +360,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_crl_remaining_seconds{job="good"}', values: 21600x60}
+      - {series: 'barnabas_crl_remaining_seconds{job="bad"}', values: 21599x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasRevocationListExpiring
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A certificate revocation list expires in less than 6 hours.
+              runbook: docs/operate/security.md#revoking-certificates
+
+  - interval: 1m
+    input_series:
       - {series: 'kafka_consumergroup_lag{job="good"}', values: 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4}
       - {series: 'kafka_consumergroup_lag{job="bad"}', values: 0+100x60}
     alert_rule_test:

@@ -64,6 +64,31 @@ impl TestCa {
         store
     }
 
+    /// Replaces the CA's revocation list with one that has these serial numbers, and returns its path.
+    ///
+    /// # Panics
+    /// If the directory is not writable.
+    pub fn revoke(&self, serials: &[u64]) -> PathBuf {
+        let revoked = serials.iter().map(|serial| rcgen::RevokedCertParams {
+            serial_number: (*serial).into(),
+            revocation_time: rcgen::date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        });
+        let list = rcgen::CertificateRevocationListParams {
+            this_update: rcgen::date_time_ymd(2020, 1, 1),
+            next_update: rcgen::date_time_ymd(3000, 1, 1),
+            crl_number: 1_u64.into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.collect(),
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        let list = list.signed_by(&self.issuer).expect("valid list parameters");
+        let path = self.directory.join("ca.crl");
+        std::fs::write(&path, list.der()).expect("the directory is writable");
+        path
+    }
+
     /// Returns the certificate for this name, issuing one if necessary.
     #[must_use]
     pub fn certificate(&self, name: &str) -> Certificate {

@@ -21,6 +21,7 @@ mod oauth;
 mod principals;
 mod quotas;
 mod revocation;
+mod revocation_lists;
 mod sasl;
 mod secrets;
 mod state_limits;

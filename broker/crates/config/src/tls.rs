@@ -21,6 +21,8 @@ pub struct TlsConfig {
     pub keystore: Option<StoreConfig>,
     /// The trusted CAs. `None` uses the system CAs.
     pub truststore: Option<StoreConfig>,
+    /// The certificate revocation lists (`barnabas.ssl.crl.location`). `None` disables revocation checking.
+    pub crl: Option<PathBuf>,
     pub client_auth: ClientAuth,
     /// Java's names: `TLSv1.2`, `TLSv1.3`.
     pub enabled_protocols: Vec<String>,
@@ -108,6 +110,7 @@ impl TlsConfig {
             listener: listener.to_owned(),
             keystore: keys.keystore()?,
             truststore: keys.truststore()?,
+            crl: keys.text("barnabas.ssl.crl.location")?.map(PathBuf::from),
             client_auth: keys.client_auth(protocol)?,
             enabled_protocols: keys.list("ssl.enabled.protocols")?,
             cipher_suites: keys.list("ssl.cipher.suites")?,

@@ -76,6 +76,17 @@ pub fn certificate(out: &mut Exposition, listener: &str, days_left: i64) {
     out.gauge("barnabas_certificate_days_left", help, &[("listener", listener)], days_left as f64);
 }
 
+/// Writes the seconds until a listener's first certificate revocation list expires. Kafka has no such metric.
+pub fn revocation_list(out: &mut Exposition, listener: &str, seconds_left: i64) {
+    let help = "Seconds until the first certificate revocation list of a listener expires.";
+    out.gauge(
+        "barnabas_crl_remaining_seconds",
+        help,
+        &[("listener", listener)],
+        seconds_left as f64,
+    );
+}
+
 /// Writes the size and the free space of a log directory's file system. Kafka has no such metrics.
 pub fn disk_space(out: &mut Exposition, dir: &Path, space: DiskSpace) {
     let labels = [("logDirectory", &*dir.to_string_lossy())];

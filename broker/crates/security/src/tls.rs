@@ -11,7 +11,7 @@
 //! | `material.rs` | builds rustls configs from a listener's configs and files |
 //! | `store.rs` | keystore and truststore formats |
 //! | `identity.rs` | private keys with their certificate chains |
-//! | `trust.rs` | certificate chain validation |
+//! | `trust.rs` | certificate chain validation and revocation lists |
 //! | `verify.rs` | the rustls verifier implementations |
 //! | `hosts.rs` | hostname verification |
 //! | `protocols.rs` | TLS versions and cipher suites |
@@ -70,6 +70,8 @@ struct ServerSide {
     client_chain: Vec<CertificateDer<'static>>,
     rules: MappingRules,
     uses_spiffe_id: bool,
+    /// When the first revocation list expires, in seconds since the Unix epoch.
+    crl_next_update: Option<i64>,
 }
 
 /// The TLS state for outgoing connections to a listener of another node.

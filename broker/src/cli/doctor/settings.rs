@@ -55,6 +55,14 @@ fn certificates(config: &BrokerConfig) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         hostname_mismatches(config, &tls).into_iter().map(problem).collect();
     let now = UnixTime::now();
+    for (listener, seconds) in tls.crl_seconds_left(now) {
+        if seconds < 0 {
+            findings.push(problem(format!(
+                "listener {listener}: A revocation list has expired, so the certificates of its CA are \
+                 rejected. Update the file in barnabas.ssl.crl.location"
+            )));
+        }
+    }
     for (listener, expiry) in tls.expiries() {
         if let Some(warning) = expiry.warning(now) {
             findings.push(problem(format!("listener {listener}: {warning}")));

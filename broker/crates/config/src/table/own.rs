@@ -101,6 +101,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.shutdown.redirect.ms").default("3000").min(0).implemented(
         "How long a broker in controlled shutdown stays in the metadata and redirects its clients to the \
          new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),
+    string("barnabas.ssl.crl.location").implemented(
+        "A file with certificate revocation lists in PEM or DER format, which is reloaded when it changes. Every \
+         CA in a peer's chain then needs a current list. It can have a listener prefix."),
     string("barnabas.ssl.principal.source").default("subject").one_of(&["subject", "spiffe"]).implemented(
         "The name in a client certificate to which ssl.principal.mapping.rules applies. With spiffe, it is the \
          SPIFFE ID if the certificate has one, and otherwise the subject. It can have a listener prefix."),

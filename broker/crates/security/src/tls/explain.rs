@@ -72,6 +72,17 @@ fn explain_certificate(error: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "the extended key usage of the peer's certificate does not allow this use".into()
         }
+        CertificateError::Revoked => {
+            "a certificate in the peer's chain is revoked: issue a new one".into()
+        }
+        CertificateError::UnknownRevocationStatus => {
+            "a CA in the peer's chain has no revocation list with a valid signature: add its list to \
+             barnabas.ssl.crl.location"
+                .into()
+        }
+        CertificateError::ExpiredRevocationList => {
+            "the revocation list of a CA in the peer's chain has expired: update barnabas.ssl.crl.location".into()
+        }
         CertificateError::BadSignature => {
             "the peer's certificate has an invalid signature, or the peer does not have its private key".into()
         }
@@ -97,6 +108,9 @@ fn explain_alert(alert: AlertDescription) -> String {
         }
         AlertDescription::CertificateExpired => {
             "the peer reports that our certificate has expired".into()
+        }
+        AlertDescription::CertificateRevoked => {
+            "the peer reports that our certificate is revoked".into()
         }
         AlertDescription::CertificateRequired => {
             "the peer requires a client certificate, but none was sent (ssl.keystore)".into()

@@ -18,7 +18,7 @@ use super::mapping::{MappingRules, RuleError};
 use super::protocols::{EnabledProtocols, ProtocolConfigError};
 use super::provider::provider;
 use super::store::{Passwords, Store, StoreError, StoreUsage};
-use super::trust::{PeerRole, Trust};
+use super::trust::{PeerRole, RevocationLists, Trust};
 use super::verify;
 
 /// A snapshot of a listener's TLS configs and store contents.
@@ -27,6 +27,7 @@ pub(super) struct TlsMaterial {
     pub(super) config: TlsConfig,
     keystore: Option<StoreContents>,
     truststore: Option<StoreContents>,
+    crl: Option<StoreContents>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -117,13 +118,19 @@ fn system_truststore() -> Option<StoreConfig> {
 }
 
 impl TlsMaterial {
-    /// Reads the keystore and the truststore.
+    /// Reads the keystore, the truststore and the revocation lists.
     pub(super) fn read(config: TlsConfig) -> Result<Self, TlsSetupError> {
         let read = |store: &StoreConfig| StoreContents::read(store.clone());
         let keystore = config.keystore.as_ref().map(read).transpose()?;
         let truststore = config.truststore.clone().or_else(system_truststore);
         let truststore = truststore.map(StoreContents::read).transpose()?;
-        Ok(Self { config, keystore, truststore })
+        let crl = config.crl.clone().map(|path| StoreConfig {
+            source: StoreSource::File(path),
+            password: None,
+            key_password: None,
+        });
+        let crl = crl.map(StoreContents::read).transpose()?;
+        Ok(Self { config, keystore, truststore, crl })
     }
 
     /// Builds the config for incoming connections.
@@ -162,6 +169,7 @@ impl TlsMaterial {
         Ok(ServerSide {
             chain,
             client_chain,
+            crl_next_update: self.revocation_lists()?.and_then(|lists| lists.next_update()),
             uses_spiffe_id: config.uses_spiffe_id,
             config: Arc::new(server),
             rules: MappingRules::parse(&config.principal_mapping_rules)?,
@@ -235,13 +243,22 @@ impl TlsMaterial {
         identity.map(Some).map_err(|source| TlsSetupError::Identity { store: store(), source })
     }
 
+    fn revocation_lists(&self) -> Result<Option<RevocationLists>, TlsSetupError> {
+        let Some(file) = &self.crl else { return Ok(None) };
+        let lists = RevocationLists::parse(&file.bytes).map(Some);
+        lists.map_err(|source| TlsSetupError::Store { store: file.config.to_string(), source })
+    }
+
     fn trust(&self, provider: &Arc<CryptoProvider>) -> Result<Trust, TlsSetupError> {
         let truststore = self.truststore.as_ref().ok_or(TlsSetupError::NoTruststore)?;
         let trusted = truststore.open(StoreUsage::Trust)?.trusted;
         if trusted.is_empty() {
             return Err(TlsSetupError::EmptyTruststore { store: truststore.config.to_string() });
         }
-        let trust = Trust::new(trusted, provider);
+        let trust = match self.revocation_lists()? {
+            Some(lists) => Trust::with_revocation_lists(trusted, lists, provider),
+            None => Trust::new(trusted, provider),
+        };
         Ok(if self.config.truststore.is_some() { trust } else { trust.strict() })
     }
 }

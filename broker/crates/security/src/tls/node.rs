@@ -84,6 +84,15 @@ impl NodeTls {
         expiries
     }
 
+    /// Returns the seconds until the first revocation list of each listener expires. They are negative afterwards.
+    pub fn crl_seconds_left(&self, now: UnixTime) -> Vec<(&str, i64)> {
+        let left = self.0.iter().filter_map(|(name, listener)| {
+            let due = listener.server.as_ref()?.0.load().crl_next_update?;
+            Some((name.as_str(), due - now.as_secs().cast_signed()))
+        });
+        left.collect()
+    }
+
     /// Validates changed TLS configs without applying them.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::prelude::FromDer as _;
 use x509_parser::prelude::X509Certificate;
 
+pub(super) use self::pem::revocation_lists;
 pub(super) use self::pkcs12::tlv;
 
 /// The contents of a keystore or truststore.
@@ -73,6 +74,13 @@ pub enum StoreError {
          -topk8 -in FILE -out NEW"
     )]
     OldEncryption,
+    #[error("expected certificate revocation lists in PEM format, or one list in DER format")]
+    NoRevocationList,
+    #[error(
+        "it has a revocation list that is a delta, is indirect, covers only some reasons or has an unknown \
+         critical extension; use the complete list of each CA"
+    )]
+    PartialRevocationList,
     #[error("it is corrupt: {0}")]
     Corrupt(String),
 }

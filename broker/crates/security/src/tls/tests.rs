@@ -1,6 +1,7 @@
 //! In-memory TLS handshakes between a server and a client built from broker configs.
 
 mod keystores;
+mod restrictions;
 
 use std::fs;
 use std::path::{Path, PathBuf};

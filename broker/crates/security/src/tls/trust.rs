@@ -5,10 +5,12 @@
 //! - Every other certificate must pass the checks in `rules.rs`, which Java makes and webpki omits.
 //! - webpki then validates the chain. If it rejects a chain that has a [`LegacyFeature`], `chain.rs` validates it
 //!   instead.
+//! - With revocation lists, the chain must also be valid without the certificates that `crl.rs` rejects.
 //!
 //! `tests/tests/it/security/x509.rs` compares the results with Java's.
 
 mod chain;
+mod crl;
 mod rules;
 
 use std::collections::HashSet;
@@ -28,6 +30,7 @@ use self::chain::LegacyFeature;
 use super::name;
 
 pub(super) use self::chain::is_signed_by;
+pub(super) use self::crl::RevocationLists;
 pub(super) use self::rules::check_leaf;
 
 /// The number of subjects with legacy certificates that are logged for one truststore.
@@ -57,6 +60,9 @@ pub(super) struct Trust {
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     provider: Arc<CryptoProvider>,
     logged_subjects: Mutex<HashSet<String>>,
+    /// Whether only webpki may accept a chain.
+    is_strict: bool,
+    revocation_lists: Option<RevocationLists>,
 }
 
 #[derive(Debug)]
@@ -93,7 +99,25 @@ impl Trust {
         let client_verifier =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let (client_verifier, provider) = (client_verifier.build().ok(), provider.clone());
-        Self { anchors, roots, client_verifier, provider, logged_subjects: Mutex::default() }
+        Self {
+            anchors,
+            roots,
+            client_verifier,
+            provider,
+            logged_subjects: Mutex::default(),
+            is_strict: false,
+            revocation_lists: None,
+        }
+    }
+
+    /// Like [`Self::new`], with revocation checking. A revoked certificate in the truststore is not trusted.
+    pub(super) fn with_revocation_lists(
+        mut certificates: Vec<CertificateDer<'static>>,
+        lists: RevocationLists,
+        provider: &Arc<CryptoProvider>,
+    ) -> Self {
+        certificates.retain(|der| !rules::parse(der).is_ok_and(|parsed| lists.contains(&parsed)));
+        Self { revocation_lists: Some(lists), ..Self::new(certificates, provider) }
     }
 
     /// Returns the path of the system CA bundle.
@@ -103,12 +127,17 @@ impl Trust {
 
     /// Disables the legacy validator, for the system CAs. Public CAs no longer issue legacy certificates.
     pub(super) fn strict(self) -> Self {
-        Self { anchors: Vec::new(), ..self }
+        Self { is_strict: true, ..self }
+    }
+
+    /// Returns the anchors of a configured truststore, and none for the system CAs.
+    fn configured_anchors(&self) -> &[Anchor] {
+        if self.is_strict { &[] } else { &self.anchors }
     }
 
     /// Returns the subjects of the anchors, which clients use to select a certificate.
     pub(super) fn subjects(&self) -> Vec<DistinguishedName> {
-        self.anchors.iter().map(|anchor| anchor.subject.clone().into()).collect()
+        self.configured_anchors().iter().map(|anchor| anchor.subject.clone().into()).collect()
     }
 
     /// Validates the peer's certificate chain.
@@ -119,16 +148,62 @@ impl Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        if self.anchors.iter().any(|anchor| anchor.certificate == *certificate) {
+        if self.configured_anchors().iter().any(|anchor| anchor.certificate == *certificate) {
             return Ok(());
         }
+        self.verify_path(peer, certificate, intermediates, now)?;
+        if self.revocation_lists.is_none() {
+            return Ok(());
+        }
+        // The validators do not report their path, so the chain is validated again without the rejected CAs.
+        let candidates = intermediates.get(..chain::INTERMEDIATES_MAX).unwrap_or(intermediates);
+        self.check_restrictions(certificate, candidates, now)?;
+        let (mut allowed, mut reason) = (Vec::new(), None);
+        for ca in candidates {
+            match self.check_restrictions(ca, candidates, now) {
+                Ok(()) => allowed.push(ca.clone()),
+                Err(error) => reason = reason.or(Some(error)),
+            }
+        }
+        if allowed.len() == intermediates.len() {
+            return Ok(());
+        }
+        self.verify_path(peer, certificate, &allowed, now).map_err(|error| reason.unwrap_or(error))
+    }
+
+    /// Applies the operator's restrictions to one certificate of a chain.
+    fn check_restrictions(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let certificate = rules::parse(certificate)?;
+        let Some(lists) = &self.revocation_lists else { return Ok(()) };
+        let name = certificate.issuer().as_raw();
+        let anchors = self.anchors.iter().filter(|anchor| anchor.subject == name);
+        let issuer = anchors
+            .filter_map(|anchor| rules::parse(&anchor.certificate).ok())
+            .chain(intermediates.iter().filter_map(|der| rules::parse(der).ok()))
+            .find(|ca| ca.subject().as_raw() == name && is_signed_by(&certificate, ca))
+            .ok_or(CertificateError::UnknownIssuer)?;
+        lists.check(&certificate, issuer.public_key(), now)
+    }
+
+    fn verify_path(
+        &self,
+        peer: PeerRole,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
         let leaf = rules::parse(certificate)?;
         rules::check_leaf(peer, &leaf)?;
         let (intermediates, unusable) = rules::usable_intermediates(&leaf, intermediates);
         let Err(error) = self.verify_with_webpki(peer, certificate, &intermediates, now) else {
             return Ok(());
         };
-        match chain::validate_legacy(&self.anchors, peer, &leaf, &intermediates, now) {
+        match chain::validate_legacy(self.configured_anchors(), peer, &leaf, &intermediates, now) {
             Ok(feature) => {
                 self.log_legacy_use(&leaf, feature);
                 Ok(())

@@ -118,6 +118,9 @@ impl Gauges for BrokerGauges {
         for (listener, expiry) in broker.tls().expiries() {
             kafka::certificate(out, listener, expiry.days_left(now));
         }
+        for (listener, seconds) in broker.tls().crl_seconds_left(now) {
+            kafka::revocation_list(out, listener, seconds);
+        }
         for (listener, connections) in connections(&broker) {
             ListenerGauges { listener: &listener, connections }.collect(out);
         }

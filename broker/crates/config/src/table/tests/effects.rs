@@ -178,6 +178,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "broker/crates/security/src/tls/tests.rs", "maps_client_certificate_to_principal"),
     ("barnabas.ssl.principal.source",
      "broker/crates/security/src/tls/tests.rs", "spiffe_id_is_the_principal"),
+    ("barnabas.ssl.crl.location",
+     "tests/tests/it/security/revocation_lists.rs", "certificate_is_revoked_while_the_broker_runs"),
     ("ssl.endpoint.identification.algorithm",
      "broker/crates/security/src/tls/tests.rs", "explains_certificate_errors"),
     ("ssl.allow.dn.changes ssl.allow.san.changes",

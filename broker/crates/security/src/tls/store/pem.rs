@@ -48,6 +48,16 @@ pub(super) fn read(
     Ok(Store { keys, ..Store::from_certificates(certificates) })
 }
 
+/// Returns the certificate revocation lists of a PEM file, or the whole file if it is not PEM.
+pub(in crate::tls) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
+    if !is_pem(bytes) {
+        return Ok(vec![bytes.to_vec()]);
+    }
+    let text = String::from_utf8_lossy(bytes);
+    let blocks = blocks(&text)?;
+    blocks.iter().filter(|block| block.label == "X509 CRL").map(Block::decode).collect()
+}
+
 fn blocks(text: &str) -> Result<Vec<Block<'_>>, StoreError> {
     let mut blocks = Vec::new();
     let mut rest = text;

@@ -18,7 +18,7 @@ use crate::tls::provider::{SIGNATURE_ALGORITHMS, key_algorithm, signature_algori
 use crate::tls::unsupported;
 
 /// The maximum number of intermediate CAs, which bounds the number of signature checks.
-const INTERMEDIATES_MAX: usize = 6;
+pub(super) const INTERMEDIATES_MAX: usize = 6;
 
 /// A property of a certificate that Java accepts and webpki rejects.
 #[derive(Clone, Copy, Debug)]
