@@ -44,6 +44,12 @@ pub const SHARED_PRODUCERS_MAX: usize = PRODUCERS_MAX / 2;
 /// The number of producers that are evicted at once, to amortize the sort.
 const EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 16;
 
+/// The number of most recent non-transactional producers that are kept for all of `producer.id.expiration.ms`.
+const RECENT_PRODUCERS: usize = PRODUCERS_MAX / 4;
+
+/// The minimum time for which earlier producers are kept: three times librdkafka's default `delivery.timeout.ms`.
+const RETRY_WINDOW_MS: i64 = 15 * 60_000;
+
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerBatch {
@@ -183,6 +189,8 @@ pub struct ProducerStateManager {
     unreplicated: BTreeMap<Offset, Offset>,
     /// The high watermark at the last call of [`Self::remove_expired`].
     idle_below: Offset,
+    /// The time and the high watermark at the start of the current [`RETRY_WINDOW_MS`].
+    window_start: (i64, Offset),
 }
 
 impl ProducerStateManager {
@@ -438,14 +446,37 @@ impl ProducerStateManager {
     ///
     /// Timestamps alone would expire an active producer if the broker's clock jumps or the records carry old
     /// timestamps. Its next retry would then be appended as a duplicate.
+    ///
+    /// In a partition with very many non-transactional producers, the oldest ones expire early.
     pub fn remove_expired(&mut self, now_ms: i64, expiration_ms: i64, high_watermark: Offset) {
         let idle_below = std::mem::replace(&mut self.idle_below, high_watermark);
         self.producers.retain(|_, entry| {
             entry.last_data_offset() >= Some(idle_below) || !entry.is_expired(now_ms, expiration_ms)
         });
+        self.expire_early(now_ms, high_watermark);
         self.recount();
         // The broker's limit counts entries, so the table must not keep the memory of removed ones.
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
+    }
+
+    /// Removes the non-transactional producers that precede the [`RECENT_PRODUCERS`] and were idle for a whole window.
+    /// Otherwise, five short-lived producers per second would use up a principal's share of the partition in a day.
+    fn expire_early(&mut self, now_ms: i64, high_watermark: Offset) {
+        let (started_ms, idle_below) = self.window_start;
+        if now_ms.saturating_sub(started_ms) < RETRY_WINDOW_MS {
+            // The clock may have moved backwards.
+            self.window_start.0 = started_ms.min(now_ms);
+            return;
+        }
+        self.window_start = (now_ms, high_watermark);
+        let last_offset = |entry: &ProducerStateEntry| {
+            let is_transactional = entry.has_marker() || entry.current_txn_first_offset().is_some();
+            entry.last_data_offset().filter(|_| !is_transactional)
+        };
+        let mut offsets: Vec<Offset> = self.producers.values().filter_map(last_offset).collect();
+        let Some(excess) = offsets.len().checked_sub(RECENT_PRODUCERS) else { return };
+        let kept_from = idle_below.min(*offsets.select_nth_unstable(excess).1);
+        self.producers.retain(|_, entry| last_offset(entry).is_none_or(|last| last >= kept_from));
     }
 
     /// Removes all producers, after the log has been fully truncated.

@@ -310,6 +310,30 @@ fn evicts_longest_idle_producers_at_limit() {
 }
 
 #[test]
+fn a_crowded_partition_expires_its_oldest_producers_after_the_retry_window() {
+    let mut state = ProducerStateManager::new();
+    let end = SHARED_PRODUCERS_MAX as i64;
+    for id in 0..end {
+        let (producer_id, is_transactional) = (ProducerId(id), id < 2);
+        state
+            .update(&ProducerBatch { producer_id, is_transactional, ..batch(0, 0, 1) }, Offset(id));
+    }
+    let producer_id = ProducerId(0);
+    let marker =
+        EndTxnMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, timestamp: 0 };
+    state.end_transaction(&marker, Offset(end));
+    let mut remaining = |now_ms: i64, high_watermark: i64| {
+        state.remove_expired(now_ms, i64::MAX, Offset(high_watermark));
+        state.len()
+    };
+    assert_eq!(remaining(RETRY_WINDOW_MS, 12), SHARED_PRODUCERS_MAX);
+    assert_eq!(remaining(2 * RETRY_WINDOW_MS - 1, end), SHARED_PRODUCERS_MAX);
+    assert_eq!(remaining(2 * RETRY_WINDOW_MS, end), SHARED_PRODUCERS_MAX - 10);
+    assert_eq!(remaining(3 * RETRY_WINDOW_MS, end), RECENT_PRODUCERS + 2);
+    assert!([0, 1, end - 1].into_iter().all(|id| state.entry(ProducerId(id)).is_some()));
+}
+
+#[test]
 fn a_flood_of_producers_and_markers_evicts_no_batches() {
     let mut state = with_sequences(0, 0, 0);
     let mut verifications = verification::Verifications::default();
