@@ -519,14 +519,14 @@ impl ProducerStateManager {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
         }
-        let mut by_age: Vec<(Option<Offset>, ProducerId)> = self
+        let mut by_age: Vec<(Option<Offset>, i64, ProducerId)> = self
             .producers
             .values()
             .filter(|entry| entry.current_txn_first_offset().is_none())
-            .map(|entry| (entry.last_data_offset(), entry.producer_id()))
+            .map(|entry| (entry.last_data_offset(), entry.last_timestamp(), entry.producer_id()))
             .collect();
         by_age.sort_unstable();
-        for (_, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
+        for (_, _, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
             self.producers.remove(&oldest);
         }
         self.recount();

@@ -334,6 +334,19 @@ fn a_crowded_partition_expires_its_oldest_producers_after_the_retry_window() {
 }
 
 #[test]
+fn markers_evict_the_producers_with_the_oldest_markers() {
+    let mut state = ProducerStateManager::new();
+    let last = PRODUCERS_MAX as i64;
+    for timestamp in 0..=last {
+        let producer_id = ProducerId(last - timestamp);
+        let marker =
+            EndTxnMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, timestamp };
+        state.end_transaction(&marker, Offset(timestamp));
+    }
+    assert!(state.entry(ProducerId(1)).is_some() && state.entry(ProducerId(last)).is_none());
+}
+
+#[test]
 fn a_flood_of_producers_and_markers_evicts_no_batches() {
     let mut state = with_sequences(0, 0, 0);
     let mut verifications = verification::Verifications::default();
