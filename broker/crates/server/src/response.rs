@@ -254,6 +254,11 @@ pub enum Fault {
          time or increase queued.max.request.bytes"
     )]
     Overloaded { api: ApiKey },
+    #[error(
+        "the Produce request took too long to validate while another principal waited for memory; send fewer large \
+         compressed batches at a time or increase queued.max.request.bytes"
+    )]
+    SlowValidation,
     #[error(transparent)]
     RestorePending(broker_restore::RestorePending),
     /// A Produce with acks=0 failed. Closing the connection is the only way to signal that.

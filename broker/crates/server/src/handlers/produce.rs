@@ -72,6 +72,8 @@ enum WriteOutcome {
 pub(crate) struct ProduceReply {
     response: Response,
     acks: i16,
+    /// Whether the request ended with [`queue::GaveWay`]. The response is then empty.
+    gave_way: bool,
 }
 
 impl IntoReply for ProduceReply {
@@ -84,6 +86,9 @@ impl IntoReply for ProduceReply {
     }
 
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
+        if self.gave_way {
+            return Err(Fault::SlowValidation);
+        }
         if self.acks != 0 {
             let response = crate::response::Response::encode(context, &self.response, vec![]);
             return response.map(Reply::Response);
@@ -126,7 +131,7 @@ pub(crate) async fn handle(
     let acks = request.acks;
     let Some(required_acks) = Acks::parse(acks, broker.config().durability) else {
         let response = error_response(&request, ErrorCode::InvalidRequiredAcks);
-        return ProduceReply { response, acks };
+        return ProduceReply { response, acks, gave_way: false };
     };
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transactional_id = request.transactional_id.clone();
@@ -134,22 +139,24 @@ pub(crate) async fn handle(
         |id: &StrBytes| broker.allows(context, Operation::Write, Resource::TransactionalId(id));
     if has_transactional(&request) && !transactional_id.as_ref().is_some_and(may_write_as) {
         let response = error_response(&request, ErrorCode::TransactionalIdAuthorizationFailed);
-        return ProduceReply { response, acks };
+        return ProduceReply { response, acks, gave_way: false };
     }
     let mut produce = ProduceContext::new(broker, context, required_acks);
     let mut response = with_group_commit(|| produce.append_all(request));
-    if !produce.queued.is_empty() {
-        let _first = context.connection.hold();
-        Box::pin(produce.append_queued(&mut response)).await;
-    }
-    if !produce.unverified.is_empty() {
+    if !produce.queued.is_empty() || !produce.unverified.is_empty() {
         let _first = context.connection.hold();
         // Boxed, so that the future of an ordinary request stays small.
-        Box::pin(produce.verify(transactional_id.unwrap_or_default(), &mut response)).await;
+        let remaining = Box::pin(async {
+            produce.append_queued(&mut response).await?;
+            produce.verify(transactional_id.unwrap_or_default(), &mut response).await
+        });
+        if remaining.await.is_err() {
+            return ProduceReply { response: Response::default(), acks, gave_way: true };
+        }
     }
     produce.wait(timeout, &mut response).await;
     add_leader_hints(broker, context, &mut response);
-    ProduceReply { response, acks }
+    ProduceReply { response, acks, gave_way: false }
 }
 
 /// Handles a request that this broker has created itself. No ACL applies.

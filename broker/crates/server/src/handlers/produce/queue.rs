@@ -25,6 +25,12 @@ use crate::broker::Broker;
 /// How often a queued request checks whether another principal needs its memory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The request has dropped its remaining batches, because another principal needs its memory.
+///
+/// The connection must close. After an error response, a new producer's next pipelined batch would be appended, and the
+/// retry of the dropped batch would be out of order.
+pub(super) struct GaveWay;
+
 /// The conditions under which a batch is appended.
 #[derive(Clone, Copy)]
 pub(super) struct Placement {
@@ -61,18 +67,20 @@ impl Turn<'_> {
 
 /// Returns whether the request has kept its frame for too long while another principal cannot receive one.
 fn must_give_way(broker: &Broker, context: &RequestContext) -> bool {
-    broker.net().budget.starves_a_principal() && context.received.elapsed() >= OVERCOMMIT_TIME_MAX
+    broker.net().budget.starves_a_principal()
+        && context.received.elapsed() >= OVERCOMMIT_TIME_MAX
+        && !context.connection.is_internal()
 }
 
-/// Waits for a turn. Returns `None` if the request must give way.
-async fn wait_for_turn(broker: &Broker, context: &RequestContext) -> Option<FairPermit> {
+/// Waits for a turn, unless the request must give way.
+async fn wait_for_turn(broker: &Broker, context: &RequestContext) -> Result<FairPermit, GaveWay> {
     let mut turn = pin!(broker.net().cpu.turn(&context.connection));
     while !must_give_way(broker, context) {
         if let Ok(permit) = tokio::time::timeout(CHECK_INTERVAL, &mut turn).await {
-            return Some(permit);
+            return Ok(permit);
         }
     }
-    None
+    Err(GaveWay)
 }
 
 impl ProduceContext<'_> {
@@ -91,19 +99,14 @@ impl ProduceContext<'_> {
     }
 
     /// Validates and appends all queued batches.
-    pub(super) async fn append_queued(&mut self, response: &mut Response) {
+    pub(super) async fn append_queued(&mut self, response: &mut Response) -> Result<(), GaveWay> {
         let mut queue = VecDeque::from(std::mem::take(&mut self.queued));
         while !queue.is_empty() {
-            let mut permit = wait_for_turn(self.broker, self.context).await;
-            let has_turn = permit.is_some();
+            let mut permit = Some(wait_for_turn(self.broker, self.context).await?);
             self.validator.now_ms = self.broker.clock().wall_ms();
             with_group_commit(|| {
                 while let Some(batch) = queue.pop_front() {
-                    let appended = if has_turn {
-                        self.resume(&batch, permit.take())
-                    } else {
-                        Err(ErrorCode::RequestTimedOut.into())
-                    };
+                    let appended = self.resume(&batch, permit.take());
                     if let Some(again) = self.queued.pop() {
                         queue.push_front(again);
                         break;
@@ -113,6 +116,7 @@ impl ProduceContext<'_> {
                 }
             });
         }
+        Ok(())
     }
 
     fn resume(

@@ -17,7 +17,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, StrBytes};
 use simulation_hooks::Defect;
 use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
-use super::queue::Placement;
+use super::queue::{GaveWay, Placement};
 use super::rejection::BatchRejection;
 use super::{ProduceContext, WriteOutcome};
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
@@ -65,10 +65,14 @@ impl UnverifiedBatch {
 
 impl ProduceContext<'_> {
     /// Verifies all waiting batches with the coordinator, and appends those that pass.
-    pub(super) async fn verify(&mut self, transactional_id: StrBytes, response: &mut Response) {
+    pub(super) async fn verify(
+        &mut self,
+        transactional_id: StrBytes,
+        response: &mut Response,
+    ) -> Result<(), GaveWay> {
         for _ in 0..VERIFICATIONS_MAX {
             let waiting = std::mem::take(&mut self.unverified);
-            let Some(producer) = waiting.first().map(|first| first.producer) else { return };
+            let Some(producer) = waiting.first().map(|first| first.producer) else { return Ok(()) };
             let mut partitions = Partitions::new();
             for pending in &waiting {
                 let (topic, index) = partition_key(&pending.partition);
@@ -94,12 +98,13 @@ impl ProduceContext<'_> {
                     self.set_result_at(response, number, appended, bytes);
                 }
             });
-            self.append_queued(response).await;
+            self.append_queued(response).await?;
         }
         for pending in std::mem::take(&mut self.unverified) {
             let rejection = Err(self.verification_failed(ErrorCode::ConcurrentTransactions));
             self.set_result_at(response, pending.number, rejection, pending.records.len() as u64);
         }
+        Ok(())
     }
 
     pub(super) fn set_result_at(
