@@ -101,6 +101,7 @@ impl ProduceContext<'_> {
     /// Validates and appends all queued batches.
     pub(super) async fn append_queued(&mut self, response: &mut Response) -> Result<(), GaveWay> {
         let mut queue = VecDeque::from(std::mem::take(&mut self.queued));
+        let mut results = Vec::with_capacity(queue.len());
         while !queue.is_empty() {
             let mut permit = Some(wait_for_turn(self.broker, self.context).await?);
             self.validator.now_ms = self.broker.clock().wall_ms();
@@ -112,10 +113,11 @@ impl ProduceContext<'_> {
                         break;
                     }
                     let bytes = batch.records.len() as u64;
-                    self.set_result_at(response, batch.placement.number, appended, bytes);
+                    results.push((batch.placement.number, appended, bytes));
                 }
             });
         }
+        self.set_results(response, results);
         Ok(())
     }
 

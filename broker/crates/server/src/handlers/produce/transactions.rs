@@ -26,6 +26,9 @@ use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, veri
 pub(super) const VERSIONS: TransactionalApi =
     TransactionalApi { adds_from: 12, abortable_from: 11 };
 
+/// The result of an append. `None` means that the batch is queued or awaits verification.
+type BatchResult = Result<Option<AppendInfo>, BatchRejection>;
+
 /// A batch that awaits verification by the coordinator.
 #[derive(Debug)]
 pub(super) struct UnverifiedBatch {
@@ -82,6 +85,7 @@ impl ProduceContext<'_> {
                 AddPartitions { transactional_id: transactional_id.clone(), producer, partitions };
             let missing =
                 verify(self.broker.transaction_context(), VERSIONS.mode(self.version), add).await;
+            let mut results = Vec::with_capacity(waiting.len());
             with_group_commit(|| {
                 for pending in waiting {
                     let rejection = match &missing {
@@ -95,29 +99,38 @@ impl ProduceContext<'_> {
                     };
                     let (number, bytes) = (pending.number, pending.records.len() as u64);
                     let appended = rejection.map_or_else(|| self.append_verified(pending), Err);
-                    self.set_result_at(response, number, appended, bytes);
+                    results.push((number, appended, bytes));
                 }
             });
+            self.set_results(response, results);
             self.append_queued(response).await?;
         }
-        for pending in std::mem::take(&mut self.unverified) {
+        let results = std::mem::take(&mut self.unverified).into_iter().map(|pending| {
             let rejection = Err(self.verification_failed(ErrorCode::ConcurrentTransactions));
-            self.set_result_at(response, pending.number, rejection, pending.records.len() as u64);
-        }
+            (pending.number, rejection, pending.records.len() as u64)
+        });
+        self.set_results(response, results.collect());
         Ok(())
     }
 
-    pub(super) fn set_result_at(
+    /// Writes results to the response. Each has the index of its batch in the request and the batch's size in bytes.
+    pub(super) fn set_results(
         &self,
         response: &mut Response,
-        number: usize,
-        appended: Result<Option<AppendInfo>, BatchRejection>,
-        bytes: u64,
+        results: Vec<(usize, BatchResult, u64)>,
     ) {
-        let mut partitions =
-            response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-        if let Some(partition) = partitions.nth(number) {
-            self.set_result(partition, appended, bytes);
+        if results.is_empty() {
+            return;
+        }
+        let mut partitions: Vec<_> = response
+            .responses
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partition_responses)
+            .collect();
+        for (number, appended, bytes) in results {
+            if let Some(partition) = partitions.get_mut(number) {
+                self.set_result(partition, appended, bytes);
+            }
         }
     }
 
