@@ -34,7 +34,7 @@ use crate::response::Fault;
 use crate::response::IntoReply;
 
 mod cost;
-mod running;
+pub(crate) mod running;
 
 pub(crate) use cost::Cost;
 pub(crate) use running::InFlightRequest;

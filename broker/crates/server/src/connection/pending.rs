@@ -29,6 +29,8 @@ pub(crate) struct InFlightRequests<'a> {
     running: usize,
     /// The number of unfinished requests that no other request may overlap.
     exclusive: usize,
+    /// Whether a request has failed. The connection closes after the earlier responses, and no later request may start.
+    has_failed: bool,
     /// The broker-wide count of waiting requests.
     waiting: &'a AtomicUsize,
     connection: &'a Arc<ConnectionInfo>,
@@ -49,7 +51,7 @@ impl<'a> InFlightRequests<'a> {
         broker: &'a Broker,
     ) -> Self {
         let slots = VecDeque::new();
-        Self { slots, running: 0, exclusive: 0, waiting, connection, broker }
+        Self { slots, running: 0, exclusive: 0, has_failed: false, waiting, connection, broker }
     }
 
     /// Returns whether no request is in flight.
@@ -83,14 +85,17 @@ impl<'a> InFlightRequests<'a> {
 
     /// Returns whether this request may start, given the requests in flight.
     pub(crate) fn may_start(&self, frame: &[u8]) -> bool {
-        let may_overlap = self.exclusive == 0 && !self.connection.is_held();
+        let may_overlap = self.exclusive == 0 && !self.has_failed && !self.connection.is_held();
         self.running == 0 || (may_overlap && overlaps(frame) && self.has_capacity())
     }
 
     /// Starts a request. Most requests finish in this first poll.
     pub(crate) fn start(&mut self, mut request: InFlightRequest<'a>, cx: &mut Context<'_>) {
         match request.poll(cx) {
-            Poll::Ready(result) => self.slots.push_back(Slot::Finished(result)),
+            Poll::Ready(result) => {
+                self.has_failed |= result.is_err();
+                self.slots.push_back(Slot::Finished(result));
+            }
             Poll::Pending => {
                 self.running += 1;
                 self.exclusive += usize::from(request.waits() != Waits::Overlapping);
@@ -111,6 +116,7 @@ impl<'a> InFlightRequests<'a> {
                 self.exclusive -= usize::from(request.waits() != Waits::Overlapping);
                 self.waiting.fetch_sub(1, Ordering::Relaxed);
                 let result = revalidate(self.broker, self.connection, request.waits()).and(result);
+                self.has_failed |= result.is_err();
                 *slot = Slot::Finished(result);
             }
         }
@@ -186,5 +192,40 @@ fn revalidate(broker: &Broker, client: &ConnectionInfo, waits: Waits) -> Result<
 impl Drop for InFlightRequests<'_> {
     fn drop(&mut self) {
         self.waiting.fetch_sub(self.running, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use broker_security::context::RequestContext;
+    use protocol_codec::ApiKey;
+
+    use super::*;
+    use crate::dispatch::RequestFuture;
+    use crate::dispatch::running::RequestTrace;
+    use crate::run::testing::TestNode;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_request_starts_behind_a_failed_one() {
+        let node = TestNode::start(&[]).await;
+        let (broker, context) = (node.broker(), RequestContext::internal(ApiKey::Produce, 9));
+        let api = crate::api::find(ApiKey::Produce).unwrap();
+        let mut requests = InFlightRequests::new(&node.net().waiting, &context.connection, broker);
+        for fails in [false, true] {
+            let future: RequestFuture<'_> = Box::pin(async move {
+                if !fails {
+                    std::future::pending::<()>().await;
+                }
+                Err(Fault::SlowValidation)
+            });
+            let request =
+                InFlightRequest::new(api, 0, broker.metrics(), RequestTrace::new(&context), future);
+            requests.start(request, &mut Context::from_waker(Waker::noop()));
+            assert_eq!(requests.may_start(&ApiKey::Produce.code().to_be_bytes()), !fails);
+        }
+        drop(requests);
+        node.stop().await;
     }
 }
