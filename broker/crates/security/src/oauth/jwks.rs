@@ -137,16 +137,19 @@ impl Jwk {
     fn parse(key: &JsonObject) -> Option<Self> {
         let text = |name| key.get(name).and_then(Value::as_str);
         let bytes = |name| decode(text(name)?).ok();
+        // RFC 7518 forbids leading zeros, but Java's `BigInteger.toByteArray` adds one as a sign byte.
+        let integer = |name| -> Option<Vec<u8>> {
+            Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect())
+        };
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
         let material = match text("kty")? {
-            "RSA" => KeyMaterial::Rsa { n: bytes("n")?, e: bytes("e")? },
+            "RSA" => KeyMaterial::Rsa { n: integer("n")?, e: integer("e")? },
             "EC" => {
                 let curve = CURVES.iter().find(|curve| text("crv") == Some(curve.name))?;
                 let mut point = vec![4];
-                for coordinate in [bytes("x")?, bytes("y")?] {
-                    // Some providers omit leading zeros.
+                for coordinate in [integer("x")?, integer("y")?] {
                     let missing = curve.coordinate_bytes.checked_sub(coordinate.len())?;
                     point.extend(std::iter::repeat_n(0, missing));
                     point.extend(coordinate);

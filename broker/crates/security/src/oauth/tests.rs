@@ -104,6 +104,19 @@ fn verifies_tokens_with_each_key_type() {
     }
 }
 
+#[test]
+fn accepts_integers_with_a_leading_zero_byte() {
+    let rsa = Rsa::new();
+    let mut key = rsa.jwk("a");
+    for name in ["n", "e"] {
+        let bytes = jwt::decode(key[name].as_str().unwrap()).unwrap();
+        key[name] = base64([vec![0], bytes].concat()).into();
+    }
+    let sign = |message: &[u8]| rsa.sign(&signature::RSA_PKCS1_SHA256, message);
+    let token = token(&json!({"alg": "RS256"}), &claims(), sign);
+    assert!(validate_signed(&token, &rules(), &key_set(&[key]), NOW_MS).is_ok());
+}
+
 /// Covers the classic JWT attacks: `alg=none`, and using the public key as an HMAC secret.
 #[test]
 fn rejects_algorithm_confusion() {
