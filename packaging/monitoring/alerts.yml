@@ -259,6 +259,14 @@ groups:
           summary: The node uses more than 90% of its file descriptors.
           runbook: docs/operate/limits.md#resource-limits
 
+      - alert: BarnabasOauthRefreshFailing
+        expr: barnabas_oauth_refresh_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A node cannot refresh its OAuth token or the keys of the identity provider.
+          runbook: docs/operate/security.md#outages-of-the-identity-provider
+
       - alert: BarnabasCertificateExpiring
         expr: barnabas_certificate_days_left < 14
         labels: {severity: warning}

@@ -347,6 +347,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_oauth_refresh_failing{job="good"}', values: 0x60}
+      - {series: 'barnabas_oauth_refresh_failing{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasOauthRefreshFailing
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A node cannot refresh its OAuth token or the keys of the identity provider.
+              runbook: docs/operate/security.md#outages-of-the-identity-provider
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_certificate_days_left{job="good"}', values: 14x60}
       - {series: 'barnabas_certificate_days_left{job="bad"}', values: 13x60}
     alert_rule_test:

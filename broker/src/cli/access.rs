@@ -4,7 +4,6 @@
 mod kerberos;
 pub(super) mod properties;
 mod security_args;
-mod token;
 
 use std::fmt;
 use std::fs;
@@ -12,19 +11,19 @@ use std::io::{self, IsTerminal as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::{Arc, Once, OnceLock};
-use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use broker_client::Security;
 use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::oauth::OauthLogin;
 use broker_config::tls::{StoreSource, TlsConfig};
 use broker_config::{BrokerConfig, LoginModules, SaslIdentity, SecurityProtocol, Sources};
+use broker_security::oauth::source::TokenSource;
 use broker_security::tls::ClientTls;
 use clap::Args;
 
 use self::properties::BOOTSTRAP_SERVERS;
 pub(super) use self::security_args::{SecurityArgs, shorten_credential_flags};
-use self::token::{Token, TokenRetriever};
 use super::bootstrap::{self, ClusterSelection};
 use super::local_node;
 use super::output::print_stderr;
@@ -100,8 +99,8 @@ pub(super) struct ClientAccess {
     pub(super) login: Option<SaslIdentity>,
     /// The listener requires SASL, but the local node has no credentials because a single node needs none.
     pub(super) lacks_credentials: bool,
-    /// The source of new OAuth tokens, and the lifetime of the token in `login`.
-    tokens: Option<(Arc<TokenRetriever>, Duration)>,
+    /// The OAuth tokens for `login`, which all connections of a command share.
+    tokens: Arc<TokenSource>,
     /// Set if no mechanism is configured. The selected one replaces the mechanism in `login`.
     pub(super) choice: Option<MechanismChoice>,
 }
@@ -165,7 +164,7 @@ impl NodesArgs {
 impl ClientAccess {
     /// Drops the SASL credentials.
     pub(super) fn without_login(self) -> Self {
-        Self { login: None, tokens: None, choice: None, ..self }
+        Self { login: None, choice: None, ..self }
     }
 
     /// Fixes the mechanism of the SASL credentials.
@@ -174,17 +173,14 @@ impl ClientAccess {
         Self { login, choice: None, ..self }
     }
 
-    /// Converts the settings for a long-lived client, and starts refreshing the OAuth token if there is one.
+    /// Converts the settings for a long-lived client.
     pub(super) fn security(self) -> Security {
         let selected = self.choice.as_ref().and_then(|choice| choice.selected.get().copied());
         if let Some(mechanism) = selected {
             return self.with_mechanism(mechanism).security();
         }
         let sasl = Arc::new(ArcSwapOption::from_pointee(self.login));
-        if let Some((tokens, lifetime)) = self.tokens {
-            tokens.spawn_refresh(lifetime, &sasl);
-        }
-        Security { tls: self.tls, sasl }
+        Security { tokens: self.tokens, tls: self.tls, sasl }
     }
 
     /// Reads a client properties file for Kafka's tools.
@@ -229,10 +225,11 @@ impl ClientAccess {
         let jaas = LoginModules::parse(value("sasl.jaas.config").unwrap_or_default());
         let jaas = jaas.map_err(|reason| format!("sasl.jaas.config: {reason}"))?;
         if mechanism == SaslMechanism::OauthBearer {
-            let tokens = Arc::new(TokenRetriever::from_properties(value, &jaas)?);
-            let Token { identity, lifetime } = tokens.fetch()?;
-            self.login = Some(identity);
-            self.tokens = lifetime.map(|lifetime| (tokens, lifetime));
+            let login = OauthLogin::for_client(value, &jaas).map_err(|error| error.to_string())?;
+            let login = Arc::new(login);
+            self.tokens =
+                Arc::new(TokenSource::connect(&login).map_err(|error| error.to_string())?);
+            self.login = Some(login.into());
             return Ok(());
         }
         let credentials = jaas.option("username").zip(jaas.option("password"));
@@ -246,6 +243,7 @@ impl ClientAccess {
             user,
             password,
             is_delegation_token: is_by_token,
+            oauth: None,
             kerberos: None,
         });
         Ok(())

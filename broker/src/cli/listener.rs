@@ -86,6 +86,9 @@ pub(super) async fn select_mechanism(
             Err(error) => message = error.to_string(),
         }
     }
+    if message.contains(broker_client::NOT_VERIFIED) {
+        return Err(Failure::new(message));
+    }
     Err(advised(message, &selection_advice(&candidates, !withheld.is_empty())))
 }
 
@@ -114,6 +117,7 @@ pub(super) async fn diagnose(
     let has_login =
         seeds.iter().find(|seed| seed.address == address)?.security.sasl.load().is_some();
     Some(match listener {
+        Listener::Sasl(_) if message.contains(broker_client::NOT_VERIFIED) => Failure::new(message),
         Listener::Sasl(_) if has_login => {
             advised(message, "check the credentials and the mechanism")
         }

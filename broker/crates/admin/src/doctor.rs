@@ -12,13 +12,14 @@ mod finding;
 mod groups;
 mod invariants;
 mod leadership;
+mod oauth;
 mod partitions;
 mod schedule;
 mod tier;
 
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterFuture};
+use broker_client::cluster::{Cluster, ClusterError, ClusterFuture};
 use protocol_codec::ErrorCode;
 
 pub use self::finding::{Check, Finding, Level, NotChecked, Report};
@@ -72,7 +73,7 @@ pub fn evaluate(view: &ClusterView) -> Report {
 /// Runs the checks that send requests to each broker. A check that fails or exceeds `timeout` is reported as skipped.
 pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
     let parts = tokio::join!(
-        limited(Check::Config, timeout, Box::pin(config_drift::check(cluster))),
+        limited(Check::Config, timeout, Box::pin(check_configs(cluster))),
         limited(Check::Disks, timeout, Box::pin(disks::check(cluster))),
         limited(Check::Balancer, timeout, Box::pin(balancer::check(cluster))),
         limited(Check::Tier, timeout, Box::pin(tier::check(cluster))),
@@ -86,6 +87,13 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
         report.merge(part);
     }
     report
+}
+
+async fn check_configs(cluster: &Cluster) -> Result<Report, ClusterError> {
+    let (drift, findings) = tokio::join!(config_drift::check(cluster), oauth::check(cluster));
+    let mut report = drift?;
+    report.findings.extend(findings);
+    Ok(report)
 }
 
 async fn limited(check: Check, timeout: Duration, work: ClusterFuture<'_, Report>) -> Report {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use broker_common::address::Address;
 use broker_config::SaslIdentity;
+use broker_security::oauth::source::TokenSource;
 use broker_transport::input::{FrameError, Input};
 use broker_transport::output::{Output, WriteStatus};
 use broker_transport::protocol_sniff;
@@ -71,6 +72,7 @@ pub(super) struct Connection {
     identity: Arc<ArcSwapOption<SaslIdentity>>,
     /// The peer's host, which is part of its Kerberos principal.
     host: Arc<str>,
+    tokens: Arc<TokenSource>,
     client_id: Arc<str>,
     /// The time of the next re-authentication.
     reauth_at: Option<Instant>,
@@ -96,6 +98,7 @@ impl Connection {
             request_timeout: config.request_timeout,
             has_responded: false,
             identity: config.security.sasl.clone(),
+            tokens: config.security.tokens.clone(),
             host: peer.host.clone(),
             client_id: config.client_id.clone(),
             reauth_at: None,

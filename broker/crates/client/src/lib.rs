@@ -25,6 +25,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use broker_common::address::Address;
 use broker_config::{ConnectTimeout, Listeners, PeerConfig, SaslConfig, SaslIdentity};
+use broker_security::oauth::source::TokenSource;
 use broker_security::tls::{ClientTls, NodeTls};
 use broker_transport::budget::MemoryBudget;
 use broker_transport::buffers::BufferPool;
@@ -38,6 +39,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// A disconnected peer counts as lost when it refuses a new connection, or when none succeeds for this long. This
 /// detects a dead process much sooner than a request timeout.
 pub const LOST_AFTER: Duration = Duration::from_millis(300);
+
+/// The reason in [`ClientError::Unreachable`] if a broker has neither accepted nor rejected the credentials.
+pub const NOT_VERIFIED: &str =
+    "the broker closed the connection without verifying the credentials; retry, or see its log";
 
 /// The capacity of the send queue for one peer. Further requests wait in [`Client::call`].
 const CALLS_WAITING_MAX: usize = 64;
@@ -88,6 +93,8 @@ pub struct Security {
     pub tls: Option<Arc<ClientTls>>,
     /// This node's credentials, if the listener uses SASL. Each authentication reloads them, because they can change.
     pub sasl: Arc<ArcSwapOption<SaslIdentity>>,
+    /// The OAuth tokens for `sasl`. It is idle with other credentials.
+    pub tokens: Arc<TokenSource>,
 }
 
 /// The security settings for connections to other nodes.
@@ -104,6 +111,7 @@ impl PeerSecurity {
         let security = |listener: &str, sasl: &Option<SaslIdentity>| Security {
             tls: tls.client(listener).cloned(),
             sasl: Arc::new(ArcSwapOption::from_pointee(sasl.clone())),
+            tokens: Arc::default(),
         };
         let controllers = listeners.to_controllers.as_deref().unwrap_or_default();
         Self {

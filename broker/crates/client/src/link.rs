@@ -183,7 +183,10 @@ async fn attempt_after(
     prepare(&socket).map_err(|error| ConnectError::Other(error.to_string()))?;
     let transport = start_tls(socket, address, config).await?;
     let mut connection = Connection::new(transport, address, config);
-    connection.authenticate().await.map_err(ConnectError::auth_failed)?;
+    match connection.authenticate().await {
+        Err(error) if error.is_transient() => return Err(ConnectError::Other(error.to_string())),
+        result => result.map_err(ConnectError::auth_failed)?,
+    }
     with_timeout(limit, run_handshake(&mut connection, config)).await?;
     Ok(connection)
 }

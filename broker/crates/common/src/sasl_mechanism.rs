@@ -8,7 +8,6 @@ pub enum SaslMechanism {
     Plain,
     ScramSha256,
     ScramSha512,
-    /// For clients only, because nodes do not fetch tokens.
     OauthBearer,
     /// Kerberos.
     Gssapi,

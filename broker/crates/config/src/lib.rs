@@ -70,7 +70,7 @@ pub use jaas::LoginModules;
 pub use listeners::{Endpoint, Listeners, SecurityProtocol};
 pub use live::{LiveConfig, Subscriber};
 pub use load::Sources;
-pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig, truststore};
+pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig};
 pub use peers::{ConnectTimeout, PeerConfig};
 use reader::Reader;
 pub use report::{ValidationReport, validate_sources};
@@ -425,6 +425,7 @@ impl BrokerConfig {
         let mut layers =
             Layers { static_configs: Arc::new(settings), in_image, ..Layers::default() };
         layers.jvm = Arc::new(jvm::SystemProperties::parse(&sources.environment));
+        layers.strimzi = Arc::new(oauth::global_options(&layers.jvm, &sources.environment));
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
         if layers.get("log.dirs").or(layers.get("log.dir")).is_none() {
             let default = "/tmp/kafka-logs, which may be erased when the machine restarts";

@@ -119,6 +119,7 @@ impl BrokerConfig {
             dynamic_default: Arc::new(dynamic_default),
             static_configs: Arc::clone(&self.layers.static_configs),
             jvm: Arc::clone(&self.layers.jvm),
+            strimzi: Arc::clone(&self.layers.strimzi),
             jaas_file: Arc::clone(&self.layers.jaas_file),
             in_image: self.layers.in_image,
         };

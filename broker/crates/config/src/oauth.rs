@@ -2,24 +2,34 @@
 //!
 //! Kafka accepts unsigned tokens unless a callback handler class is set. Here they must be enabled explicitly.
 
+mod login;
+mod options;
+mod strimzi;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use broker_common::java_text;
 use broker_common::sasl_mechanism::SaslMechanism;
 
+use self::options::{Options, file_path};
 use super::error::ConfigError;
 use super::jaas::LoginModules;
 use super::listener_keys::ListenerKeys;
-use super::secret::Secret;
 use super::settings::Layers;
-use super::tls::{StoreConfig, StoreSource};
+
+pub use self::login::{Assertion, CredentialSource, OauthLogin, TokenOrigin, TokenRefresh};
+pub use self::options::{OptionError, ProviderEndpoint};
+pub(crate) use self::strimzi::global_options;
+pub use self::strimzi::{StrimziRules, UsernameClaim};
 
 /// How a listener validates OAUTHBEARER tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OauthConfig {
     /// Verifies signatures with the keys of an identity provider.
     Signed { rules: ClaimRules, keys: KeySource, refresh: JwksRefresh },
+    /// Like `Signed`, with the rules of Strimzi's validator.
+    Strimzi { rules: StrimziRules, keys: KeySource, refresh: JwksRefresh },
     /// Accepts unsigned tokens.
     Unsecured(UnsecuredRules),
 }
@@ -40,14 +50,10 @@ pub struct ClaimRules {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     File(PathBuf),
-    Url {
-        url: String,
-        /// The CAs that verify the provider's certificate. `None` uses the system CAs.
-        truststore: Option<StoreConfig>,
-    },
+    Url(Box<ProviderEndpoint>),
 }
 
-/// The refresh interval and retry backoff for the JWKS.
+/// When the JWKS is loaded, and which of its keys are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JwksRefresh {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
@@ -56,6 +62,19 @@ pub struct JwksRefresh {
     pub backoff: Duration,
     /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`
     pub backoff_max: Duration,
+    /// The minimum time between refreshes for unknown keys, so that forged tokens cannot flood the provider.
+    pub min_pause: Duration,
+    /// How long the keys are trusted without a successful refresh. `None` means indefinitely.
+    pub expiry: Option<Duration>,
+    pub key_use: KeyUse,
+}
+
+/// The accepted values of a key's `use` parameter (RFC 7517).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyUse {
+    Signature,
+    SignatureOrUnset,
+    Any,
 }
 
 const CLASS: &str = "sasl.server.callback.handler.class";
@@ -67,6 +86,7 @@ const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 
 /// The simple class name of Kafka's validator, whose package has changed between releases.
 const SIGNED_CLASS: &str = "OAuthBearerValidatorCallbackHandler";
+const STRIMZI_CLASS: &str = "JaasServerOauthValidatorCallbackHandler";
 const UNSECURED_CLASS: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
 
 impl OauthConfig {
@@ -80,8 +100,15 @@ impl OauthConfig {
         jaas: &LoginModules,
     ) -> Result<Self, ConfigError> {
         let keys = ListenerKeys { layers, listener, mechanism: Some(SaslMechanism::OauthBearer) };
-        let class = keys.text(CLASS)?;
-        let unsecured = match class.as_deref().and_then(|class| class.rsplit('.').next()) {
+        let options = Options::for_listener(keys, jaas)?;
+        let read_strimzi =
+            || strimzi::validator(&options).map_err(|error| error.for_listener(keys));
+        // Strimzi's listeners have an `unsecured` option only to satisfy Kafka's default login handler.
+        let is_strimzi = jaas.option_names().any(|name| name.starts_with("oauth."))
+            || (options.get(URL).is_none() && !layers.strimzi.is_empty());
+        let unsecured = match options.class(CLASS) {
+            Some(STRIMZI_CLASS) => return read_strimzi(),
+            None | Some(UNSECURED_CLASS) if is_strimzi => return read_strimzi(),
             Some(SIGNED_CLASS) => false,
             Some(UNSECURED_CLASS) => true,
             Some(_) => {
@@ -104,13 +131,11 @@ impl OauthConfig {
                  sasl.jaas.config enables unsigned tokens";
             return Err(keys.rejected(URL, reason));
         };
-        let source = if let Some(path) = url.strip_prefix("file:") {
-            // Java also accepts `file:/keys.json`.
-            KeySource::File(path.strip_prefix("//").unwrap_or(path).into())
-        } else if url.starts_with("https://") || url.starts_with("http://") {
-            KeySource::Url { url, truststore: truststore(jaas) }
+        let source = if let Some(path) = file_path(&url) {
+            KeySource::File(path)
         } else {
-            return Err(keys.rejected(URL, "expected an https://, http:// or file:// URL"));
+            let endpoint = options.endpoint(URL).map_err(|error| error.for_listener(keys))?;
+            KeySource::Url(Box::new(ProviderEndpoint { sends_accept_header: false, ..endpoint }))
         };
         let milliseconds = |key| keys.number(key).map(Duration::from_millis);
         Ok(Self::Signed {
@@ -120,6 +145,9 @@ impl OauthConfig {
                 interval: milliseconds("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
                 backoff: milliseconds("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
                 backoff_max: milliseconds("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
+                min_pause: Duration::from_secs(1),
+                expiry: None,
+                key_use: KeyUse::SignatureOrUnset,
             },
         })
     }
@@ -131,6 +159,10 @@ impl OauthConfig {
                 "Listener {listener} accepts unsigned OAUTHBEARER tokens, so any client can claim \
                  any identity. Use this only for development"
             )],
+            Self::Strimzi { rules, .. } if rules.issuer.is_none() => vec![format!(
+                "Listener {listener} accepts tokens with any iss claim (oauth.check.issuer=false)"
+            )],
+            Self::Strimzi { .. } => Vec::new(),
             Self::Signed { rules, .. } => {
                 let warning = |key, claim| {
                     format!(
@@ -184,17 +216,6 @@ impl ListenerKeys<'_> {
             sub_claim_name: claim("sasl.oauthbearer.sub.claim.name")?,
         })
     }
-}
-
-/// Returns the truststore for the identity provider, from the `ssl.truststore.*` options of the login module.
-pub fn truststore(jaas: &LoginModules) -> Option<StoreConfig> {
-    const TEXT: &str = "ssl.truststore.certificates";
-    let text = jaas
-        .option(TEXT)
-        .map(|pem| StoreSource::Text { key: TEXT.to_owned(), pem: Secret::new(pem) });
-    let file = || Some(StoreSource::File(jaas.option("ssl.truststore.location")?.into()));
-    let password = jaas.option("ssl.truststore.password").map(Secret::new);
-    Some(StoreConfig { source: text.or_else(file)?, password, key_password: None })
 }
 
 /// Returns Kafka's error message for a claim that cannot be verified.

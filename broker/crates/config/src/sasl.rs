@@ -12,7 +12,7 @@ use super::jaas::LoginModules;
 use super::kerberos::{KerberosConfig, KerberosLogin, Keytab, LoginError, SERVICE_NAME};
 use super::listener_keys::ListenerKeys;
 use super::listeners::{Endpoint, Listeners};
-use super::oauth::OauthConfig;
+use super::oauth::{OauthConfig, OauthLogin};
 use super::secret::Secret;
 use super::settings::Layers;
 use super::value::Value;
@@ -76,10 +76,12 @@ pub struct EnabledMechanism {
 pub struct SaslIdentity {
     pub mechanism: SaslMechanism,
     pub user: String,
-    /// For OAUTHBEARER, the token.
+    /// For OAUTHBEARER without `oauth`, the token.
     pub password: String,
     /// Whether `user` and `password` are the ID and HMAC of a delegation token.
     pub is_delegation_token: bool,
+    /// The source of OAUTHBEARER tokens. If it is set, the token names the user, and `user` is empty.
+    pub oauth: Option<Arc<OauthLogin>>,
     /// The source of tickets, for GSSAPI only. `user` is then only a name for messages.
     pub kerberos: Option<Arc<KerberosLogin>>,
 }
@@ -91,6 +93,7 @@ impl From<KerberosLogin> for SaslIdentity {
             user: login.tickets.principal().unwrap_or("the owner of the ticket cache").to_owned(),
             password: String::new(),
             is_delegation_token: false,
+            oauth: None,
             kerberos: Some(Arc::new(login)),
         }
     }
@@ -347,9 +350,9 @@ impl SaslReader<'_> {
             reject(format!("{reason} for connections to listener {listener} of other nodes"))
         })?;
         if mechanism == SaslMechanism::OauthBearer {
-            return Err(reject(
-                "nodes can authenticate to each other only with PLAIN or SCRAM".to_owned(),
-            ));
+            let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
+            let login = OauthLogin::for_listener(keys, &self.jaas(listener, mechanism)?)?;
+            return Ok(Arc::new(login).into());
         }
         let jaas = self.jaas(listener, mechanism)?;
         if mechanism == SaslMechanism::Gssapi {
@@ -370,7 +373,14 @@ impl SaslReader<'_> {
             )));
         };
         let (user, password) = (user.to_owned(), password.to_owned());
-        Ok(SaslIdentity { mechanism, user, password, is_delegation_token: false, kerberos: None })
+        Ok(SaslIdentity {
+            mechanism,
+            user,
+            password,
+            is_delegation_token: false,
+            oauth: None,
+            kerberos: None,
+        })
     }
 
     /// Returns `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the only form that Kafka reads for a listener.
@@ -414,6 +424,19 @@ struct UnknownMechanism {
 fn parse_mechanism(name: &str) -> Result<SaslMechanism, UnknownMechanism> {
     let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
     SaslMechanism::from_name(name).ok_or_else(|| UnknownMechanism { name: name.to_owned(), names })
+}
+
+impl From<Arc<OauthLogin>> for SaslIdentity {
+    fn from(login: Arc<OauthLogin>) -> Self {
+        Self {
+            mechanism: SaslMechanism::OauthBearer,
+            user: String::new(),
+            password: String::new(),
+            is_delegation_token: false,
+            oauth: Some(login),
+            kerberos: None,
+        }
+    }
 }
 
 /// Omits the password, to keep it out of logs.

@@ -88,6 +88,8 @@ pub struct Layers {
     pub static_configs: Arc<Settings>,
     /// The JVM system properties from `KAFKA_OPTS` and similar variables.
     pub jvm: Arc<SystemProperties>,
+    /// The `oauth.*` options of Strimzi from system properties and environment variables.
+    pub(super) strimzi: Arc<Settings>,
     /// The contents of `barnabas.jaas.file`. It is read once, so that validating a change does no file I/O.
     pub(super) jaas_file: Arc<JaasFile>,
     /// Whether the process runs in the container image.

@@ -15,6 +15,7 @@ use broker_common::logging::repeats::Client;
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::{BrokerConfig, OauthConfig, SaslIdentity};
+use broker_security::oauth::claims::strimzi_username;
 use broker_security::oauth::jwt::Jwt;
 use broker_server::broker::{Broker, CONSOLE_CLIENT_ID};
 use broker_transport::budget::MemoryBudget;
@@ -203,15 +204,15 @@ impl ConsoleUsers {
         let lifetime =
             jwt.as_ref().and_then(|token| token.remaining_lifetime(self.broker.clock().wall_ms()));
         let expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        let subject = subject_claim(&config, &listener.name);
-        let named = jwt.as_ref().and_then(|token| token.claims.get(subject)?.as_str());
-        let user = named.map_or(user, str::to_owned);
+        let user =
+            jwt.and_then(|token| token_user(&config, &listener.name, &token)).unwrap_or(user);
         let was_single_broker = auth::is_single_broker(&self.broker);
         let identity = SaslIdentity {
             mechanism,
             user: user.clone(),
             password,
             is_delegation_token: false,
+            oauth: None,
             kerberos: None,
         };
         let local_ip = addrs.local.ip();
@@ -238,9 +239,7 @@ impl ConsoleUsers {
                     tracing::warn!(peer = %host, "Web console login failed for {user:?}: {error}");
                 });
                 sleep_until(reject_at).await;
-                let message =
-                    format!("authentication failed for {user}; see this node's log for the reason");
-                Err(ApiError::new(StatusCode::UNAUTHORIZED, message))
+                Err(login_error(&user, &error))
             }
         }
     }
@@ -252,14 +251,18 @@ impl ConsoleUsers {
     }
 }
 
-/// Returns the JWT claim that names the principal. Limits are per user, so the client must not choose the name.
-fn subject_claim<'a>(config: &'a BrokerConfig, listener: &str) -> &'a str {
+/// Returns the user that a token names. Limits are per user, so the client must not choose the name.
+fn token_user(config: &BrokerConfig, listener: &str, token: &Jwt<'_>) -> Option<String> {
     let mut mechanisms =
         config.sasl.listener(listener).into_iter().flat_map(|sasl| &sasl.mechanisms);
-    match mechanisms.find_map(|enabled| enabled.oauth.as_ref()) {
-        Some(OauthConfig::Signed { rules, .. }) => &rules.sub_claim_name,
+    let claim = match mechanisms.find_map(|enabled| enabled.oauth.as_ref()) {
+        Some(OauthConfig::Signed { rules, .. }) => rules.sub_claim_name.as_str(),
+        Some(OauthConfig::Strimzi { rules, .. }) => {
+            return strimzi_username(rules, &token.claims).ok();
+        }
         Some(OauthConfig::Unsecured(_)) | None => "sub",
-    }
+    };
+    token.claims.get(claim)?.as_str().map(str::to_owned)
 }
 
 /// Cookies are scoped to a host, not a port, so the name includes the port to keep nodes on one machine apart.
@@ -272,6 +275,18 @@ fn secret(headers: &HeaderMap, addrs: ConnectionAddrs) -> Option<&str> {
     let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|cookies| cookies.split(';')).map(str::trim);
     pairs.find_map(|pair| pair.strip_prefix(name.as_str())?.strip_prefix('='))
+}
+
+fn login_error(user: &str, error: &ConsoleConnectError) -> ApiError {
+    let (status, problem) = match error {
+        ConsoleConnectError::Cluster(error)
+            if !error.to_string().contains(broker_client::NOT_VERIFIED) =>
+        {
+            (StatusCode::UNAUTHORIZED, "authentication failed")
+        }
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "authentication is temporarily unavailable"),
+    };
+    ApiError::new(status, format!("{problem} for {user}; see this node's log for the reason"))
 }
 
 fn unavailable_error(error: &ConsoleConnectError, local_ip: IpAddr) -> ApiError {

@@ -249,6 +249,7 @@ fn node_principals<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<NodePrinc
                 let (_, own) = config.sasl.kerberos().find(|(name, _)| *name == listener)?;
                 Principal::user(&crate::kerberos::own_user(own)?)
             }
+            (Some(identity), _) if identity.oauth.is_some() => return None,
             (Some(identity), _) => Principal::user(&identity.user),
             (None, SecurityProtocol::Ssl) => certificate_principal(config, tls, listener)?,
             (None, _) => Principal::anonymous(),

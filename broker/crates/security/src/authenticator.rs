@@ -7,6 +7,7 @@ mod scram_users;
 mod slow_steps;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -29,7 +30,7 @@ use super::sasl::mechanism::{AuthFailure, Credential, Mechanism};
 use super::sasl::plain::PlainServer;
 use super::sasl::revocations::{Revocations, Revoked};
 use super::sasl::scram::ScramServer;
-use crate::context::ConnectionInfo;
+use crate::context::{ConnectionInfo, ListenerKind};
 use crate::delegation_tokens::is_orphaned;
 use crate::kerberos::{Acceptor, GssapiServer};
 use crate::metrics::NO_MECHANISM;
@@ -53,6 +54,7 @@ pub struct Authenticator {
     logins: Arc<LoginMetrics>,
     own_keys: NodeKeyCache,
     validators: TokenValidators,
+    has_caught_up: AtomicBool,
     decoys: Decoys,
     kerberos: Arc<Acceptor>,
     slow_steps: SlowSteps,
@@ -81,10 +83,29 @@ impl Authenticator {
             logins,
             own_keys: NodeKeyCache::default(),
             validators,
+            has_caught_up: AtomicBool::new(false),
             decoys: Decoys::default(),
             kerberos: Arc::default(),
             slow_steps: SlowSteps::default(),
         }
+    }
+
+    /// Returns the validators of the OAUTHBEARER listeners.
+    pub fn validators(&self) -> &TokenValidators {
+        &self.validators
+    }
+
+    /// Records that the node has caught up with the metadata after startup, and therefore knows all credentials.
+    pub fn set_caught_up(&self) {
+        self.has_caught_up.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the client's credentials may be in metadata that this node has not loaded yet. On a controller
+    /// listener, only SCRAM qualifies, so that nodes with a wrong static password learn why no quorum forms.
+    fn may_lack_credentials(&self, client: &ConnectionInfo, mechanism: SaslMechanism) -> bool {
+        !self.has_caught_up.load(Ordering::Acquire)
+            && (client.kind == ListenerKind::Broker
+                || ScramMechanism::from_sasl(mechanism).is_some())
     }
 
     /// Applies a metadata change and the resulting config. Call it before responding to the request that caused the

@@ -11,13 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, io, panic, thread};
 
+use broker_config::oauth::ProviderEndpoint;
 use broker_config::tls::StoreConfig;
 use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Method, NoProxy, Proxy, RequestBuilder, Response, Url};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 
-use super::tls::{TlsSetupError, trusted_cas};
+use super::tls::{TlsSetupError, https_config};
 
 /// The environment variables that can name a proxy, in order of precedence. `NO_PROXY` lists exempt hosts.
 const PROXY_VARIABLES: [&str; 6] =
@@ -31,7 +32,10 @@ const REDIRECTS_MAX: usize = 10;
 /// It follows up to ten redirects, without the `Authorization` header and never from HTTPS to HTTP.
 #[derive(Debug)]
 pub struct HttpClient {
-    roots: Arc<RootCertStore>,
+    tls: Arc<ClientConfig>,
+    /// The connect and read timeouts, if they differ from `timeout`.
+    step_timeouts: Option<(Duration, Duration)>,
+    sends_accept_header: bool,
     timeout: Duration,
     body_bytes_max: usize,
 }
@@ -53,8 +57,6 @@ pub enum HttpError {
     InsecureRedirect,
     #[error("{}", with_causes(.0))]
     Request(reqwest::Error),
-    #[error(transparent)]
-    Tls(#[from] rustls::Error),
     #[error("cannot start the request: {0}")]
     Start(#[from] io::Error),
 }
@@ -71,11 +73,23 @@ impl HttpClient {
         timeout: Duration,
         body_bytes_max: usize,
     ) -> Result<Self, TlsSetupError> {
-        let mut roots = RootCertStore::empty();
-        if url.starts_with("https:") {
-            roots.add_parsable_certificates(trusted_cas(truststore)?);
-        }
-        Ok(Self { roots: Arc::new(roots), timeout, body_bytes_max })
+        let tls = https_config(url, truststore, true)?.into();
+        Ok(Self { tls, step_timeouts: None, sends_accept_header: false, timeout, body_bytes_max })
+    }
+
+    /// Returns a client for an identity provider. A whole request may take the sum of the two timeouts.
+    pub(crate) fn for_provider(
+        endpoint: &ProviderEndpoint,
+        body_bytes_max: usize,
+    ) -> Result<Self, TlsSetupError> {
+        let truststore = endpoint.truststore.as_ref();
+        Ok(Self {
+            tls: https_config(&endpoint.url, truststore, endpoint.verifies_hostname)?.into(),
+            step_timeouts: Some((endpoint.connect_timeout, endpoint.read_timeout)),
+            sends_accept_header: endpoint.sends_accept_header,
+            timeout: endpoint.connect_timeout + endpoint.read_timeout,
+            body_bytes_max,
+        })
     }
 
     /// Sends a GET request with an optional `Authorization` header, and returns the body of the response.
@@ -83,35 +97,45 @@ impl HttpClient {
     /// # Errors
     /// The request fails or times out, the status is not 2xx, or the body exceeds the limit.
     pub fn get(&self, url: &str, authorization: Option<&str>) -> Result<Vec<u8>, HttpError> {
-        let mut request = self.client()?.get(url);
-        if let Some(authorization) = authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        self.send(request)
+        self.send(self.request(Method::GET, url, authorization)?)
     }
 
-    /// Posts a URL-encoded form, and returns the body of the response, which is requested as JSON.
+    /// Posts a URL-encoded form, and returns the body of the response.
     ///
     /// # Errors
     /// The same as for [`Self::get`].
     pub fn post_form(
         &self,
         url: &str,
-        authorization: &str,
-        form: &[(&str, &str)],
+        authorization: Option<&str>,
+        form: &[(&str, String)],
     ) -> Result<Vec<u8>, HttpError> {
-        let request = self.client()?.post(url).header(AUTHORIZATION, authorization);
-        self.send(request.header(ACCEPT, "application/json").form(form))
+        self.send(self.request(Method::POST, url, authorization)?.form(form))
+    }
+
+    fn request(
+        &self,
+        method: Method,
+        url: &str,
+        authorization: Option<&str>,
+    ) -> Result<RequestBuilder, HttpError> {
+        let mut request = self.client()?.request(method, url);
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        if self.sends_accept_header {
+            request = request.header(ACCEPT, "application/json");
+        }
+        Ok(request)
     }
 
     fn client(&self) -> Result<Client, HttpError> {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(self.roots.clone())
-            .with_no_client_auth();
-        let builder = Client::builder()
-            .tls_backend_preconfigured(tls)
+        let builder = match self.step_timeouts {
+            Some((connect, read)) => Client::builder().connect_timeout(connect).read_timeout(read),
+            None => Client::builder(),
+        };
+        let builder = builder
+            .tls_backend_preconfigured(ClientConfig::clone(&self.tls))
             .redirect(Policy::none())
             .user_agent(concat!("barnabas/", env!("CARGO_PKG_VERSION")));
         Ok(with_proxy(builder, |name| env::var(name).ok()).build()?)

@@ -14,7 +14,7 @@
 //! | `tls.rs` | keystores, certificates and mTLS principals |
 //! | `delegation_tokens.rs` | delegation tokens (KIP-48) |
 //! | `http_client.rs` | HTTPS client for identity providers and schema registries |
-//! | `oauth.rs` | OAUTHBEARER token validation |
+//! | `oauth.rs` | validating and obtaining OAUTHBEARER tokens |
 //! | `kerberos.rs` | Kerberos (GSSAPI) |
 //! | `metrics.rs` | authentication and authorizer metrics |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]

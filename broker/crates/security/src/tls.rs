@@ -43,7 +43,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use broker_common::principal::Principal;
-use broker_config::tls::TlsConfig;
+use broker_config::tls::{StoreConfig, TlsConfig};
 use rustls::{CertificateError, ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
@@ -209,6 +209,26 @@ impl ClientTls {
         }
         Ok((config, name))
     }
+}
+
+/// Returns the config for requests to `url`. Like Java, it trusts every certificate in `truststore`, including a
+/// server's own. Without a truststore, it trusts the default CAs.
+pub(crate) fn https_config(
+    url: &str,
+    truststore: Option<&StoreConfig>,
+    verifies_hostname: bool,
+) -> Result<ClientConfig, TlsSetupError> {
+    let trusted = if url.starts_with("https:") { trusted_cas(truststore)? } else { Vec::new() };
+    let provider = Arc::new(provider::provider());
+    let trust = trust::Trust::new(trusted, &provider);
+    let trust = if truststore.is_some() { trust } else { trust.strict() };
+    let verifier = verify::ServerVerifier::new(Some(trust), verifies_hostname, &provider);
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth())
 }
 
 /// Validates a client's certificate chain as a listener does, and returns its subject if the chain is trusted.

@@ -173,7 +173,19 @@ impl Broker {
     /// # Errors
     /// The first condition that the node does not meet.
     pub fn check_ready(&self) -> Result<(), NotReady> {
+        if !self.authenticator().validators().have_loaded_keys() {
+            return Err(NotReady::NoOauthKeys);
+        }
         self.readiness.check(&self.node)
+    }
+
+    /// Returns whether this node fails to refresh an OAuth token that it needs for other nodes.
+    pub(crate) fn is_token_refresh_failing(&self) -> bool {
+        let peers = &self.parts.to_peers;
+        [&peers.brokers, &peers.controllers].into_iter().any(|security| {
+            security.sasl.load_full().is_some_and(|identity| identity.oauth.is_some())
+                && security.tokens.is_failing()
+        })
     }
 
     /// Returns the delayed delivery of the schedule partitions that this broker leads.

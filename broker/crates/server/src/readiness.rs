@@ -38,6 +38,9 @@ pub enum NotReady {
     Starting,
     #[error("the topics of barnabas.create.topics do not exist yet; see the log of this broker")]
     CreatingTopics,
+    /// `barnabas doctor` recognizes this reason by the word JWKS.
+    #[error("this node has not loaded the JWKS of its identity provider; see its log")]
+    NoOauthKeys,
     #[error(
         "this broker has not rejoined the ISR of all its partitions since startup: {remaining} remaining"
     )]

@@ -205,7 +205,14 @@ impl SecurityArgs {
         };
         let token_option = configs.jaas_option("tokenauth");
         let is_delegation_token = token_option.is_some_and(|is| is.eq_ignore_ascii_case("true"));
-        Ok(SaslIdentity { mechanism, user, password, is_delegation_token, kerberos: None })
+        Ok(SaslIdentity {
+            mechanism,
+            user,
+            password,
+            is_delegation_token,
+            oauth: None,
+            kerberos: None,
+        })
     }
 
     fn prompt_once(&self, user: &str) -> Result<String, String> {

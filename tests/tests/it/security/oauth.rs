@@ -1,8 +1,12 @@
 //! OAUTHBEARER authentication against a fake identity provider with its own CA.
 
+mod outages;
+mod strimzi;
+
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -26,16 +30,25 @@ use crate::web_console::http_request;
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 
 /// An identity provider that serves its JWKS over HTTPS and returns a token for alice on every POST.
+#[derive(Clone)]
 struct Provider {
     url: String,
     keys: Arc<Mutex<Vec<(String, KeyPair)>>>,
+    /// While it is set, the provider closes each connection without a response.
+    is_down: Arc<AtomicBool>,
+    /// The lifetime of issued tokens.
+    seconds: Arc<AtomicI64>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 impl Provider {
     fn start(secured: &Secured) -> Self {
-        let pem = std::fs::read(secured.authority().issue("provider").pem()).unwrap();
-        let chain = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().unwrap();
-        let key = PrivateKeyDer::from_pem_slice(&pem).unwrap();
+        Self::with_certificate(&std::fs::read(secured.authority().issue("provider").pem()).unwrap())
+    }
+
+    fn with_certificate(pem: &[u8]) -> Self {
+        let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().unwrap();
+        let key = PrivateKeyDer::from_pem_slice(pem).unwrap();
         let crypto = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(crypto)
             .with_safe_default_protocol_versions()
@@ -46,17 +59,27 @@ impl Provider {
         let config = Arc::new(config);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}/keys", listener.local_addr().unwrap());
-        let provider = Self { url, keys: Arc::default() };
+        let provider = Self {
+            url,
+            keys: Arc::default(),
+            is_down: Arc::default(),
+            seconds: Arc::new(AtomicI64::new(600)),
+            requests: Arc::default(),
+        };
         provider.add_key("first");
-        let server = Self { url: provider.url.clone(), keys: provider.keys.clone() };
+        let server = provider.clone();
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let mut tls = rustls::ServerConnection::new(config.clone()).unwrap();
                 let mut stream = rustls::Stream::new(&mut tls, &mut stream);
-                if let Some(request) = read_request(&mut stream) {
+                if !server.is_down.load(SeqCst)
+                    && let Some(request) = read_request(&mut stream)
+                {
+                    server.requests.lock().unwrap().push(request.clone());
                     let body = if request.starts_with("POST") {
-                        let token = server.token("alice", 600);
-                        format!(r#"{{"access_token":"{token}","expires_in":600}}"#)
+                        let seconds = server.seconds.load(SeqCst);
+                        let token = server.token("alice", seconds);
+                        format!(r#"{{"access_token":"{token}","expires_in":{seconds}}}"#)
                     } else {
                         jwks(&server.keys.lock().unwrap())
                     };
@@ -80,14 +103,18 @@ impl Provider {
     /// Signs a token with the newest key that expires in `seconds`.
     fn token(&self, user: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
-        let keys = self.keys.lock().unwrap();
-        let (kid, key) = keys.last().unwrap();
-        let header = format!(r#"{{"alg":"EdDSA","kid":"{kid}"}}"#);
         let claims = format!(
             r#"{{"sub":"{user}","iss":"idp","aud":["kafka"],"scope":"all","iat":{},"exp":{}}}"#,
             now - 60,
             now + seconds
         );
+        self.sign(&claims)
+    }
+
+    fn sign(&self, claims: &str) -> String {
+        let keys = self.keys.lock().unwrap();
+        let (kid, key) = keys.last().unwrap();
+        let header = format!(r#"{{"alg":"EdDSA","kid":"{kid}"}}"#);
         let signed = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims));
         let signature = key.sign(signed.as_bytes()).unwrap();
         format!("{signed}.{}", BASE64.encode(signature))
@@ -138,15 +165,23 @@ fn node(secured: &Secured, provider: &Provider) -> Node {
 
 /// Presents a token and returns the first response.
 fn send_token(client: &mut Client, token: &str) -> sasl_authenticate::Response {
+    try_send_token(client, token).expect("the broker responds")
+}
+
+fn try_send_token(client: &mut Client, token: &str) -> Option<sasl_authenticate::Response> {
     let mechanism = "OAUTHBEARER".into();
     assert_eq!(client.call(1, &sasl_handshake::Request { mechanism }).error_code, 0);
     let message = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
-    client.call(2, &sasl_authenticate::Request { auth_bytes: message.into() })
+    client.try_call(2, &sasl_authenticate::Request { auth_bytes: message.into() })
 }
 
+/// Returns the broker's first verdict. Like a real client, it reconnects only after a disconnection.
 fn authenticates(bootstrap: &str, token: &str) -> bool {
-    let mut client = Client::connect(bootstrap);
-    let response = send_token(&mut client, token);
+    let (mut client, response) = wait_until("the broker verifies the token", || {
+        let mut client = Client::connect(bootstrap);
+        let response = try_send_token(&mut client, token)?;
+        Some((client, response))
+    });
     if response.auth_bytes.is_empty() {
         assert_eq!(response.error_code, 0, "{response:?}");
         return client.call(1, &metadata::Request::default()).brokers.len() == 1;
@@ -167,19 +202,16 @@ fn accepts_provider_tokens_until_they_expire() {
     let provider = Provider::start(&secured);
     let broker = node(&secured, &provider).start();
     let bootstrap = broker.bootstrap();
-    // The broker fetches the keys in the background during startup.
-    wait_until("the broker has the provider's keys", || {
-        authenticates(&bootstrap, &provider.token("alice", 60)).then_some(())
-    });
+    assert!(authenticates(&bootstrap, &provider.token("alice", 60)));
     assert!(!authenticates(&bootstrap, &provider.token("alice", -1)));
     let untrusted = Provider::start(&secured);
     assert!(!authenticates(&bootstrap, &untrusted.token("alice", 60)));
 
-    // A token with an unknown key ID triggers a refresh.
+    // A token with an unknown key ID triggers a refresh, which decides whether it is valid.
+    untrusted.add_key("forged");
+    assert!(!authenticates(&bootstrap, &untrusted.token("alice", 600)));
     provider.add_key("second");
-    wait_until("the broker has the new key", || {
-        authenticates(&bootstrap, &provider.token("alice", 60)).then_some(())
-    });
+    assert!(authenticates(&bootstrap, &provider.token("alice", 60)));
 
     // The session ends when the token expires.
     let mut client = Client::connect(&bootstrap);
@@ -188,6 +220,22 @@ fn accepts_provider_tokens_until_they_expire() {
     wait_until("the connection ends with the token", || {
         client.try_call(1, &metadata::Request::default()).is_none().then_some(())
     });
+    broker.stop();
+}
+
+/// `openssl req -x509` marks its certificates as CAs, and webpki rejects a CA as a server certificate.
+#[test]
+fn trusts_a_self_signed_provider_certificate() {
+    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().unwrap();
+    let certificate = params.self_signed(&key).unwrap().pem();
+    let provider = Provider::with_certificate((key.serialize_pem() + &certificate).as_bytes());
+    let secured = Secured::new("SASL_PLAINTEXT");
+    std::fs::write(secured.authority().pem(), certificate).unwrap();
+    let node = node(&secured, &provider);
+    let broker = node.start();
+    assert!(authenticates(&broker.bootstrap(), &provider.token("alice", 600)));
     broker.stop();
 }
 
@@ -200,9 +248,7 @@ fn a_subject_with_extra_white_space_is_not_the_super_user() {
         .with("super.users", "User:admin");
     let broker = node.start();
     let bootstrap = broker.bootstrap();
-    wait_until("the broker has the provider's keys", || {
-        authenticates(&bootstrap, &provider.token("admin", 600)).then_some(())
-    });
+    assert!(authenticates(&bootstrap, &provider.token("admin", 600)));
     let describe_users = |subject: &str| {
         let mut client = Client::connect(&bootstrap);
         assert!(send_token(&mut client, &provider.token(subject, 600)).auth_bytes.is_empty());
@@ -227,9 +273,7 @@ fn clients_and_console_authenticate_with_tokens() {
     let node = node(&secured, &provider);
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
-    wait_until("the broker has the provider's keys", || {
-        authenticates(&bootstrap, &provider.token("alice", 60)).then_some(())
-    });
+    assert!(authenticates(&bootstrap, &provider.token("alice", 60)));
     let token = node.scratch().join("token");
     std::fs::write(&token, provider.token("alice", 600)).unwrap();
     let url = format!("file://{}", token.display());

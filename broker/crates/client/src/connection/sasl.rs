@@ -7,6 +7,7 @@ use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::ScramMechanism;
 use broker_config::SaslIdentity;
 use broker_security::kerberos::{GssapiClient, KerberosError};
+use broker_security::oauth::source::NoToken;
 use broker_security::sasl::plain;
 use broker_security::sasl::scram::ScramClient;
 use bytes::Bytes;
@@ -33,6 +34,17 @@ pub(crate) enum SaslError {
     Kerberos(#[from] KerberosError),
     #[error("authentication timed out after {} s", .0.as_secs())]
     TimedOut(Duration),
+    #[error("{}", crate::NOT_VERIFIED)]
+    NotVerified,
+    #[error(transparent)]
+    Token(#[from] NoToken),
+}
+
+impl SaslError {
+    /// Returns whether the credentials were never checked, so that a prompt retry can succeed.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::NotVerified | Self::Token(_))
+    }
 }
 
 /// Authenticates on an idle connection. Returns the session lifetime, or `None` if it is unlimited.
@@ -112,11 +124,17 @@ impl SaslExchange<'_> {
     /// it.
     async fn oauth_bearer(&mut self) -> Result<i64, SaslError> {
         const ACKNOWLEDGED: u8 = 1;
-        let message = format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", self.identity.password);
+        let tokens = self.connection.tokens.clone();
+        let token = match &self.identity.oauth {
+            Some(login) => tokens.token(login).await?,
+            None => self.identity.password.clone(),
+        };
+        let message = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
         let response = self.send_token(message.into_bytes()).await?;
         if response.auth_bytes.is_empty() {
             return Ok(response.session_lifetime_ms);
         }
+        tokens.request_refresh();
         self.send_token(vec![ACKNOWLEDGED]).await?;
         Err(self.rejected(String::from_utf8_lossy(&response.auth_bytes).into_owned()))
     }
@@ -126,7 +144,10 @@ impl SaslExchange<'_> {
         message: Vec<u8>,
     ) -> Result<sasl_authenticate::Response, SaslError> {
         let request = sasl_authenticate::Request { auth_bytes: Bytes::from(message) };
-        let response = self.call(AUTHENTICATE_VERSION, &request).await?;
+        let response = match self.call(AUTHENTICATE_VERSION, &request).await {
+            Err(SaslError::Closed(CloseReason::Closed)) => return Err(SaslError::NotVerified),
+            result => result?,
+        };
         if response.error_code == 0 {
             return Ok(response);
         }
@@ -147,6 +168,9 @@ impl SaslExchange<'_> {
     }
 
     fn rejected(&self, reason: String) -> SaslError {
+        if self.identity.oauth.is_some() {
+            return SaslError::Rejected { user: "the owner of this token".to_owned(), reason };
+        }
         // A console user chooses this name without credentials, and the error is logged.
         SaslError::Rejected { user: self.identity.user.chars().take(256).collect(), reason }
     }

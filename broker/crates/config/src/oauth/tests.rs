@@ -1,11 +1,21 @@
 //! Tests of valid and invalid OAUTHBEARER configs.
 
 use super::*;
+use crate::tls::{StoreConfig, StoreSource};
 use crate::{BrokerConfig, Sources};
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 
 fn load(more: &[&str]) -> Result<(OauthConfig, Vec<String>), String> {
+    load_in(&[], more)
+}
+
+fn load_in(
+    variables: &[(&str, &str)],
+    more: &[&str],
+) -> Result<(OauthConfig, Vec<String>), String> {
+    let environment =
+        variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
     let all = [
         "listeners=A://localhost:9092,B://localhost:9093",
         "listener.security.protocol.map=A:SASL_PLAINTEXT,B:PLAINTEXT",
@@ -13,7 +23,7 @@ fn load(more: &[&str]) -> Result<(OauthConfig, Vec<String>), String> {
         "sasl.enabled.mechanisms=OAUTHBEARER",
     ];
     let overrides = all.iter().chain(more).map(|given| (*given).to_owned()).collect();
-    let sources = Sources { overrides, ..Sources::default() };
+    let sources = Sources { overrides, environment, ..Sources::default() };
     let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
     let config = loaded.config.sasl.oauth().next().cloned();
     Ok((config.ok_or("no OAUTHBEARER config")?, loaded.warnings))
@@ -51,11 +61,22 @@ fn reads_listener_oauth_config() {
             scope_claim_name: "scp".to_owned(),
             sub_claim_name: "email".to_owned(),
         },
-        keys: KeySource::Url { url: "https://idp/keys".to_owned(), truststore: Some(truststore) },
+        keys: KeySource::Url(Box::new(ProviderEndpoint {
+            url: "https://idp/keys".to_owned(),
+            truststore: Some(truststore),
+            verifies_hostname: true,
+            connect_timeout: Duration::from_secs(20),
+            read_timeout: Duration::from_secs(20),
+            sends_accept_header: false,
+            authorization: None,
+        })),
         refresh: JwksRefresh {
             interval: Duration::from_millis(7),
             backoff: Duration::from_millis(8),
             backoff_max: Duration::from_millis(9),
+            min_pause: Duration::from_secs(1),
+            expiry: None,
+            key_use: KeyUse::SignatureOrUnset,
         },
     };
     assert_eq!(config, expected);
@@ -97,4 +118,38 @@ fn unsigned_tokens_need_opt_in() {
     }
     let message = load(&["sasl.server.callback.handler.class=com.example.Mine"]).unwrap_err();
     assert!(message.contains("Java classes cannot be loaded"), "{message}");
+}
+
+fn strimzi_jaas(options: &str) -> String {
+    let key = "listener.name.a.oauthbearer.sasl.jaas.config";
+    format!("{key}={MODULE} unsecuredLoginStringClaim_sub=\"unused\" {options};")
+}
+
+#[test]
+fn incomplete_or_unsupported_strimzi_options_prevent_startup() {
+    let keys = r#"oauth.jwks.endpoint.uri="https://idp/keys""#;
+    let with = |option: &str| format!(r#"{keys} oauth.check.issuer="false" oauth.{option}"#);
+    for (options, expected) in [
+        (r#"oauth.client.id="a""#.to_owned(), "oauth.jwks.endpoint.uri is required"),
+        (keys.to_owned(), "oauth.valid.issuer.uri is required"),
+        (with(r#"custom.claim.check="@.a""#), "oauth.custom.claim.check is not supported"),
+        (with(r#"check.audiance="true""#), "oauth.check.audiance is not supported"),
+        (with(r#"check.audience="true""#), "oauth.client.id is required"),
+        (with(r#"username.claim="[?(@.a)]""#), "expected a claim name or a path"),
+    ] {
+        let message = load(&[&strimzi_jaas(&options)]).unwrap_err();
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn strimzi_variables_and_system_properties_disable_unsigned_tokens() {
+    let variables = [
+        ("OAUTH_JWKS_ENDPOINT_URI", "https://idp/keys"),
+        ("OAUTH_VALID_ISSUER_URI", "variable"),
+        ("KAFKA_OPTS", "-Doauth.valid.issuer.uri=property"),
+    ];
+    let (config, _) = load_in(&variables, &[&strimzi_jaas("")]).unwrap();
+    let OauthConfig::Strimzi { rules, .. } = &config else { panic!("{config:?}") };
+    assert_eq!(rules.issuer.as_deref(), Some("property"));
 }

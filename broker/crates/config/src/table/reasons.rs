@@ -24,8 +24,8 @@ pub(super) const JAVA_METRICS: &str = "Barnabas has no JMX or Java metrics repor
     barnabas.http.listeners.";
 pub(super) const KERBEROS_RENEWAL: &str = "There is no renewal thread. The Kerberos library obtains a new ticket from the \
     keytab when a connection needs one and half of the old ticket's lifetime has passed.";
-pub(super) const JAVA_LOGIN: &str = "Barnabas cannot load Java classes. A node authenticates to other nodes with the username \
-    and password in sasl.jaas.config.";
+pub(super) const JAVA_LOGIN: &str = "Barnabas cannot load Java classes. A node authenticates to other nodes with the \
+    credentials in sasl.jaas.config.";
 pub(super) const JAVA_RANDOM: &str =
     "TLS uses the random number generator of AWS-LC, which the operating system seeds.";
 pub(super) const JAVA_TLS_CONTEXT: &str = "This key selects Java's SSLContext. As in Kafka, ssl.enabled.protocols decides which TLS \
@@ -80,6 +80,4 @@ pub(super) const TIER_FOLLOWER: &str =
 
 // Not implemented yet.
 
-pub(super) const OAUTH_CLIENT: &str = "Nodes cannot authenticate to each other with OAUTHBEARER yet, and do not start if they are \
-    configured to. This key does not affect how the tokens of clients are validated.";
 pub(super) const WARMUP_TASKS: &str = "Streams groups have no warm-up tasks yet.";

@@ -26,6 +26,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The secret key that generates and verifies delegation tokens. It must be the same on all nodes."),
     class("principal.builder.class")
         .default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
+        .equivalent(&["io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder"])
         .per_broker().rejected(
         "The class that turns an authenticated connection into a principal."),
     class("sasl.client.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
@@ -51,29 +52,30 @@ pub(super) const KEYS: &[ConfigKey] = &[
     double("sasl.kerberos.ticket.renew.window.factor").default("0.8").per_broker()
         .not_applicable(reasons::KERBEROS_RENEWAL,
         "The fraction of a ticket's lifetime after which it is renewed."),
-    class("sasl.login.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
-        "The class that handles SASL login callbacks."),
+    class("sasl.login.callback.handler.class").implemented(
+        "The class that obtains OAUTHBEARER tokens. Only the handlers of Kafka and Strimzi are \
+         accepted. Other mechanisms use the credentials in sasl.jaas.config."),
     class("sasl.login.class").not_applicable(reasons::JAVA_LOGIN,
         "The class that performs the SASL login."),
-    int("sasl.login.connect.timeout.ms").not_implemented(reasons::OAUTH_CLIENT,
+    int("sasl.login.connect.timeout.ms").implemented(
         "The connect timeout for an external identity provider."),
-    int("sasl.login.read.timeout.ms").not_implemented(reasons::OAUTH_CLIENT,
+    int("sasl.login.read.timeout.ms").implemented(
         "The read timeout for an external identity provider."),
     short("sasl.login.refresh.buffer.seconds").default("300").per_broker()
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "The minimum time between the refresh of a credential and its expiry."),
     short("sasl.login.refresh.min.period.seconds").default("60").per_broker()
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "The minimum time before a credential is refreshed."),
     double("sasl.login.refresh.window.factor").default("0.8").per_broker()
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "The fraction of a credential's lifetime after which it is refreshed."),
     double("sasl.login.refresh.window.jitter").default("0.05").per_broker()
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "The jitter of the credential refresh time."),
-    long("sasl.login.retry.backoff.max.ms").default("10000").not_implemented(reasons::OAUTH_CLIENT,
+    long("sasl.login.retry.backoff.max.ms").default("10000").implemented(
         "The maximum backoff between login attempts at an identity provider."),
-    long("sasl.login.retry.backoff.ms").default("100").not_implemented(reasons::OAUTH_CLIENT,
+    long("sasl.login.retry.backoff.ms").default("100").implemented(
         "The initial backoff between login attempts at an identity provider."),
     string("sasl.mechanism.controller.protocol").default("GSSAPI").implemented(
         "The SASL mechanism for connections to controllers."),
@@ -84,36 +86,36 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").implemented(
         "Whether tokens are accepted without verifying their issuer (iss)."),
     string("sasl.oauthbearer.assertion.algorithm").default("RS256")
-        .valid(Validator::OneOfIgnoreCase(&["ES256", "RS256"])).not_implemented(reasons::OAUTH_CLIENT,
+        .valid(Validator::OneOfIgnoreCase(&["ES256", "RS256"])).implemented(
         "Signature algorithm of the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.claim.aud").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.assertion.claim.aud").implemented(
         "Audience claim of the OAuth client assertion."),
     int("sasl.oauthbearer.assertion.claim.exp.seconds").default("300").range(0, 86400)
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "The lifetime of the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.claim.iss").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.assertion.claim.iss").implemented(
         "Issuer claim of the OAuth client assertion."),
     boolean("sasl.oauthbearer.assertion.claim.jti.include").default("false")
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "Whether the OAuth client assertion carries a unique id."),
     int("sasl.oauthbearer.assertion.claim.nbf.seconds").default("60").range(0, 3600)
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "How long before its creation the OAuth client assertion is valid."),
-    string("sasl.oauthbearer.assertion.claim.sub").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.assertion.claim.sub").implemented(
         "Subject claim of the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.file").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.assertion.file").implemented(
         "A file with a pre-generated OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.private.key.file").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.assertion.private.key.file").implemented(
         "A file with the key that signs the OAuth client assertion."),
     password("sasl.oauthbearer.assertion.private.key.passphrase")
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "The passphrase of the key that signs the OAuth client assertion."),
-    string("sasl.oauthbearer.assertion.template.file").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.assertion.template.file").implemented(
         "A file with additional claims of the OAuth client assertion."),
-    string("sasl.oauthbearer.client.credentials.client.id").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.client.credentials.client.id").implemented(
         "Client id of the OAuth client credentials grant."),
     password("sasl.oauthbearer.client.credentials.client.secret")
-        .not_implemented(reasons::OAUTH_CLIENT,
+        .implemented(
         "Client secret of the OAuth client credentials grant."),
     int("sasl.oauthbearer.clock.skew.seconds").default("30").implemented(
         "The allowed clock skew when tokens are validated."),
@@ -130,24 +132,25 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The URL of the identity provider's JWKS."),
     class("sasl.oauthbearer.jwt.retriever.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever")
-        .not_implemented(reasons::OAUTH_CLIENT,
-        "The class that fetches tokens."),
+        .implemented(
+        "The class that fetches tokens. Only Kafka's own retrievers are accepted."),
     class("sasl.oauthbearer.jwt.validator.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")
         .equivalent(&["org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"])
         .rejected(
         "The class that validates tokens. Only Kafka's DefaultJwtValidator and \
          BrokerJwtValidator are built in."),
-    string("sasl.oauthbearer.scope").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.scope").implemented(
         "The scope requested with the OAuth client credentials grant."),
     string("sasl.oauthbearer.scope.claim.name").default("scope").implemented(
         "The claim that holds the scope."),
     string("sasl.oauthbearer.sub.claim.name").default("sub").implemented(
         "The claim that holds the subject."),
-    string("sasl.oauthbearer.token.endpoint.url").not_implemented(reasons::OAUTH_CLIENT,
+    string("sasl.oauthbearer.token.endpoint.url").implemented(
         "The URL of the identity provider's token endpoint."),
     class("sasl.server.callback.handler.class").implemented(
-        "The class that handles SASL server callbacks. Only Kafka's own handlers are accepted."),
+        "The class that handles SASL server callbacks. Only Kafka's own handlers and Strimzi's \
+         OAuth validator are accepted."),
     int("sasl.server.max.receive.size").default("524288").implemented(
         "The maximum size of a SASL message before authentication."),
     string("security.inter.broker.protocol").default("PLAINTEXT")

@@ -165,6 +165,10 @@ async fn step(
     };
     let rejection = match result? {
         Ok(progress) => return Some(Ok(progress)),
+        Err(rejection) if authenticator.may_lack_credentials(client, mechanism) => {
+            let reason = format!("{} (the metadata is not loaded yet)", rejection.reason);
+            AuthFailure { reason, is_transient: true, ..rejection }
+        }
         Err(rejection) => rejection,
     };
     authenticator.log_failure(client, mechanism.name(), &rejection);

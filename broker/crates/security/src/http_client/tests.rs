@@ -48,7 +48,10 @@ fn client(timeout: Duration) -> HttpClient {
 #[tokio::test]
 async fn posts_a_form_from_an_async_task() {
     let (url, requests) = serve(&[OK]);
-    assert_eq!(client(TIMEOUT).post_form(&url, "secret", &[("scope", "a b&c")]).unwrap(), b"body");
+    assert_eq!(
+        client(TIMEOUT).post_form(&url, Some("secret"), &[("scope", "a b&c".to_owned())]).unwrap(),
+        b"body"
+    );
     let request = requests.recv().unwrap();
     assert!(request.contains("authorization: secret"), "{request}");
     assert!(request.ends_with("scope=a+b%26c"), "{request}");

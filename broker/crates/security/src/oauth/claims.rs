@@ -1,9 +1,10 @@
-//! Validates the claims of a verified JWT, following the rules of Kafka's `BrokerJwtValidator`.
+//! Validates the claims of a verified JWT, following the rules of Kafka's `BrokerJwtValidator` or of Strimzi.
 
 use std::collections::BTreeSet;
 
 use broker_common::java_text;
 use broker_config::ClaimRules;
+use broker_config::oauth::StrimziRules;
 use serde_json::Value;
 
 use super::jwt::JsonObject;
@@ -34,6 +35,10 @@ pub enum ClaimError {
     Scope(String),
     #[error("its claim {0:?} starts or ends with a space or a control character")]
     PaddedSubject(String),
+    #[error(
+        "its claim typ or token_type is not \"Bearer\"; if the provider omits it, set oauth.check.access.token.type=false"
+    )]
+    TokenType,
 }
 
 /// Validates the claims and returns the subject and expiry.
@@ -59,8 +64,8 @@ pub fn check(rules: &ClaimRules, claims: &JsonObject, now_ms: i64) -> Result<Bea
     if expires < issued {
         return Err(ClaimError::Inconsistent);
     }
-    check_audience(rules, claims)?;
-    check_issuer(rules, claims)?;
+    check_audience(&rules.expected_audience, claims)?;
+    check_issuer(rules.expected_issuer.as_deref(), claims)?;
     check_scope(rules, claims)?;
     let name = claims.get(&rules.sub_claim_name).and_then(Value::as_str).unwrap_or_default();
     if name.is_empty() {
@@ -73,30 +78,71 @@ pub fn check(rules: &ClaimRules, claims: &JsonObject, now_ms: i64) -> Result<Bea
     Ok(Bearer { name: name.to_owned(), expires_ms: expires.saturating_mul(1000) })
 }
 
-fn check_audience(rules: &ClaimRules, claims: &JsonObject) -> Result<(), ClaimError> {
-    if rules.expected_audience.is_empty() {
+/// Validates the claims as Strimzi does, which allows no clock skew and reads neither `iat` nor `nbf`.
+pub(super) fn check_strimzi(
+    rules: &StrimziRules,
+    claims: &JsonObject,
+    now_ms: i64,
+) -> Result<Bearer, ClaimError> {
+    let expires_ms = seconds(claims, "exp")?.saturating_mul(1000);
+    if now_ms >= expires_ms {
+        return Err(ClaimError::Expired((now_ms - expires_ms) / 1000));
+    }
+    check_audience(rules.audience.as_slice(), claims)?;
+    check_issuer(rules.issuer.as_deref(), claims)?;
+    let token_type = claims.get("typ").or(claims.get("token_type")).and_then(Value::as_str);
+    if rules.checks_token_type && token_type != Some("Bearer") {
+        return Err(ClaimError::TokenType);
+    }
+    Ok(Bearer { name: strimzi_username(rules, claims)?, expires_ms })
+}
+
+/// Returns the username, including its prefix, under Strimzi's rules.
+///
+/// # Errors
+/// The token has none of the configured claims, or the claim has surrounding white space.
+pub fn strimzi_username(rules: &StrimziRules, claims: &JsonObject) -> Result<String, ClaimError> {
+    for claim in &rules.usernames {
+        let value = claim.path.split_first().and_then(|(first, nested)| {
+            nested.iter().try_fold(claims.get(first)?, |object, name| object.get(name))
+        });
+        let name = match value {
+            Some(Value::String(name)) if !name.is_empty() => name.clone(),
+            Some(Value::Number(number)) => number.to_string(),
+            _ => continue,
+        };
+        if java_text::trim(&name) != name {
+            return Err(ClaimError::PaddedSubject(claim.path.join(".")));
+        }
+        return Ok(format!("{}{name}", claim.prefix));
+    }
+    let preferred = rules.usernames.first().map(|claim| claim.path.join("."));
+    Err(ClaimError::Missing(preferred.unwrap_or_default()))
+}
+
+fn check_audience(accepted: &[String], claims: &JsonObject) -> Result<(), ClaimError> {
+    if accepted.is_empty() {
         return Ok(());
     }
-    let is_expected = |audience: &Value| {
-        rules.expected_audience.iter().any(|expected| audience.as_str() == Some(expected))
-    };
+    let is_expected =
+        |audience: &Value| accepted.iter().any(|expected| audience.as_str() == Some(expected));
     match claims.get("aud") {
         Some(Value::Array(audiences)) if audiences.iter().any(is_expected) => Ok(()),
         Some(audience) if is_expected(audience) => Ok(()),
         found => Err(ClaimError::Audience {
             found: found.map_or("missing".to_owned(), Value::to_string),
-            expected: rules.expected_audience.clone(),
+            expected: accepted.to_vec(),
         }),
     }
 }
 
-fn check_issuer(rules: &ClaimRules, claims: &JsonObject) -> Result<(), ClaimError> {
-    let Some(expected) = &rules.expected_issuer else { return Ok(()) };
+fn check_issuer(expected: Option<&str>, claims: &JsonObject) -> Result<(), ClaimError> {
+    let Some(expected) = expected else { return Ok(()) };
     match claims.get("iss") {
         Some(Value::String(issuer)) if issuer == expected => Ok(()),
         found => Err(ClaimError::Issuer {
             found: found.map_or("missing".to_owned(), Value::to_string),
-            expected: expected.clone(),
+            expected: expected.to_owned(),
         }),
     }
 }

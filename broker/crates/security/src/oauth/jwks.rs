@@ -6,6 +6,7 @@
 use aws_lc_rs::signature::{
     self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
 };
+use broker_config::oauth::KeyUse;
 use serde_json::Value;
 
 use super::jwt::{JsonObject, Jwt, decode};
@@ -15,6 +16,8 @@ const KEYS_TRIED_MAX: usize = 8;
 
 /// The maximum number of characters of untrusted text to log.
 const LOGGED_CHARS_MAX: usize = 80;
+
+const ED25519_NAMES: [&str; 2] = ["EdDSA", "Ed25519"];
 
 /// A set of public keys for verifying signatures.
 #[derive(Debug, Default)]
@@ -72,6 +75,8 @@ pub enum VerifyError {
     /// No key matches. The provider may have just rotated its keys.
     #[error("the identity provider has no key for it (kid {kid:?}, alg {algorithm:?})")]
     NoKey { kid: Option<String>, algorithm: String },
+    #[error("its algorithm {0:?} is not a supported public-key signature")]
+    Algorithm(String),
     #[error("its signature is invalid")]
     Signature,
     #[error("it has the unsupported critical headers {0:?}")]
@@ -95,10 +100,24 @@ impl Jwks {
     /// # Errors
     /// The JSON is malformed or has no usable key.
     pub fn parse(json: &[u8]) -> Result<Self, JwksError> {
+        Self::parse_for(json, KeyUse::SignatureOrUnset)
+    }
+
+    /// Like [`Self::parse`], but keeps the keys that `key_use` selects.
+    pub(super) fn parse_for(json: &[u8], key_use: KeyUse) -> Result<Self, JwksError> {
+        let is_selected = |key: &&Value| match key.get("use").and_then(Value::as_str) {
+            Some("sig") => true,
+            Some(_) => key_use == KeyUse::Any,
+            None => key_use != KeyUse::Signature,
+        };
         let set: Value = serde_json::from_slice(json)?;
         let keys = set.get("keys").and_then(Value::as_array).ok_or(JwksError::NoKeysArray)?;
-        let keys: Vec<Jwk> =
-            keys.iter().filter_map(Value::as_object).filter_map(Jwk::parse).collect();
+        let keys: Vec<Jwk> = keys
+            .iter()
+            .filter(is_selected)
+            .filter_map(Value::as_object)
+            .filter_map(Jwk::parse)
+            .collect();
         if keys.is_empty() {
             return Err(JwksError::NoUsableKey);
         }
@@ -114,6 +133,12 @@ impl Jwks {
             return Err(VerifyError::Critical(truncate_for_log(&critical.to_string())));
         }
         let algorithm = jwt.header("alg").unwrap_or_default();
+        if rsa(algorithm).is_none()
+            && !ED25519_NAMES.contains(&algorithm)
+            && CURVES.iter().all(|curve| curve.algorithm != algorithm)
+        {
+            return Err(VerifyError::Algorithm(truncate_for_log(algorithm)));
+        }
         let kid = jwt.header("kid");
         let fits = |key: &&Jwk| {
             (kid.is_none() || key.id.as_deref() == kid)
@@ -141,9 +166,6 @@ impl Jwk {
         let integer = |name| -> Option<Vec<u8>> {
             Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect())
         };
-        if text("use").is_some_and(|purpose| purpose != "sig") {
-            return None;
-        }
         let material = match text("kty")? {
             "RSA" => KeyMaterial::Rsa { n: integer("n")?, e: integer("e")? },
             "EC" => {
@@ -169,7 +191,7 @@ impl KeyMaterial {
         match self {
             Self::Rsa { .. } => rsa(algorithm).is_some(),
             Self::Ec { curve, .. } => curve.algorithm == algorithm,
-            Self::Ed25519(_) => matches!(algorithm, "EdDSA" | "Ed25519"),
+            Self::Ed25519(_) => ED25519_NAMES.contains(&algorithm),
         }
     }
 

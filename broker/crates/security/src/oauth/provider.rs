@@ -1,30 +1,27 @@
 //! Loads the JWKS of an identity provider from a URL or a file. A background thread refreshes it periodically, and
 //! early if a token uses an unknown key.
 //!
-//! If a refresh fails, the previous keys stay in use.
+//! If a refresh fails, the previous keys stay in use until they expire. A key counts as unknown to the provider only
+//! if a refresh that started after its first use did not find it.
 
-use std::io::Read as _;
+use std::collections::HashMap;
+use std::hash::BuildHasher as _;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
-use broker_config::tls::StoreConfig;
+use broker_common::bounded_file;
 use broker_config::{JwksRefresh, KeySource};
 use parking_lot::{Condvar, Mutex};
 use storage_fs::isolate::catch_panic;
 
 use super::jwks::{Jwks, JwksError};
-use crate::http_client::{HttpClient, HttpError};
-use crate::tls::TlsSetupError;
+use super::request::{self, RequestError};
 
-/// The size limit of a JWKS, which typically has a few kilobytes.
-const KEYS_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of unknown keys to remember. Forgetting one only makes its client retry again.
+const UNKNOWN_KEYS_MAX: usize = 1000;
 
-/// The timeout of a JWKS request. It matches jose4j, which Kafka uses.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The minimum time between refreshes triggered by unknown keys, so that forged tokens cannot flood the provider.
-const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a refresh proves that the provider lacks a key. It exceeds the default reconnect backoff of all clients.
+const UNKNOWN_KEY_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The maximum refresh interval for a file, which is cheap to read.
 const FILE_INTERVAL: Duration = Duration::from_secs(3);
@@ -36,8 +33,19 @@ const DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The cached keys of one identity provider.
 #[derive(Debug)]
 pub struct JwksProvider {
-    keys: ArcSwap<Jwks>,
+    cache: Mutex<Cache>,
+    expiry: Option<Duration>,
     signal: Arc<RefreshSignal>,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    keys: Arc<Jwks>,
+    /// The start and the end of the last successful refresh.
+    refreshed: Option<(Instant, Instant)>,
+    is_failing: bool,
+    /// When each unknown key was first used, by the hash of its name.
+    unknown: HashMap<u64, Instant>,
 }
 
 /// Wakes the refresh thread.
@@ -58,10 +66,14 @@ enum RefreshRequest {
 }
 
 impl JwksProvider {
-    /// Starts the refresh thread. All tokens are rejected until the keys are loaded.
+    /// Starts the refresh thread. No token can be verified until the keys are loaded.
     pub fn start(source: KeySource, refresh: JwksRefresh) -> Arc<Self> {
         let signal = Arc::new(RefreshSignal::default());
-        let provider = Arc::new(Self { keys: ArcSwap::default(), signal: signal.clone() });
+        let provider = Arc::new(Self {
+            cache: Mutex::default(),
+            expiry: refresh.expiry,
+            signal: signal.clone(),
+        });
         let refresher = Refresher { source, refresh, provider: Arc::downgrade(&provider), signal };
         let thread = std::thread::Builder::new().name("oauth-keys".to_owned());
         if let Err(error) = thread.spawn(move || refresher.run()) {
@@ -72,14 +84,45 @@ impl JwksProvider {
         provider
     }
 
-    /// Returns the current keys.
-    pub fn keys(&self) -> Arc<Jwks> {
-        self.keys.load_full()
+    /// Returns the current keys, or `None` if they are not loaded yet or have expired.
+    pub fn keys(&self) -> Option<Arc<Jwks>> {
+        let cache = self.cache.lock();
+        let (_, ended_at) = cache.refreshed?;
+        self.expiry.is_none_or(|expiry| ended_at.elapsed() < expiry).then(|| cache.keys.clone())
     }
 
-    /// Requests an early refresh, because a token uses an unknown key.
-    pub fn request_refresh(&self) {
+    /// Creates a provider that never refreshes `keys`, and has confirmed that all other keys are unknown.
+    #[cfg(test)]
+    pub(super) fn fixed(keys: Arc<Jwks>) -> Self {
+        let later = Instant::now() + DELAY_MAX;
+        let cache = Cache { keys, refreshed: Some((later, later)), ..Cache::default() };
+        Self { cache: Mutex::new(cache), expiry: None, signal: Arc::default() }
+    }
+
+    /// Returns whether the keys have been loaded at least once.
+    pub fn has_loaded(&self) -> bool {
+        self.cache.lock().refreshed.is_some()
+    }
+
+    /// Returns whether the last refresh failed.
+    pub fn is_failing(&self) -> bool {
+        self.cache.lock().is_failing
+    }
+
+    /// Requests an early refresh for the key `name`, which `keys` lacks. Returns whether a recent refresh has already
+    /// confirmed that the provider lacks it too.
+    pub fn confirm_unknown(&self, name: &str, keys: &Arc<Jwks>) -> bool {
+        let mut cache = self.cache.lock();
+        if cache.unknown.len() >= UNKNOWN_KEYS_MAX {
+            cache.unknown.clear();
+        }
+        let hash = cache.unknown.hasher().hash_one(name);
+        let first_use = *cache.unknown.entry(hash).or_insert_with(Instant::now);
         self.signal.send(RefreshRequest::Refresh);
+        Arc::ptr_eq(keys, &cache.keys)
+            && cache.refreshed.is_some_and(|(started_at, ended_at)| {
+                started_at > first_use && ended_at.elapsed() < UNKNOWN_KEY_LIFETIME
+            })
     }
 }
 
@@ -123,9 +166,7 @@ enum RefreshError {
     #[error(transparent)]
     File(#[from] std::io::Error),
     #[error(transparent)]
-    Tls(#[from] TlsSetupError),
-    #[error(transparent)]
-    Http(#[from] HttpError),
+    Request(#[from] RequestError),
     #[error(transparent)]
     Parse(#[from] JwksError),
     #[error("the fetch panicked")]
@@ -145,11 +186,15 @@ impl Refresher {
         let mut failures: u32 = 0;
         let mut last = None;
         loop {
+            let started_at = Instant::now();
             let read = catch_panic("fetching the JWKS", || read(&self.source))
                 .unwrap_or(Err(RefreshError::Panicked));
             let Some(provider) = self.provider.upgrade() else { return };
-            let delay = match read.and_then(|bytes| self.update_keys(bytes, &mut last, &provider)) {
+            let updated = read.and_then(|bytes| self.update_keys(bytes, &mut last, &provider));
+            provider.cache.lock().is_failing = updated.is_err();
+            let delay = match updated {
                 Ok(()) => {
+                    provider.cache.lock().refreshed = Some((started_at, Instant::now()));
                     failures = 0;
                     interval(&self.source, self.refresh)
                 }
@@ -157,9 +202,7 @@ impl Refresher {
                     // Log only the first of consecutive failures.
                     if failures == 0 {
                         let source = name(&self.source);
-                        tracing::warn!(
-                            "Failed to read the JWKS from {source}, keeping the previous keys: {error}"
-                        );
+                        tracing::warn!("Failed to read the JWKS from {source}, retrying: {error}");
                     }
                     let delay = self.refresh.backoff.saturating_mul(1 << failures.min(20));
                     failures += 1;
@@ -168,7 +211,7 @@ impl Refresher {
             };
             drop(provider);
             let (now, delay) = (Instant::now(), delay.clamp(DELAY_MIN, DELAY_MAX));
-            if self.signal.wait(now + delay, now + UNKNOWN_KEY_INTERVAL) == RefreshRequest::Stop {
+            if self.signal.wait(now + delay, now + self.refresh.min_pause) == RefreshRequest::Stop {
                 return;
             }
         }
@@ -182,7 +225,8 @@ impl Refresher {
         provider: &JwksProvider,
     ) -> Result<(), RefreshError> {
         if last.as_ref() != Some(&bytes) {
-            provider.keys.store(Arc::new(Jwks::parse(&bytes)?));
+            let keys = Jwks::parse_for(&bytes, self.refresh.key_use)?;
+            provider.cache.lock().keys = Arc::new(keys);
             tracing::info!(source = %name(&self.source), "Loaded the JWKS of the identity provider");
             *last = Some(bytes);
         }
@@ -193,29 +237,20 @@ impl Refresher {
 fn name(source: &KeySource) -> String {
     match source {
         KeySource::File(path) => path.display().to_string(),
-        KeySource::Url { url, .. } => url.clone(),
+        KeySource::Url(endpoint) => endpoint.url.clone(),
     }
 }
 
 fn interval(source: &KeySource, refresh: JwksRefresh) -> Duration {
     match source {
         KeySource::File(_) => FILE_INTERVAL.min(refresh.interval),
-        KeySource::Url { .. } => refresh.interval,
+        KeySource::Url(_) => refresh.interval,
     }
 }
 
 fn read(source: &KeySource) -> Result<Vec<u8>, RefreshError> {
     match source {
-        KeySource::File(path) => {
-            let mut bytes = Vec::new();
-            std::fs::File::open(path)?.take(KEYS_BYTES_MAX as u64).read_to_end(&mut bytes)?;
-            Ok(bytes)
-        }
-        KeySource::Url { url, truststore } => fetch(url, truststore.as_ref()),
+        KeySource::File(path) => Ok(bounded_file::read(path)?),
+        KeySource::Url(endpoint) => Ok(request::send(endpoint, &[])?),
     }
-}
-
-fn fetch(url: &str, truststore: Option<&StoreConfig>) -> Result<Vec<u8>, RefreshError> {
-    // Reload the CAs for each request, because they can be rotated too.
-    Ok(HttpClient::new(url, truststore, FETCH_TIMEOUT, KEYS_BYTES_MAX)?.get(url, None)?)
 }

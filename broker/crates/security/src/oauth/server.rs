@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::TokenValidator;
 use super::initial_response::InitialResponse;
+use super::provider::JwksProvider;
 use crate::sasl::{AuthFailure, Credential, Login, Mechanism, SaslStep};
 
 /// The client's acknowledgement of an error challenge.
@@ -28,6 +29,24 @@ impl TokenValidators {
                 started.push((wanted.clone(), Arc::new(TokenValidator::start(wanted))));
             }
         }
+    }
+
+    /// Returns whether the keys of every identity provider have been loaded at least once.
+    pub fn have_loaded_keys(&self) -> bool {
+        let started = self.0.lock();
+        started
+            .iter()
+            .filter_map(|(_, validator)| validator.provider())
+            .all(JwksProvider::has_loaded)
+    }
+
+    /// Returns whether the last refresh of any JWKS failed.
+    pub fn is_failing(&self) -> bool {
+        let started = self.0.lock();
+        started
+            .iter()
+            .filter_map(|(_, validator)| validator.provider())
+            .any(JwksProvider::is_failing)
     }
 
     /// Returns the validator for `config`. If the config has just changed, it starts a temporary one.
@@ -66,10 +85,14 @@ impl Mechanism for OauthServer {
         let bearer = match self.validator.validate(first.token, now_ms) {
             Ok(bearer) => bearer,
             Err(invalid) => {
-                let mut rejection = AuthFailure::public(invalid.client_error.clone());
+                let Some(client_error) = invalid.client_error else {
+                    let reason = format!("the token cannot be verified yet: {}", invalid.reason);
+                    return Err(AuthFailure::transient(reason));
+                };
+                let mut rejection = AuthFailure::public(client_error.clone());
                 rejection.reason = format!("the token was rejected: {}", invalid.reason);
                 self.rejection = Some(rejection);
-                return Ok(SaslStep::Challenge(invalid.client_error.into_bytes()));
+                return Ok(SaslStep::Challenge(client_error.into_bytes()));
             }
         };
         let requested = first.authorization_id;

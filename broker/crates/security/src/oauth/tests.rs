@@ -7,6 +7,7 @@ use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::{Value, json};
 
+use super::jwks::Jwks;
 use super::*;
 
 const NOW_MS: i64 = 1_000_000_000;
@@ -56,8 +57,18 @@ impl Rsa {
     }
 }
 
-fn key_set(keys: &[Value]) -> Jwks {
-    Jwks::parse(json!({ "keys": keys }).to_string().as_bytes()).unwrap()
+fn key_set(keys: &[Value]) -> Arc<Jwks> {
+    Arc::new(Jwks::parse(json!({ "keys": keys }).to_string().as_bytes()).unwrap())
+}
+
+fn validate_signed(
+    token: &str,
+    rules: &ClaimRules,
+    keys: &Arc<Jwks>,
+    now_ms: i64,
+) -> Result<Bearer, TokenError> {
+    let provider = JwksProvider::fixed(keys.clone());
+    validate_with(&provider, token, &|found| claims::check(rules, found, now_ms))
 }
 
 #[test]
@@ -148,7 +159,7 @@ fn rejects_algorithm_confusion() {
     }
     let good = token(&json!({"alg": "RS256", "kid": "a"}), &claims(), rs256);
     assert!(validate_signed(&good, &rules(), &set, NOW_MS).is_ok());
-    assert!(validate_signed(&good, &rules(), &Jwks::default(), NOW_MS).is_err());
+    assert!(validate_signed(&good, &rules(), &Arc::default(), NOW_MS).is_err());
 }
 
 #[test]

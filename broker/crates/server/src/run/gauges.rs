@@ -87,6 +87,7 @@ impl Gauges for BrokerGauges {
         kafka::unclean_elections(out, count(&isr.unclean_elections));
         connectivity(&broker, out);
         readiness(&broker, out);
+        oauth(&broker, out);
         clock(&broker, out);
         let now_ms = broker.clock().wall_ms();
         cleaner::collect(&broker.log_manager().cleaner_status(broker.clock().earliest_ms()), out);
@@ -151,6 +152,15 @@ fn replica_activity(broker: &Broker, out: &mut Exposition) {
 fn clock(broker: &Broker, out: &mut Exposition) {
     let help = "1 while the broker does not expire data by its system clock.";
     out.gauge("barnabas_clock_suspect", help, &[], f64::from(broker.clock().problem().is_some()));
+}
+
+fn oauth(broker: &Broker, out: &mut Exposition) {
+    let help =
+        "1 while this node fails to refresh the keys of an identity provider or its own token.";
+    let keys = broker.authenticator().validators().is_failing();
+    for (kind, is_failing) in [("jwks", keys), ("token", broker.is_token_refresh_failing())] {
+        out.gauge("barnabas_oauth_refresh_failing", help, &[("kind", kind)], f64::from(is_failing));
+    }
 }
 
 fn readiness(broker: &Broker, out: &mut Exposition) {

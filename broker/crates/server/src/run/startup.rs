@@ -316,6 +316,7 @@ impl Node {
         // The timeout starts again here, so that log recovery does not count against it.
         let deadline = RegistrationDeadline::start(&self.broker.config());
         self.respond_while(deadline.limit(self.wait_for_quorum())).await?;
+        self.broker.authenticator().set_caught_up();
         if self.broker.config().peers.auto_join && self.broker.config().roles.is_controller() {
             spawn(joining::join_voters(self.broker.controller().clone()));
         }

@@ -328,6 +328,22 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
       sasl.oauthbearer.jwks.endpoint.retry.backoff.ms sasl.oauthbearer.jwks.endpoint.url \
       sasl.oauthbearer.scope.claim.name sasl.oauthbearer.sub.claim.name",
      "broker/crates/config/src/oauth/tests.rs", "reads_listener_oauth_config"),
+    ("sasl.login.refresh.buffer.seconds sasl.login.refresh.min.period.seconds \
+      sasl.login.refresh.window.factor sasl.login.refresh.window.jitter \
+      sasl.login.retry.backoff.max.ms sasl.login.retry.backoff.ms",
+     "broker/crates/security/src/oauth/source/tests.rs", "configs_schedule_refreshes_and_retries"),
+    ("sasl.oauthbearer.assertion.algorithm sasl.oauthbearer.assertion.claim.aud \
+      sasl.oauthbearer.assertion.claim.exp.seconds sasl.oauthbearer.assertion.claim.iss \
+      sasl.oauthbearer.assertion.claim.jti.include sasl.oauthbearer.assertion.claim.nbf.seconds \
+      sasl.oauthbearer.assertion.claim.sub sasl.oauthbearer.assertion.private.key.file \
+      sasl.oauthbearer.assertion.private.key.passphrase sasl.oauthbearer.assertion.template.file",
+     "broker/crates/security/src/oauth/source/tests.rs", "signs_assertions"),
+    ("sasl.login.callback.handler.class sasl.oauthbearer.assertion.file \
+      sasl.oauthbearer.client.credentials.client.id sasl.oauthbearer.client.credentials.client.secret \
+      sasl.oauthbearer.jwt.retriever.class sasl.oauthbearer.scope sasl.oauthbearer.token.endpoint.url",
+     "broker/crates/security/src/oauth/source/tests.rs", "sends_the_form_of_each_grant"),
+    ("sasl.login.connect.timeout.ms sasl.login.read.timeout.ms",
+     "broker/crates/security/src/oauth/source/tests.rs", "a_silent_provider_times_out"),
     ("sasl.oauthbearer.allow.unverified.audience sasl.oauthbearer.allow.unverified.issuer",
      "broker/crates/config/src/oauth/tests.rs", "unverified_claims_need_opt_in_and_warn"),
     ("sasl.server.callback.handler.class",
