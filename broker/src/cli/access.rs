@@ -15,6 +15,7 @@ use std::sync::{Arc, Once, OnceLock};
 use arc_swap::ArcSwapOption;
 use broker_client::Security;
 use broker_common::sasl_mechanism::SaslMechanism;
+use broker_config::jvm::SystemProperties;
 use broker_config::oauth::OauthLogin;
 use broker_config::tls::{StoreSource, TlsConfig};
 use broker_config::{BrokerConfig, LoginModules, SaslIdentity, SecurityProtocol, Sources};
@@ -294,7 +295,9 @@ fn tls_config(settings: &[(String, String)]) -> Result<TlsConfig, String> {
     overrides.extend(tls_settings.map(|(key, value)| format!("{key}={value}")));
     let sources = Sources { overrides, ..Sources::default() };
     let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
-    loaded.config.tls(LISTENER).map_err(|error| error.to_string())
+    let mut tls = loaded.config.tls(LISTENER).map_err(|error| error.to_string())?;
+    tls.truststore = tls.truststore.or_else(|| SystemProperties::of_process().truststore());
+    Ok(tls)
 }
 
 impl fmt::Debug for ClientAccess {

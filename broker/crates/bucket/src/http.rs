@@ -8,6 +8,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 
 use broker_common::sort::OrderBy as _;
+use broker_config::jvm::SystemProperties;
 use http_body_util::{BodyExt as _, Limited};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
@@ -17,7 +18,7 @@ use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{LOCATION, RANGE};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Method};
+use reqwest::{Certificate, Client, Method, Proxy};
 use url::Url;
 
 /// The limit that ends a redirect loop. It is also the default of `reqwest`.
@@ -55,6 +56,13 @@ impl HttpConnector for Connector {
         if let Some(timeout) = option(ClientConfigKey::ConnectTimeout) {
             builder =
                 builder.connect_timeout(humantime::parse_duration(&timeout).map_err(setup_error)?);
+        }
+        let jvm = SystemProperties::of_process();
+        if jvm.has_proxy() {
+            // The metadata services that provide credentials use plain HTTP, and a proxy cannot reach them.
+            builder = builder.proxy(Proxy::custom(move |url: &Url| {
+                jvm.proxy_for("https", url.host_str()?).filter(|_| url.scheme() == "https")
+            }));
         }
         let certificates = self.certificates.clone();
         let builder = if self.trusts_system_cas {

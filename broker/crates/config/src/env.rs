@@ -1,12 +1,13 @@
 //! Reads configs from `KAFKA_*` environment variables, following the rules of the `apache/kafka` image.
 //!
 //! `KAFKA_LOG_DIRS` sets `log.dirs`: the prefix is removed, the rest is lowercased, `_` becomes `.`, `__` becomes `_`
-//! and `___` becomes `-`. `KAFKA_CFG_*` (Bitnami images) and `BARNABAS_*` follow the same rule. JVM-only variables are
-//! ignored.
+//! and `___` becomes `-`. `KAFKA_CFG_*` (Bitnami images) and `BARNABAS_*` follow the same rule. `jvm.rs` reads the
+//! variables with JVM options.
 
 use std::path::PathBuf;
 
 use super::initial_topics;
+use super::jvm::SystemProperties;
 use super::quorum::{SERVERS, VOTERS};
 use super::reader::ADD_SCRAM;
 use super::settings::{Origin, Setting, Settings};
@@ -51,7 +52,7 @@ const CLI_VARIABLES: [&str; 5] = [
     PASSWORD_VARIABLE,
 ];
 
-/// Variables of the image that are not configuration keys and mean nothing without a JVM.
+/// Variables of the image that are not configuration keys, but configure the JVM.
 const JVM_ONLY: [&str; 12] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
@@ -66,6 +67,8 @@ const JVM_ONLY: [&str; 12] = [
     "KAFKA_TOOLS_LOG4J_LOGLEVEL",
     "KAFKA_DEBUG",
 ];
+
+const JAAS_PROPERTY: &str = "java.security.auth.login.config";
 
 /// The variable with the arguments for `kafka-storage.sh format`, which Kafka's image runs on first startup.
 const FORMAT: &str = "STORAGE_FORMAT_ARGS";
@@ -93,8 +96,6 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
             if !value.is_empty() && parsed.cluster_id.is_none() {
                 parsed.cluster_id = Some(value.clone());
             }
-        } else if let Some(file) = jaas_file(name, value) {
-            parsed.set("barnabas.jaas.file", file, name);
         } else if JVM_ONLY.contains(&name.as_str()) {
             jvm_only.push(name.as_str());
         } else if name == FORMAT {
@@ -114,19 +115,17 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
             parsed.set(&key, value, name);
         }
     }
+    let jvm = SystemProperties::parse(&variables);
+    if let Some((file, given)) = jvm.path(JAAS_PROPERTY).zip(jvm.setting(JAAS_PROPERTY)) {
+        let setting = Setting { value: file.to_owned(), origin: given.origin.clone() };
+        parsed.settings.insert("barnabas.jaas.file".to_owned(), setting);
+    }
+    jvm_only.retain(|variable| !jvm.uses_variable(variable));
     if !jvm_only.is_empty() {
         parsed.notes.push(format!("ignored (JVM only): {}", jvm_only.join(", ")));
     }
     parsed.derive_listeners();
     parsed
-}
-
-/// Returns the path of the JAAS file if `variable` is `KAFKA_OPTS` and sets `java.security.auth.login.config`.
-fn jaas_file<'a>(variable: &str, value: &'a str) -> Option<&'a str> {
-    let mut options = value.split_whitespace().filter(|_| variable == "KAFKA_OPTS");
-    let file =
-        options.find_map(|option| option.strip_prefix("-Djava.security.auth.login.config="))?;
-    Some(file.trim_matches(['"', '\'']))
 }
 
 /// Returns the config key that a variable sets, if any.

@@ -147,6 +147,11 @@ impl LoginModules {
         Self(self.0.iter().filter(is_wanted).cloned().collect())
     }
 
+    /// Returns the fully qualified class of each module.
+    pub(super) fn class_names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|module| module.class.as_str())
+    }
+
     /// Returns whether there are no login modules.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -1,92 +1,52 @@
 //! The JVM system properties (`-Dname=value`) in the variables that Kafka's scripts and the JVM read.
 //!
 //! Kafka takes some security and network settings from system properties instead of `server.properties`.
+//! `docs/operate/jvm-options.md` lists the effect of each.
 
-use super::settings::{Origin, Setting, Settings};
+mod algorithms;
+mod classify;
+mod proxy;
+mod restrictions;
 
-/// The variables with JVM options, in the order in which a JVM started by `kafka-server-start.sh` applies them.
-const VARIABLES: [&str; 10] = [
-    "JAVA_TOOL_OPTIONS",
-    "JDK_JAVA_OPTIONS",
-    "KAFKA_HEAP_OPTS",
-    "KAFKA_JVM_PERFORMANCE_OPTS",
-    "KAFKA_GC_LOG_OPTS",
-    "KAFKA_JMX_OPTS",
-    "KAFKA_LOG4J_OPTS",
-    "KAFKA_OPTS",
-    "EXTRA_ARGS",
-    "_JAVA_OPTIONS",
-];
+use std::fmt::Display;
 
-/// The system properties that Kafka's JVM would have. Debug output omits the values.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SystemProperties {
-    properties: Settings,
-}
+use super::error::ConfigError;
+
+pub(super) use self::restrictions::{check_restrictions, scope_warnings};
+pub use super::settings::system_properties::{AlgorithmPolicy, SystemProperties};
 
 impl SystemProperties {
-    /// Parses the JVM options in `environment`. The last definition of a property applies.
-    pub fn parse(environment: &[(String, String)]) -> Self {
-        let mut parsed = Self::default();
-        for variable in VARIABLES {
-            let values = environment.iter().filter(|(name, _)| name == variable);
-            for option in values.flat_map(|(_, value)| split_options(value)) {
-                parsed.add(&option, Origin::Env(variable.to_owned()));
-            }
+    /// Parses and validates the JVM options in `environment`, and reads the security properties that they name.
+    pub(super) fn load(
+        environment: &[(String, String)],
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, ConfigError> {
+        let mut parsed = Self::parse(environment);
+        parsed.validate(warnings)?;
+        parsed.algorithms = AlgorithmPolicy::read(&parsed, warnings)?;
+        Ok(parsed)
+    }
+
+    /// Returns an error about a property. It omits the value, which may be a password.
+    fn rejected(&self, name: &str, reason: impl Display) -> ConfigError {
+        ConfigError::Rejected {
+            at: self.setting(name).into(),
+            message: format!("-D{name}: {reason}"),
         }
-        parsed
-    }
-
-    fn add(&mut self, option: &str, origin: Origin) {
-        if let Some(property) = option.strip_prefix("-D") {
-            let (name, value) = property.split_once('=').unwrap_or((property, ""));
-            self.properties.insert(name.to_owned(), Setting { value: value.to_owned(), origin });
-        }
-    }
-
-    /// Parses the JVM options in the environment of this process.
-    pub fn of_process() -> Self {
-        let variable = |name: &str| Some((name.to_owned(), std::env::var(name).ok()?));
-        Self::parse(&VARIABLES.into_iter().filter_map(variable).collect::<Vec<_>>())
-    }
-
-    /// Returns the value of a property and the variable that defines it.
-    pub fn setting(&self, name: &str) -> Option<&Setting> {
-        self.properties.get(name)
-    }
-
-    /// Returns the value of a property. It is empty for `-Dname`.
-    pub fn get(&self, name: &str) -> Option<&str> {
-        self.setting(name).map(|setting| setting.value.as_str())
-    }
-
-    /// Returns whether a property is `true` in any letter case, like Java's `Boolean.getBoolean`.
-    pub fn is_true(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 }
 
-/// Splits `text` at white space, and removes the quotes around a value.
-///
-/// Kafka's scripts do not interpret quotes, so a quote elsewhere, such as in a password, is an ordinary character.
-fn split_options(text: &str) -> Vec<String> {
-    const QUOTES: [char; 2] = ['"', '\''];
-    let mut options = Vec::new();
-    let mut rest = text.trim();
-    while !rest.is_empty() {
-        let (word, after) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-        let quoted = QUOTES.into_iter().find_map(|quote| {
-            let (name, _) = word.split_once(quote)?;
-            let (value, after) = rest.split_once(quote)?.1.split_once(quote)?;
-            (name.is_empty() || name.ends_with('=')).then_some((name, value, after))
-        });
-        match quoted {
-            // An environment file of Docker keeps the quotes around a whole list of options.
-            Some(("", list, _)) if list.contains(" -") => options.extend(split_options(list)),
-            Some((name, value, _)) => options.push(format!("{name}{value}")),
-            None => options.push(word.to_owned()),
-        }
-        rest = quoted.map_or(after, |(_, _, after)| after).trim_start();
-    }
-    options
+/// Returns whether `text` matches a pattern in which `*` stands for any characters.
+fn matches_wildcard(pattern: &str, text: &str) -> bool {
+    let Some((start, pattern)) = pattern.split_once('*') else { return pattern == text };
+    let Some(text) = text.strip_prefix(start) else { return false };
+    (0..=text.len()).filter_map(|at| text.get(at..)).any(|rest| matches_wildcard(pattern, rest))
 }
+
+/// Returns whether `name` matches one of the patterns, which white space separates.
+fn is_listed(patterns: &str, name: &str) -> bool {
+    patterns.split_whitespace().any(|pattern| matches_wildcard(pattern, name))
+}
+
+#[cfg(test)]
+mod tests;

@@ -424,7 +424,7 @@ impl BrokerConfig {
         load::mirror_node_id(&mut settings);
         let mut layers =
             Layers { static_configs: Arc::new(settings), in_image, ..Layers::default() };
-        layers.jvm = Arc::new(jvm::SystemProperties::parse(&sources.environment));
+        layers.jvm = Arc::new(jvm::SystemProperties::load(&sources.environment, &mut warnings)?);
         layers.strimzi = Arc::new(oauth::global_options(&layers.jvm, &sources.environment));
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
         if layers.get("log.dirs").or(layers.get("log.dir")).is_none() {
@@ -441,6 +441,8 @@ impl BrokerConfig {
         }
         config.cluster_id = cluster_id;
         config.format_args = format_args;
+        jvm::check_restrictions(&config)?;
+        warnings.extend(jvm::scope_warnings(&config));
         warnings.extend(zookeeper::check(&config)?);
         warnings.extend(initial_topics::warnings(&config));
         warnings.extend(advice::advice(&config));

@@ -124,6 +124,7 @@ impl BrokerConfig {
             in_image: self.layers.in_image,
         };
         let mut config = Self::from_layers(layers, &mut Vec::new())?;
+        crate::jvm::check_restrictions(&config)?;
         config.cluster_id.clone_from(&self.cluster_id);
         config.format_args.clone_from(&self.format_args);
         Ok(config)

@@ -2,12 +2,14 @@
 //!
 //! The origin lets an error name the file and line, and lets DescribeConfigs report the source.
 
+pub(crate) mod system_properties;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use self::system_properties::SystemProperties;
 use super::jaas::JaasFile;
-use super::jvm::SystemProperties;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, HIDDEN, InvalidValue, Value};
 

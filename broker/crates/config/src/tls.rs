@@ -10,6 +10,7 @@ use super::SecurityProtocol;
 use super::error::ConfigError;
 use super::listener_keys::ListenerKeys;
 use super::settings::Layers;
+use super::settings::system_properties::{AlgorithmPolicy, SystemProperties};
 use crate::secret::Secret;
 
 /// The TLS configuration of one listener.
@@ -28,6 +29,7 @@ pub struct TlsConfig {
     pub enabled_protocols: Vec<String>,
     /// Java's names. An empty list enables all supported suites.
     pub cipher_suites: Vec<String>,
+    pub algorithms: AlgorithmPolicy,
     /// Whether a server's certificate must match its hostname (`ssl.endpoint.identification.algorithm`).
     pub verifies_hostname: bool,
     pub principal_mapping_rules: String,
@@ -106,20 +108,39 @@ impl TlsConfig {
         protocol: SecurityProtocol,
     ) -> Result<Self, ConfigError> {
         let keys = ListenerKeys { layers, listener, mechanism: None };
+        let algorithms = layers.jvm.algorithms.clone();
+        let suites = keys.list("ssl.cipher.suites")?;
         Ok(Self {
             listener: listener.to_owned(),
             keystore: keys.keystore()?,
-            truststore: keys.truststore()?,
+            truststore: keys.truststore()?.or_else(|| layers.jvm.truststore()),
             crl: keys.text("barnabas.ssl.crl.location")?.map(PathBuf::from),
             client_auth: keys.client_auth(protocol)?,
             enabled_protocols: keys.list("ssl.enabled.protocols")?,
-            cipher_suites: keys.list("ssl.cipher.suites")?,
+            cipher_suites: if suites.is_empty() {
+                algorithms.cipher_suites.clone()
+            } else {
+                suites
+            },
+            algorithms,
             verifies_hostname: keys.text("ssl.endpoint.identification.algorithm")?.is_some(),
             principal_mapping_rules: keys.text("ssl.principal.mapping.rules")?.unwrap_or_default(),
             uses_spiffe_id: keys.text("barnabas.ssl.principal.source")?.as_deref()
                 == Some("spiffe"),
             allows_dn_changes: keys.flag("ssl.allow.dn.changes")?,
             allows_san_changes: keys.flag("ssl.allow.san.changes")?,
+        })
+    }
+}
+
+impl SystemProperties {
+    /// Returns the store that replaces the system CAs (`javax.net.ssl.trustStore`).
+    pub fn truststore(&self) -> Option<StoreConfig> {
+        let given = |name: &str| self.get(name).filter(|value| !value.is_empty());
+        Some(StoreConfig {
+            source: StoreSource::File(given("javax.net.ssl.trustStore")?.into()),
+            password: given("javax.net.ssl.trustStorePassword").map(Secret::new),
+            key_password: None,
         })
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, io, panic, thread};
 
+use broker_config::jvm::SystemProperties;
 use broker_config::oauth::ProviderEndpoint;
 use broker_config::tls::StoreConfig;
 use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
@@ -175,8 +176,14 @@ impl HttpClient {
     }
 }
 
-/// Applies the first of the [`PROXY_VARIABLES`] that names an HTTP proxy. SOCKS is not supported.
+/// Applies Java's proxy properties, or else the first of the [`PROXY_VARIABLES`] that names an HTTP proxy.
+/// SOCKS is not supported.
 fn with_proxy(builder: ClientBuilder, variable: impl Fn(&str) -> Option<String>) -> ClientBuilder {
+    let jvm = SystemProperties::from_variables(&variable);
+    if jvm.has_proxy() {
+        let select = move |url: &Url| jvm.proxy_for(url.scheme(), url.host_str()?);
+        return builder.proxy(Proxy::custom(select));
+    }
     let urls = PROXY_VARIABLES.into_iter().filter_map(&variable);
     let proxy = urls
         .filter(|url| url.split_once("://").is_none_or(|(scheme, _)| !scheme.starts_with("socks")))

@@ -43,6 +43,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use broker_common::principal::Principal;
+use broker_config::jvm::SystemProperties;
 use broker_config::tls::{StoreConfig, TlsConfig};
 use rustls::{CertificateError, ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
@@ -218,6 +219,8 @@ pub(crate) fn https_config(
     truststore: Option<&StoreConfig>,
     verifies_hostname: bool,
 ) -> Result<ClientConfig, TlsSetupError> {
+    let default = SystemProperties::of_process().truststore();
+    let truststore = truststore.or(default.as_ref());
     let trusted = if url.starts_with("https:") { trusted_cas(truststore)? } else { Vec::new() };
     let provider = Arc::new(provider::provider());
     let trust = trust::Trust::new(trusted, &provider);

@@ -141,3 +141,13 @@ fn https_requires_a_trusted_certificate_and_cannot_be_downgraded() {
     let downgraded = get(own.cert.pem(), redirect(&serve(&[OK]).0));
     assert!(matches!(downgraded, Err(HttpError::InsecureRedirect)), "{downgraded:?}");
 }
+
+#[test]
+fn uses_the_proxy_in_jvm_options() {
+    let port = Url::parse(&serve(&[OK]).0).unwrap().port().unwrap();
+    let options = format!("-Dhttp.proxyHost=127.0.0.1 -Dhttp.proxyPort={port}");
+    let variable = |name: &str| (name == "KAFKA_OPTS").then(|| options.clone());
+    let builder = with_proxy(Client::builder().tls_certs_only([]), variable);
+    let request = builder.build().unwrap().get("http://provider.invalid/");
+    assert_eq!(client(TIMEOUT).send(request).unwrap(), b"body");
+}

@@ -136,8 +136,7 @@ impl TlsMaterial {
     /// Builds the config for incoming connections.
     pub(super) fn server(&self) -> Result<ServerSide, TlsSetupError> {
         let config = &self.config;
-        let EnabledProtocols { provider, versions, warnings } =
-            EnabledProtocols::new(&config.enabled_protocols, &config.cipher_suites)?;
+        let EnabledProtocols { provider, versions, warnings } = EnabledProtocols::of(config)?;
         for warning in warnings {
             tracing::warn!(listener = %config.listener, "{warning}");
         }
@@ -195,8 +194,7 @@ impl TlsMaterial {
         load_trust: impl FnOnce(&Arc<CryptoProvider>) -> Result<Option<Trust>, TlsSetupError>,
     ) -> Result<ClientConfig, TlsSetupError> {
         let config = &self.config;
-        let EnabledProtocols { provider, versions, .. } =
-            EnabledProtocols::new(&config.enabled_protocols, &config.cipher_suites)?;
+        let EnabledProtocols { provider, versions, .. } = EnabledProtocols::of(config)?;
         let provider = Arc::new(provider);
         let trust = load_trust(&provider)?;
         let verifier = verify::ServerVerifier::new(trust, config.verifies_hostname, &provider);
@@ -259,6 +257,7 @@ impl TlsMaterial {
             Some(lists) => Trust::with_revocation_lists(trusted, lists, provider),
             None => Trust::new(trusted, provider),
         };
+        let trust = if self.config.algorithms.allows_sha1() { trust } else { trust.without_sha1() };
         Ok(if self.config.truststore.is_some() { trust } else { trust.strict() })
     }
 }

@@ -3,6 +3,7 @@
 //! Unsupported entries are skipped with a warning if at least one supported entry remains, because existing configs
 //! often list old versions and CBC suites next to modern ones.
 
+use broker_config::tls::TlsConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
@@ -26,14 +27,35 @@ pub enum ProtocolConfigError {
         "ssl.cipher.suites={configured}: none is supported for {protocols}; use one of {supported}"
     )]
     Suite { configured: String, protocols: String, supported: String },
+    #[error(
+        "jdk.tls.disabledAlgorithms and jdk.tls.namedGroups leave no TLS version, cipher suite or key exchange \
+         group; allow TLS 1.2 or 1.3 with AES-GCM or ChaCha20, and x25519 or a secp curve"
+    )]
+    AllDisabled,
 }
 
 impl EnabledProtocols {
+    /// Applies a listener's configs and the restrictions in JVM options.
+    pub(super) fn of(config: &TlsConfig) -> Result<Self, ProtocolConfigError> {
+        let Self { mut provider, mut versions, warnings } =
+            Self::new(&config.enabled_protocols, &config.cipher_suites)?;
+        let policy = &config.algorithms;
+        provider.cipher_suites.retain(|suite| {
+            let version = if suite.tls13().is_some() { "TLSv1.3" } else { "TLSv1.2" };
+            policy.allows(version) && policy.allows(&java_name(suite))
+        });
+        provider.kx_groups.retain(|group| policy.allows_group(&format!("{:?}", group.name())));
+        versions.retain(|version| {
+            provider.cipher_suites.iter().any(|suite| suite.version() == *version)
+        });
+        if versions.is_empty() || provider.kx_groups.is_empty() {
+            return Err(ProtocolConfigError::AllDisabled);
+        }
+        Ok(Self { provider, versions, warnings })
+    }
+
     /// Applies `ssl.enabled.protocols` and `ssl.cipher.suites`. An empty `suites` enables all.
-    pub(super) fn new(
-        protocols: &[String],
-        suites: &[String],
-    ) -> Result<Self, ProtocolConfigError> {
+    fn new(protocols: &[String], suites: &[String]) -> Result<Self, ProtocolConfigError> {
         let mut warnings = Vec::new();
         let mut versions = Vec::new();
         for protocol in protocols {

@@ -24,10 +24,12 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
 use rustls_pki_types::{CertificateDer, UnixTime};
+use x509_parser::oid_registry::OID_PKCS1_SHA1WITHRSA;
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
 
 use self::chain::LegacyFeature;
 use super::name;
+use super::unsupported::Unsupported;
 
 pub(super) use self::chain::is_signed_by;
 pub(super) use self::crl::RevocationLists;
@@ -62,6 +64,7 @@ pub(super) struct Trust {
     logged_subjects: Mutex<HashSet<String>>,
     /// Whether only webpki may accept a chain.
     is_strict: bool,
+    allows_sha1: bool,
     revocation_lists: Option<RevocationLists>,
 }
 
@@ -106,6 +109,7 @@ impl Trust {
             provider,
             logged_subjects: Mutex::default(),
             is_strict: false,
+            allows_sha1: true,
             revocation_lists: None,
         }
     }
@@ -130,6 +134,11 @@ impl Trust {
         Self { is_strict: true, ..self }
     }
 
+    /// Rejects the chains that depend on a SHA-1 signature.
+    pub(super) fn without_sha1(self) -> Self {
+        Self { allows_sha1: false, ..self }
+    }
+
     /// Returns the anchors of a configured truststore, and none for the system CAs.
     fn configured_anchors(&self) -> &[Anchor] {
         if self.is_strict { &[] } else { &self.anchors }
@@ -152,7 +161,7 @@ impl Trust {
             return Ok(());
         }
         self.verify_path(peer, certificate, intermediates, now)?;
-        if self.revocation_lists.is_none() {
+        if self.revocation_lists.is_none() && self.allows_sha1 {
             return Ok(());
         }
         // The validators do not report their path, so the chain is validated again without the rejected CAs.
@@ -179,6 +188,9 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let certificate = rules::parse(certificate)?;
+        if !self.allows_sha1 && certificate.signature_algorithm.algorithm == OID_PKCS1_SHA1WITHRSA {
+            return Err(Unsupported::Sha1Disabled.into());
+        }
         let Some(lists) = &self.revocation_lists else { return Ok(()) };
         let name = certificate.issuer().as_raw();
         let anchors = self.anchors.iter().filter(|anchor| anchor.subject == name);

@@ -54,6 +54,11 @@ pub(super) enum Unsupported {
     )]
     Signature(String),
     #[error(
+        "a certificate in the peer's chain is signed with SHA-1, which java.security.properties disables; reissue \
+         it with SHA-256"
+    )]
+    Sha1Disabled,
+    #[error(
         "a certificate in the peer's chain has an RSA-PSS signature with unsupported parameters; reissue it with \
          SHA-2 and a salt as long as the hash (openssl: -sigopt rsa_pss_saltlen:digest)"
     )]

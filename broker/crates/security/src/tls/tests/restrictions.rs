@@ -60,3 +60,35 @@ fn every_link_of_a_chain_needs_a_current_revocation_list() {
         }
     }
 }
+
+#[test]
+fn jvm_options_set_the_truststore_and_restrict_algorithms() {
+    let (files, ca) = (Files::new(), TestCa::new("ca"));
+    let stores = files.stores("node", &ca.issue("node"), &[&ca.pem]);
+    let truststore = files.write("jvm.pem", &ca.pem);
+    let tls = |options: &str| {
+        let options = format!("-Djavax.net.ssl.trustStore={} {options}", truststore.display());
+        let environment = vec![("KAFKA_OPTS".to_owned(), options)];
+        let overrides = vec![stores[0].clone(), "ssl.client.auth=required".to_owned()];
+        let loaded = BrokerConfig::load(&Sources { overrides, environment, file: None });
+        loaded.unwrap().config.tls("SSL").unwrap()
+    };
+    let connect = |server: &str, client: &str| {
+        let server = ServerTls::open(&tls(server)).unwrap();
+        handshake(&server, &ClientTls::open(&tls(client)).unwrap(), "localhost")
+    };
+    let disabling = |name: &str| {
+        let file = files.write(name, format!("jdk.tls.disabledAlgorithms={name}"));
+        format!("-Djava.security.properties={}", file.display())
+    };
+    for [one, other] in [
+        ["TLSv1.2", "TLSv1.3"].map(disabling),
+        ["AES", "CHACHA20_POLY1305"].map(disabling),
+        ["x25519", "secp384r1"].map(|group| format!("-Djdk.tls.namedGroups={group}")),
+        ["128_GCM_SHA256", "256_GCM_SHA384"]
+            .map(|suite| format!("-Djdk.tls.server.cipherSuites=TLS_AES_{suite}")),
+    ] {
+        assert_eq!(connect(&one, "").unwrap(), "User:CN=node");
+        assert!(connect(&one, &other).is_err(), "{one}");
+    }
+}
