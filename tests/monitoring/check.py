@@ -125,6 +125,13 @@ def start(stack, name, *command):
     PROCESSES[name] = process
 
 
+def write_revocation_list():
+    Path("index").touch()
+    Path("ca.cnf").write_text("[list]\ndatabase = index\n")
+    options = "-config ca.cnf -name list -cert ca.pem -keyfile ca.key -md sha256 -crldays 7 -out crl.pem"
+    subprocess.run(["openssl", "ca", "-gencrl", *options.split()], check=True, capture_output=True)
+
+
 def start_node(stack, node):
     properties = {
         "node.id": node,
@@ -138,6 +145,7 @@ def start_node(stack, node):
         "barnabas.tier.url": Path("bucket").resolve().as_uri(),
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": "node.pem",
+        "barnabas.ssl.crl.location": "crl.pem",
         "default.replication.factor": 3,
         "min.insync.replicas": 2,
         "offsets.topic.num.partitions": 3,
@@ -304,6 +312,7 @@ def main():
     with contextlib.ExitStack() as stack:
         os.chdir(stack.enter_context(tempfile.TemporaryDirectory()))
         subprocess.run([BINARY, "certificate", "node.pem", "localhost"], check=True, stdout=subprocess.DEVNULL)
+        write_revocation_list()
         Path("bucket").mkdir()
         for node in NODES:
             start_node(stack, node)
