@@ -161,7 +161,6 @@ impl Library {
     fn check(&self, major: u32, minor: u32) -> Result<bool, KerberosError> {
         const MAJOR: c_int = 1;
         const MINOR: c_int = 2;
-        const UNSPECIFIED_FAILURE: u32 = 13 << 16;
         if major & ERROR_BITS == 0 {
             return Ok(major & CONTINUE_NEEDED == 0);
         }
@@ -173,8 +172,10 @@ impl Library {
             String::from_utf8_lossy(&text).into_owned()
         };
         let code = u8::try_from(minor.wrapping_sub(KERBEROS_ERROR_BASE)).ok();
-        let has_details = code.is_some() || major & ERROR_BITS == UNSPECIFIED_FAILURE;
-        let message = if has_details { describe(minor, MINOR) } else { describe(major, MAJOR) };
+        // The library renumbers a mechanism's minor status of 0, so only the text shows that it has no details.
+        let details = describe(minor, MINOR);
+        let has_details = minor != 0 && !["", "Success"].contains(&details.as_str());
+        let message = if has_details { details } else { describe(major, MAJOR) };
         Err(KerberosError { message, code })
     }
 
