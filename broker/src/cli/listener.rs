@@ -99,8 +99,8 @@ fn selection_advice(tried: &[SaslMechanism], withheld_plain: bool) -> String {
     let check = format!("check the user name and password (tried {})", tried.join(", "));
     match (tried.is_empty(), withheld_plain) {
         (true, true) => PLAIN.to_owned(),
-        (true, false) => "none of them uses a password, so configure OAUTHBEARER in a client \
-                          config file and pass it with -F"
+        (true, false) => "none of them uses a password, so configure GSSAPI or OAUTHBEARER in a \
+                          client config file and pass it with -F"
             .to_owned(),
         (false, true) => format!("{check}. {PLAIN}"),
         (false, false) => check,

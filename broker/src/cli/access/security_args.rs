@@ -38,7 +38,7 @@ pub(in crate::cli) struct SecurityArgs {
     /// prompt].
     #[arg(long, value_name = "PASSWORD", allow_hyphen_values = true)]
     sasl_password: Option<String>,
-    /// SCRAM-SHA-512, SCRAM-SHA-256 or PLAIN [default: the first that works; PLAIN only with TLS].
+    /// SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or GSSAPI [default: the first that accepts the password; PLAIN only with TLS].
     #[arg(long, value_name = "NAME")]
     sasl_mechanism: Option<String>,
     /// Connect with TLS. The other --tls options imply it.
