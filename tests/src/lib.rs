@@ -24,6 +24,7 @@ pub mod environment;
 pub mod history;
 pub mod java;
 pub mod kafka;
+pub mod kdc;
 pub mod load;
 pub mod member;
 pub mod metrics;
