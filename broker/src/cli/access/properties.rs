@@ -293,7 +293,9 @@ impl ClientConfigs {
     /// Makes file paths absolute, so that a profile works in any directory.
     pub(in crate::cli) fn resolve_paths(&mut self) -> Result<(), String> {
         for (key, value) in &mut self.0 {
-            if key.starts_with("ssl.") && key.ends_with(".location") && value != "probe" {
+            let is_tls_file =
+                key.starts_with("ssl.") && key.ends_with(".location") && value != "probe";
+            if is_tls_file || key == KERBEROS_KEYTAB {
                 let path = std::path::absolute(value.trim());
                 *value = path.map_err(|error| format!("{key}: {error}"))?.display().to_string();
             }
