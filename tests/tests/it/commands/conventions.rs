@@ -166,9 +166,8 @@ fn check_colour(address: &str) {
 /// other name must appear in a string literal.
 #[test]
 fn sources_have_no_camel_case_json_names() {
-    /// These files print or read Kafka's and OAuth's own names, or list kcat's option letters.
-    const EXEMPT: [&str; 5] =
-        ["translation/kcat.rs", "kafka_tools", "log/dump", "access/token.rs", "tests.rs"];
+    /// These files print or read Kafka's own names, or list kcat's option letters.
+    const EXEMPT: [&str; 4] = ["translation/kcat.rs", "kafka_tools", "log/dump", "tests.rs"];
     fn check(path: &Path, offenders: &mut Vec<String>) {
         if EXEMPT.iter().any(|exempt| path.ends_with(exempt)) {
             return;

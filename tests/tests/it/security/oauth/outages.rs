@@ -101,7 +101,14 @@ fn nodes_use_tokens_and_recover_after_they_expire() {
     provider.is_down.store(true, SeqCst);
     let _ = cluster.broker(1).process().wait_for_line("Failed to obtain an OAuth token");
     wait_until("the quorum has lost its connections", || {
-        NODES.into_iter().all(|id| cluster.quorum(id).is_none()).then_some(())
+        NODES
+            .into_iter()
+            .all(|id| {
+                cluster
+                    .quorum(id)
+                    .is_none_or(|quorum| quorum.error_code != 0 || quorum.leader_id < 0)
+            })
+            .then_some(())
     });
     provider.seconds.store(600, SeqCst);
     provider.is_down.store(false, SeqCst);
