@@ -48,6 +48,7 @@ pub mod topic_name;
 mod unclean_recovery;
 
 pub use alter_configs::{ResolvedChange, resolve_change};
+pub use brokers::unset_min_isr_feature;
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use internal_topics::replication_factor_feature;
 pub use tier::TIERING_DISABLED;

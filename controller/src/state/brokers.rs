@@ -10,10 +10,19 @@ use super::partition_update::PartitionUpdate;
 use super::{DecisionContext, checked_broker, internal_topics};
 use crate::command::{RegisterBroker, ReplicaDirectory};
 use crate::error::ApiError;
-use crate::image::brokers::BrokerRegistration;
+use crate::image::brokers::{BrokerFeature, BrokerRegistration};
+use crate::image::configs::{ConfigResource, ConfigsImage};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::topics::{LOST_DIRECTORY, PartitionRegistration, UNASSIGNED_DIRECTORY};
 use crate::image::{MetadataImage, apply};
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// Returns the entry with which a broker registers that it does not set `min.insync.replicas`. It has the form of a
+/// feature that is never finalized, so older releases ignore it.
+pub fn unset_min_isr_feature() -> BrokerFeature {
+    BrokerFeature { name: "barnabas.min.isr.unset".into(), min_supported: 0, max_supported: 0 }
+}
 
 /// Registers a broker as fenced and returns its new epoch. Its leaderships move to other replicas where possible.
 pub(super) fn register(
@@ -65,7 +74,29 @@ pub(super) fn register(
         in_controlled_shutdown: false,
         log_dirs: request.log_dirs.clone(),
     }));
+    out.extend(inherited_min_isr(image, request, context));
     Ok(epoch)
+}
+
+/// Returns the record that makes this controller's static `min.insync.replicas` the cluster-wide default, if the broker
+/// would otherwise use 1. Kafka always copies the value, which makes later changes of the static configs ineffective.
+fn inherited_min_isr(
+    image: &MetadataImage,
+    request: &RegisterBroker,
+    context: &DecisionContext<'_>,
+) -> Option<MetadataRecord> {
+    let resource = ConfigResource::default_broker();
+    if !request.features.contains(&unset_min_isr_feature())
+        || image.configs.value(&resource, MIN_ISR).is_some()
+    {
+        return None;
+    }
+    let min_isr = context.rules.election(&ConfigsImage::default(), "").min_insync_replicas;
+    (min_isr > 1).then(|| MetadataRecord::Config {
+        resource,
+        name: MIN_ISR.into(),
+        value: Some(min_isr.to_string().into()),
+    })
 }
 
 fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result<(), ApiError> {

@@ -116,7 +116,8 @@ impl BrokerConfig {
             .then_some(self.topics.default_replication_factor)
     }
 
-    fn is_explicit(&self, name: &str) -> bool {
+    /// Returns whether a static or dynamic config of this node sets `name`.
+    pub fn is_explicit(&self, name: &str) -> bool {
         self.layers.get(name).is_some_and(|setting| setting.origin != Origin::BuiltIn)
     }
 

@@ -112,6 +112,16 @@ fn the_controller_can_disable_topic_deletion() {
 }
 
 #[test]
+fn a_broker_inherits_min_insync_replicas_from_the_controller() {
+    let key = "min.insync.replicas";
+    let mut cluster = DedicatedCluster::start(&[(key, "2")], &[]);
+    wait_for_value(&cluster.bootstrap(), "1", key, "2");
+    assert_eq!(set(&cluster.bootstrap(), "", key, "3"), 0);
+    cluster.add_broker(&[]);
+    wait_for_value(&cluster.bootstrap(), "2", key, "3");
+}
+
+#[test]
 fn internal_topics_grow_to_the_replication_factor_of_the_brokers() {
     let key = "offsets.topic.replication.factor";
     let on_broker = [(key, "2"), ("offsets.topic.num.partitions", "1")];

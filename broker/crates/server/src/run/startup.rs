@@ -45,7 +45,7 @@ use broker_security::kerberos::{self, KerberosError};
 use broker_security::tls::{NodeTls, TlsError};
 use controller::command::RegisterBroker;
 use controller::image::brokers::BrokerFeature;
-use controller::state::{features, replication_factor_feature};
+use controller::state::{features, replication_factor_feature, unset_min_isr_feature};
 use controller::{ApiError, ControllerError, QuorumStatus};
 use storage::log_manager::OpenError;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
@@ -494,5 +494,7 @@ fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
     };
     let topics = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
     let factors = topics.into_iter().filter_map(factor);
-    features::SUPPORTED.iter().map(feature).chain(own).chain(factors).collect()
+    let inherits = !config.roles.is_controller() && !config.is_explicit("min.insync.replicas");
+    let min_isr = inherits.then(unset_min_isr_feature);
+    features::SUPPORTED.iter().map(feature).chain(own).chain(factors).chain(min_isr).collect()
 }
