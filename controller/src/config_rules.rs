@@ -1,7 +1,9 @@
 //! The controller's view of config definitions. The broker owns the table of keys and implements [`ConfigRules`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 use crate::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
@@ -52,6 +54,15 @@ pub struct ControllerOverrides {
     pub token_max_lifetime_ms: Option<i64>,
     /// `delegation.token.expiry.time.ms`. It can only shorten the broker's value.
     pub token_expiry_time_ms: Option<i64>,
+}
+
+/// The cases in which the authorizer of a controller allows an operation without a matching ACL.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AclExceptions {
+    /// `super.users`, in the form `User:alice`.
+    pub super_users: BTreeSet<String>,
+    /// `allow.everyone.if.no.acl.found`.
+    pub everyone_if_no_acl_found: bool,
 }
 
 /// Validation rules and defaults from the config table. All methods are deterministic.

@@ -3,6 +3,7 @@
 //! The caller gets the outcome only after the local image includes the change, which gives read-your-writes
 //! consistency.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::balancer_link::UsageRequest;
 use crate::command::{Command, CommandOutcome};
+use crate::config_rules::AclExceptions;
 use crate::error::ControllerError;
 use crate::handle::ControllerHandle;
 use crate::image::controllers::{ControllerEndpoint, VoterOverride};
@@ -48,12 +50,15 @@ pub struct ForwardResponse {
     /// The request of the balancer. `None` from a build that has no balancer.
     #[serde(default)]
     pub usage_request: Option<UsageRequest>,
+    /// `None` if the controller has no authorizer, or runs a release that does not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acl_exceptions: Option<Arc<AclExceptions>>,
 }
 
 impl ForwardResponse {
     /// Creates a response without a usage request.
     pub fn new(applied: u64, result: Result<CommandOutcome, ControllerError>) -> Self {
-        Self { applied, result, usage_request: None }
+        Self { applied, result, usage_request: None, acl_exceptions: None }
     }
 }
 
@@ -111,6 +116,12 @@ impl ControllerHandle {
         self.quorum_status()
     }
 
+    /// Returns the authorizer configs in the latest response to a forwarded command, such as a broker's registration or
+    /// heartbeat. Returns `None` if that controller reported no authorizer.
+    pub fn leader_acl_exceptions(&self) -> Option<Arc<AclExceptions>> {
+        self.shared.leader_acl_exceptions.load_full()
+    }
+
     /// Finds the active controller and sends the command to it.
     async fn send_to_leader(
         &self,
@@ -135,6 +146,7 @@ impl ControllerHandle {
                     let response = self.forward(other, &command, encoded.clone(), deadline).await?;
                     if response.result.is_ok() {
                         self.balancer().set_usage_request(response.usage_request);
+                        self.shared.leader_acl_exceptions.store(response.acl_exceptions.clone());
                     }
                     response
                 }
@@ -205,16 +217,21 @@ impl ControllerHandle {
     }
 
     /// Executes a command forwarded by another node, if this node is the leader, and returns the encoded response.
+    /// `acl_exceptions` describes the authorizer of this node, if it has one.
     ///
     /// # Errors
     /// [`ForwardDecodeError`] if the command cannot be decoded.
-    pub async fn execute_forwarded(&self, command: Bytes) -> Result<Bytes, ForwardDecodeError> {
+    pub async fn execute_forwarded(
+        &self,
+        command: Bytes,
+        acl_exceptions: Option<Arc<AclExceptions>>,
+    ) -> Result<Bytes, ForwardDecodeError> {
         let command = decode_command(&command)?;
         let result =
             self.execute_locally(command).await.map(|outcome| self.with_observers(outcome));
         let usage_request = Some(self.balancer().usage_request().unwrap_or_default());
         let applied = self.image().last_applied.index;
-        let response = ForwardResponse { applied, result, usage_request };
+        let response = ForwardResponse { applied, result, usage_request, acl_exceptions };
         Ok(encode_response(&response)?.into())
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
@@ -96,6 +96,7 @@ impl ControllerHandle {
             is_bypassed: watch::Sender::new(false),
             was_restored: AtomicBool::new(false),
             balancer: BalancerLink::default(),
+            leader_acl_exceptions: ArcSwapOption::empty(),
         });
         let (events, receiver) =
             driver::queue(COMMANDS_IN_FLIGHT_MAX + RECEIVED_MAX + OTHER_EVENTS_MAX);

@@ -5,7 +5,7 @@ pub mod observers;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use self::observers::Observers;
 use crate::balancer_link::BalancerLink;
+use crate::config_rules::AclExceptions;
 use crate::image::MetadataImage;
 use crate::metrics::RaftMetricsRecorder;
 use crate::status::{ControllerState, QuorumStatus};
@@ -48,6 +49,7 @@ pub(crate) struct SharedState {
     pub(crate) is_bypassed: watch::Sender<bool>,
     pub(crate) was_restored: AtomicBool,
     pub(crate) balancer: BalancerLink,
+    pub(crate) leader_acl_exceptions: ArcSwapOption<AclExceptions>,
 }
 
 impl SharedState {

@@ -30,12 +30,14 @@ use broker_security::{
 };
 use broker_telemetry::Telemetry;
 use broker_tier::Tier;
+use controller::config_rules::AclExceptions;
 use controller::{ControllerHandle, MetadataImage};
 use protocol_codec::{BrokerId, StrBytes};
 use storage::LogManager;
 
 use crate::api::check::declares;
 use crate::auto_topics::AutoTopicCreator;
+use crate::controller_authorizer::{self, ControllerAuthorizer};
 use crate::net::NetContext;
 use crate::readiness::{NotReady, Readiness};
 use crate::share::ShareManager;
@@ -50,6 +52,7 @@ pub const CONSOLE_CLIENT_ID: &str = "barnabas-console";
 #[derive(Debug)]
 pub struct Broker {
     parts: BrokerParts,
+    controller_authorizer: ControllerAuthorizer,
     fetch_sessions: FetchSessionCache,
     node: Arc<NodeContext>,
     share_context: Arc<ShareContext>,
@@ -155,10 +158,12 @@ impl Broker {
             metrics: parts.metrics.clone(),
             held_back: BlockedReaders::default(),
         });
+        let controller_authorizer = ControllerAuthorizer::new(&parts.config.load());
         let telemetry = Telemetry::default();
         Self {
             restore_gate: parts.tier.clone().map(RestoreGate::new),
             parts,
+            controller_authorizer,
             fetch_sessions,
             node,
             share_context,
@@ -443,6 +448,26 @@ impl Broker {
         );
         let authorizer = &self.parts.guards.authorizer;
         authorizer.authorize(context, operation, resource, purpose) == Decision::Allowed
+            && (!controller_authorizer::applies_to(context.api_key, operation)
+                || self.controller_allows(context, operation, resource, purpose))
+    }
+
+    #[cold]
+    fn controller_allows(
+        &self,
+        context: &RequestContext,
+        operation: Operation,
+        resource: Resource<'_>,
+        purpose: Purpose,
+    ) -> bool {
+        self.controller_authorizer.get(self.controller()).is_none_or(|authorizer| {
+            authorizer.authorize(context, operation, resource, purpose) == Decision::Allowed
+        })
+    }
+
+    /// Returns the configs of this node's authorizer, or `None` if it has none.
+    pub(crate) fn acl_exceptions(&self) -> Option<Arc<AclExceptions>> {
+        self.controller_authorizer.local.clone()
     }
 
     /// Returns the cache of incremental fetch sessions.

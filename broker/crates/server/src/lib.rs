@@ -13,6 +13,7 @@ mod auto_topics;
 pub mod broker;
 pub mod connection;
 mod consumer_read;
+mod controller_authorizer;
 mod coordinator_log;
 mod dispatch;
 mod group_tasks;

@@ -58,7 +58,7 @@ impl Peers for InMemoryPeers {
         let node = self.to(node_id);
         Box::pin(async move {
             let node = node.ok_or(ForwardError::NotSent)?;
-            node.execute_forwarded(command).await.map_err(|_| ForwardError::NoResponse)
+            node.execute_forwarded(command, None).await.map_err(|_| ForwardError::NoResponse)
         })
     }
 

@@ -4,7 +4,8 @@
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
-    delete_topics, describe_configs, describe_quorum, incremental_alter_configs as alter, metadata,
+    create_acls, delete_topics, describe_configs, describe_quorum,
+    incremental_alter_configs as alter, metadata,
 };
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -15,6 +16,8 @@ use tests::dedicated::DedicatedCluster;
 use tests::kafka::StoppedKafka;
 use tests::tool::run;
 use tests::topics::create_topic;
+
+use crate::differential::ACL_CONFIGS;
 
 const FETCHERS: &str = "num.replica.fetchers";
 
@@ -119,6 +122,36 @@ fn a_broker_inherits_min_insync_replicas_from_the_controller() {
     assert_eq!(set(&cluster.bootstrap(), "", key, "3"), 0);
     cluster.add_broker(&[]);
     wait_for_value(&cluster.bootstrap(), "2", key, "3");
+}
+
+/// Starts a cluster whose controller allows only `ClusterAction` on the cluster resource.
+fn with_strict_controller(on_broker: &[(&str, &str)]) -> DedicatedCluster {
+    let cluster = DedicatedCluster::start(ACL_CONFIGS, on_broker);
+    assert_eq!(set(&cluster.bootstrap(), "", FETCHERS, "1"), 0);
+    let allow_cluster_action = create_acls::AclCreation {
+        resource_type: 4,
+        resource_name: "kafka-cluster".into(),
+        resource_pattern_type: 3,
+        principal: "User:ANONYMOUS".into(),
+        host: "*".into(),
+        operation: 9,
+        permission_type: 3,
+    };
+    let request = create_acls::Request { creations: vec![allow_cluster_action] };
+    assert_eq!(Client::connect(&cluster.controller).call(3, &request).results[0].error_code, 0);
+    cluster
+}
+
+#[test]
+fn the_authorizer_of_the_controller_checks_admin_requests_to_a_broker() {
+    let lenient = [ACL_CONFIGS, &[("super.users", "User:ANONYMOUS")]].concat();
+    for on_broker in [Vec::new(), lenient] {
+        let cluster = with_strict_controller(&on_broker);
+        let denied = ErrorCode::ClusterAuthorizationFailed.code();
+        wait_until("the broker denies the change", || {
+            (set(&cluster.bootstrap(), "", FETCHERS, "1") == denied).then_some(())
+        });
+    }
 }
 
 #[test]
