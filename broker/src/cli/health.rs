@@ -187,6 +187,10 @@ async fn is_ready(node: &Client) -> Result<ProbeResult, ClientError> {
         let request = describe_cluster::Request { endpoint_type, ..Default::default() };
         cluster = node.call(1, &request).await?;
     }
+    // A controller describes the quorum only to principals with `Alter` on the cluster.
+    if cluster.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        return Ok(reported_readiness(node, ANY_NODE).await?.unwrap_or(ProbeResult::NoBroker));
+    }
     if cluster.error_code != ErrorCode::None.code() {
         return Ok(ProbeResult::NoBroker);
     }

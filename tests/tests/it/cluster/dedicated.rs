@@ -4,7 +4,7 @@
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
-    create_acls, delete_topics, describe_configs, describe_quorum,
+    create_acls, delete_topics, describe_cluster, describe_configs, describe_quorum,
     incremental_alter_configs as alter, metadata,
 };
 use tests::barnabas::Node;
@@ -152,6 +152,15 @@ fn the_authorizer_of_the_controller_checks_admin_requests_to_a_broker() {
             (set(&cluster.bootstrap(), "", FETCHERS, "1") == denied).then_some(())
         });
     }
+}
+
+#[test]
+fn describe_cluster_on_a_controller_requires_alter() {
+    let cluster = with_strict_controller(&[]);
+    let request = describe_cluster::Request { endpoint_type: 2, ..Default::default() };
+    let response = Client::connect(&cluster.controller).call(1, &request);
+    assert_eq!(response.error_code, ErrorCode::ClusterAuthorizationFailed.code());
+    assert!(response.brokers.is_empty());
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use broker_common::address::Address;
 use broker_security::context::{ListenerKind, RequestContext};
+use broker_security::{Decision, Operation, Purpose, Resource};
 use controller::MetadataImage;
 use controller::image::brokers::BrokerRegistration;
 use protocol_codec::codes::endpoint;
@@ -22,6 +23,14 @@ pub(crate) async fn handle(
     let kind = context.connection.kind;
     if let Some(rejection) = endpoint_type_error(kind, request.endpoint_type) {
         return rejection;
+    }
+    // Kafka requires `Alter` here (KIP-919). The API table declares only the checks that broker listeners perform.
+    if kind == ListenerKind::Controller
+        && broker.authorizer().authorize(context, Operation::Alter, Resource::Cluster, Purpose::Act)
+            != Decision::Allowed
+    {
+        let error_code = ErrorCode::ClusterAuthorizationFailed.into();
+        return Response { error_code, ..Default::default() };
     }
     let image = broker.image();
     let (brokers, controller_id) = match kind {
