@@ -197,7 +197,10 @@ impl Instances {
             self.set_samples(client, Samples::default(), 0, now_ms);
         }
         let instance = self.by_id.get_mut(owner, &id, now_ms).ok_or(ErrorCode::InvalidRequest)?;
-        if instance.subscription_id != subscription.id
+        // Kafka forgets a client when its connection closes, because the last response may have been lost.
+        let has_reconnected =
+            std::mem::replace(&mut instance.client.port, client.port) != client.port;
+        if (has_reconnected || instance.subscription_id != subscription.id)
             && instance.stage != InstanceState::Terminated
         {
             instance.stage = InstanceState::New;

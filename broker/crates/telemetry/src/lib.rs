@@ -77,8 +77,8 @@ impl Telemetry {
     /// Records that a client has received its subscription.
     ///
     /// # Errors
-    /// `THROTTLING_QUOTA_EXCEEDED` if it received the same one less than an interval ago. `INVALID_REQUEST` if the
-    /// instance ID belongs to another principal.
+    /// `THROTTLING_QUOTA_EXCEEDED` if it received the same one on this connection less than an interval ago.
+    /// `INVALID_REQUEST` if the instance ID belongs to another principal.
     pub fn subscribe(
         &self,
         client: &TelemetryClient,

@@ -36,5 +36,7 @@ fn returns_the_matching_subscriptions() {
     let response = subscribe(&mut client, instance);
     assert_eq!(response.requested_metrics, ["a.", "b.", "c."]);
     assert_eq!(response.push_interval_ms, 60_000);
+    let mut reconnected = Client::connect(&broker.bootstrap()).named("by-hand");
+    assert_eq!(subscribe(&mut reconnected, instance).error_code, 0);
     broker.stop();
 }
