@@ -247,36 +247,41 @@ fn strimzi_origin(options: &Options) -> Result<TokenOrigin, OptionError> {
     let text = CredentialSource::text;
     let mut endpoint = Box::new(options.endpoint(STRIMZI_URL)?);
     let id = options.required("oauth.client.id", "to obtain tokens")?;
-    let assertion = options.credential("oauth.client.assertion");
+    let mut secret = options.get("oauth.client.secret");
+    let assertion = options.credential("oauth.client.assertion").filter(|_| secret.is_none());
+    let grant = options.get("oauth.client.credentials.grant.type").unwrap_or("client_credentials");
     let mut form = if let Some(token) = options.credential("oauth.refresh.token") {
-        vec![("grant_type", text("refresh_token")), ("refresh_token", token)]
+        vec![
+            ("grant_type", text("refresh_token")),
+            ("refresh_token", token),
+            ("client_id", text(id)),
+        ]
     } else if let Some(user) = options.get("oauth.password.grant.username") {
         let password =
             options.required("oauth.password.grant.password", "for the password grant")?;
+        // A public client identifies itself with an empty secret.
+        secret = secret.or(Some(""));
         vec![
             ("grant_type", text("password")),
             ("username", text(user)),
             ("password", text(password)),
         ]
+    } else if let Some(assertion) = assertion {
+        let kind = options.get("oauth.client.assertion.type").unwrap_or(JWT_ASSERTION);
+        vec![
+            ("grant_type", text(grant)),
+            ("client_id", text(id)),
+            ("client_assertion_type", text(kind)),
+            ("client_assertion", assertion),
+        ]
     } else {
-        if assertion.is_none() {
-            options.required("oauth.client.secret", "for the client credentials grant")?;
-        }
-        let grant = options.get("oauth.client.credentials.grant.type");
-        vec![("grant_type", text(grant.unwrap_or("client_credentials")))]
+        options.required("oauth.client.secret", "for the client credentials grant")?;
+        vec![("grant_type", text(grant))]
     };
-    match (options.get("oauth.client.secret"), assertion) {
-        (Some(secret), _) => endpoint.authorization = Some(basic(id, secret)),
-        (None, None) => form.push(("client_id", text(id))),
-        (None, Some(assertion)) => {
-            let kind = options.get("oauth.client.assertion.type").unwrap_or(JWT_ASSERTION);
-            form.extend([
-                ("client_id", text(id)),
-                ("client_assertion_type", text(kind)),
-                ("client_assertion", assertion),
-            ]);
-        }
-    }
+    // Unlike Kafka by default, Strimzi encodes both values (RFC 6749, section 2.3.1).
+    let encode =
+        |value: &str| form_urlencoded::byte_serialize(value.as_bytes()).collect::<String>();
+    endpoint.authorization = secret.map(|secret| basic(&encode(id), &encode(secret)));
     for name in ["scope", "audience"] {
         form.extend(options.get(&format!("oauth.{name}")).map(|value| (name, text(value))));
     }

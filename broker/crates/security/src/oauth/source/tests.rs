@@ -68,6 +68,15 @@ fn sends_the_form_of_each_grant() {
         strimzi("oauth.refresh.token=r"),
         "grant_type=refresh_token refresh_token=r client_id=a"
     );
+    let encoded = BASE64_STANDARD.encode("a:b%2B%3D");
+    assert_eq!(
+        strimzi(r#"oauth.refresh.token=r oauth.client.secret="b+=""#),
+        format!("Basic={encoded} grant_type=refresh_token refresh_token=r client_id=a")
+    );
+    assert_eq!(
+        strimzi("oauth.password.grant.username=u oauth.password.grant.password=p"),
+        "Basic=YTo= grant_type=password username=u password=p"
+    );
 }
 
 #[test]
