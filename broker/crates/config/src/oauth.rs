@@ -105,7 +105,7 @@ impl OauthConfig {
             || strimzi::validator(&options).map_err(|error| error.for_listener(keys));
         // Strimzi's listeners have an `unsecured` option only to satisfy Kafka's default login handler.
         let is_strimzi = jaas.option_names().any(|name| name.starts_with("oauth."))
-            || (options.get(URL).is_none() && !layers.strimzi.is_empty());
+            || (options.get(URL).is_none() && strimzi::configures_validator(&layers.strimzi));
         let unsecured = match options.class(CLASS) {
             Some(STRIMZI_CLASS) => return read_strimzi(),
             None | Some(UNSECURED_CLASS) if is_strimzi => return read_strimzi(),

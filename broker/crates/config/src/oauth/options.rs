@@ -169,8 +169,13 @@ impl Options {
         let ssl = if is_strimzi { "oauth.ssl" } else { "ssl" };
         let timeout = |step: &str| -> Result<Duration, OptionError> {
             let ms = if is_strimzi {
-                let seconds = self.number::<u32>(&format!("oauth.{step}.timeout.seconds"))?;
-                Some(seconds.unwrap_or(60).saturating_mul(1000))
+                let seconds = self.number::<i32>(&format!("oauth.{step}.timeout.seconds"))?;
+                Some(
+                    seconds
+                        .filter(|seconds| *seconds > 0)
+                        .map_or(60, i32::unsigned_abs)
+                        .saturating_mul(1000),
+                )
             } else {
                 self.number::<u32>(&format!("sasl.login.{step}.timeout.ms"))?
             };

@@ -29,7 +29,7 @@ const WITHOUT_EFFECT: &str = "config.id crypto.provider.bouncycastle \
     groups.claim.delimiter http.retries http.retry.pause.millis ssl.secure.random.implementation \
     ssl.truststore.type userinfo.endpoint.uri valid.token.type";
 
-/// The unsupported options, each with the closest built-in feature.
+/// The unsupported options, each with the closest built-in feature. They may be set to `false`.
 const UNSUPPORTED: [(&str, &str); 4] = [
     ("custom.claim.check", "restrict access with oauth.check.audience and ACLs"),
     ("force.jsonpath.username.extraction", "name a nested claim like ['user'].['name']"),
@@ -79,16 +79,23 @@ pub(crate) fn global_options(jvm: &SystemProperties, environment: &[(String, Str
     accepted().chain(UNSUPPORTED.map(|(option, _)| option)).filter_map(read).collect()
 }
 
+/// Returns whether the global options configure a validator. Other programs also use names like `OAUTH_CLIENT_ID`.
+pub(super) fn configures_validator(global: &Settings) -> bool {
+    let names = [JWKS_URI, "oauth.introspection.endpoint.uri", "oauth.valid.issuer.uri"];
+    names.into_iter().any(|name| global.contains_key(name))
+}
+
 /// Reads the equivalent of `JaasServerOauthValidatorCallbackHandler`.
 pub(super) fn validator(options: &Options) -> Result<OauthConfig, OptionError> {
     for (option, _) in options.with_prefix("oauth.") {
         if !option.starts_with("sasl.extension.") && accepted().all(|known| known != option) {
             let known = UNSUPPORTED.iter().find(|(known, _)| *known == option);
+            let name = format!("oauth.{option}");
+            if known.is_some() && matches!(options.flag(&name, true), Ok(false)) {
+                continue;
+            }
             let fix = known.map_or("correct or remove it", |(_, fix)| *fix);
-            return Err(OptionError::new(
-                &format!("oauth.{option}"),
-                format!("is not supported; {fix}"),
-            ));
+            return Err(OptionError::new(&name, format!("is not supported; {fix}")));
         }
     }
     options.required(

@@ -153,3 +153,18 @@ fn strimzi_variables_and_system_properties_disable_unsigned_tokens() {
     let OauthConfig::Strimzi { rules, .. } = &config else { panic!("{config:?}") };
     assert_eq!(rules.issuer.as_deref(), Some("property"));
 }
+
+#[test]
+fn harmless_strimzi_options_do_not_prevent_startup() {
+    let options = r#"oauth.jwks.endpoint.uri="https://idp/keys" oauth.check.issuer="false""#;
+    for variable in [
+        ("OAUTH_FORCE_JSONPATH_USERNAME_EXTRACTION", "false"),
+        ("OAUTH_TOKENS_NOT_JWT", "false"),
+        ("OAUTH_READ_TIMEOUT_SECONDS", "-1"),
+    ] {
+        let (config, _) = load_in(&[variable], &[&strimzi_jaas(options)]).unwrap();
+        assert!(matches!(config, OauthConfig::Strimzi { .. }), "{config:?}");
+    }
+    let (config, _) = load_in(&[("OAUTH_CLIENT_ID", "other")], &[&strimzi_jaas("")]).unwrap();
+    assert!(matches!(config, OauthConfig::Unsecured(_)), "{config:?}");
+}
