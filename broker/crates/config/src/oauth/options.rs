@@ -100,6 +100,16 @@ impl Options {
                 return Err(OptionError::new(name, problem).for_listener(keys));
             }
         }
+        let global = &keys.layers.strimzi;
+        let has_global_file = STATIC_ONLY.into_iter().any(|name| global.contains_key(name));
+        for name in [super::strimzi::JWKS_URI, "oauth.token.endpoint.uri"] {
+            let is_from_jaas = jaas.option(name).is_some() && !global.contains_key(name);
+            if has_global_file && is_from_jaas && is_dynamic(JAAS) {
+                let problem = "cannot be set dynamically, because it would receive a token file of \
+                     this node; set it in server.properties";
+                return Err(OptionError::new(name, problem).for_listener(keys));
+            }
+        }
         let mut options = Self::new(|key| Some(keys.given(key)?.1.value.as_str()), jaas);
         for (name, setting) in keys.layers.strimzi.iter() {
             options.0.insert(name.clone(), setting.value.clone());
