@@ -90,7 +90,9 @@ pub enum JwksError {
     Json(#[from] serde_json::Error),
     #[error("the JWKS has no \"keys\" array")]
     NoKeysArray,
-    #[error("the JWKS has no usable signature key")]
+    #[error(
+        "the JWKS has no usable signature key; with Strimzi's options, a key without a \"use\" needs oauth.jwks.ignore.key.use=true"
+    )]
     NoUsableKey,
 }
 
