@@ -30,8 +30,8 @@ fn document() -> String {
          `per-broker` keys are set for one broker at a time, `cluster-wide` keys for one broker \
          or for all, and `read-only` keys require a restart.\n- **Topic configs** override the \
          broker key that is listed next to them.\n- The prefix `listener.name.NAME.` limits a \
-         TLS, SASL or connection key to the listener NAME.\n- A key that is **not applicable** or \
-         **not implemented yet** is validated and shown, but has no effect. A node that starts \
+         TLS, SASL or connection key to the listener NAME.\n- A key that is **not applicable** \
+         is validated and shown, but has no effect. A node that starts \
          with such a key logs a warning with the reason.\n\n",
     );
     topics(&mut page);
@@ -102,22 +102,11 @@ fn others(page: &mut String) {
     }
 }
 
-/// Writes the sections of the keys that are accepted and ignored.
+/// Writes the section of the keys that are accepted and ignored.
 fn ignored(page: &mut String, scope: Scope, column: ExtraColumn) {
-    for (treatment, title, introduction) in [
-        (
-            Support::NotApplicable,
-            "### Not applicable",
-            "These keys tune parts of Kafka's implementation that Barnabas does not have.",
-        ),
-        (
-            Support::NotImplemented,
-            "### Not implemented yet",
-            "These keys belong to features that Barnabas does not have yet.",
-        ),
-    ] {
-        section(page, title, introduction, keys(scope, treatment), column);
-    }
+    let introduction =
+        "These keys tune parts of Kafka's implementation that Barnabas does not have.";
+    section(page, "### Not applicable", introduction, keys(scope, Support::NotApplicable), column);
 }
 
 fn section<'a>(

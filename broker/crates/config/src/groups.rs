@@ -128,6 +128,10 @@ pub struct StreamsConfig {
     pub members: MembershipConfig,
     pub standby_replicas: i32,
     pub standby_replicas_max: i32,
+    /// The changelog lag, in offsets, up to which a task counts as caught up.
+    pub acceptable_recovery_lag: i64,
+    pub task_offset_interval_ms: i32,
+    pub task_offset_interval_ms_min: i32,
     pub initial_rebalance_delay_ms: i32,
     /// The keys of the client tags that every member is expected to send.
     pub rack_aware_tags: Vec<String>,
@@ -139,6 +143,9 @@ impl Default for StreamsConfig {
             members: MembershipConfig::default(),
             standby_replicas: 0,
             standby_replicas_max: 2,
+            acceptable_recovery_lag: 10_000,
+            task_offset_interval_ms: 60_000,
+            task_offset_interval_ms_min: 15_000,
             initial_rebalance_delay_ms: 3_000,
             rack_aware_tags: Vec::new(),
         }

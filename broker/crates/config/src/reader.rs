@@ -368,6 +368,9 @@ impl<'a> Reader<'a> {
             members: self.membership("streams"),
             standby_replicas: self.int("group.streams.num.standby.replicas"),
             standby_replicas_max: self.int("group.streams.max.standby.replicas"),
+            acceptable_recovery_lag: self.number("group.streams.acceptable.recovery.lag"),
+            task_offset_interval_ms: self.int("group.streams.task.offset.interval.ms"),
+            task_offset_interval_ms_min: self.int("group.streams.min.task.offset.interval.ms"),
             initial_rebalance_delay_ms: self.int("group.streams.initial.rebalance.delay.ms"),
             rack_aware_tags: self
                 .list("group.streams.rack.aware.assignment.tags")

@@ -1,7 +1,5 @@
 //! The reasons why keys have no effect. The startup log and `docs/reference/configuration.md` show them.
 
-// Not applicable.
-
 pub(super) const THREADS: &str =
     "Barnabas runs one worker thread per CPU core instead of separate thread pools.";
 pub(super) const REQUEST_QUEUE: &str = "Requests run on the task of their connection, without a shared queue. \
@@ -77,7 +75,4 @@ pub(super) const TIER_QUOTA: &str =
 pub(super) const TIER_JITTER: &str = "The jitter of this backoff is not configurable.";
 pub(super) const TIER_FOLLOWER: &str =
     "A new follower always starts at the end of the remote part of the log.";
-
-// Not implemented yet.
-
-pub(super) const WARMUP_TASKS: &str = "Streams groups have no warm-up tasks yet.";
+pub(super) const WARMUP_TASKS: &str = "As in Kafka 4.4, the coordinator assigns no warm-up tasks.";

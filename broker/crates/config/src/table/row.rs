@@ -1,7 +1,7 @@
 //! The row type of the config table, and its `const` builder functions.
 //!
 //! A row starts with the key's type, as in `int("node.id")`. It ends with the support status (`.implemented`,
-//! `.not_applicable`, `.not_implemented` or `.rejected`), which takes the description that DescribeConfigs returns.
+//! `.not_applicable` or `.rejected`), which takes the description that DescribeConfigs returns.
 
 /// The data type of a config, as in Kafka's `ConfigDef.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,8 +103,6 @@ pub enum Support {
     Implemented,
     /// The key tunes something that only Kafka's implementation has. Setting it logs a warning.
     NotApplicable,
-    /// The key belongs to a feature that Barnabas does not have yet. Setting it logs a warning.
-    NotImplemented,
     /// The key enables a security feature that is not implemented. A value that enables it prevents startup.
     Rejected,
 }
@@ -114,7 +112,6 @@ impl Support {
     pub fn ignored_label(self) -> Option<&'static str> {
         match self {
             Self::NotApplicable => Some("not applicable"),
-            Self::NotImplemented => Some("not implemented yet"),
             Self::Implemented | Self::Rejected => None,
         }
     }
@@ -136,7 +133,7 @@ pub struct ConfigKey {
     /// Not shown unless set, as in Kafka.
     pub internal: bool,
     pub support: Support,
-    /// Why the key is ignored. It is empty unless the key is not applicable or not implemented.
+    /// Why the key is ignored. It is empty unless the key is not applicable.
     pub reason: &'static str,
     /// For [`Support::Rejected`], the values other than the default that match the built-in behavior.
     pub equivalents: &'static [&'static str],
@@ -195,7 +192,7 @@ impl ConfigKey {
             update: UpdateMode::ReadOnly,
             broker_defaults: &[],
             internal: false,
-            support: Support::NotImplemented,
+            support: Support::NotApplicable,
             reason: "",
             equivalents: &[],
             doc: "",
@@ -249,10 +246,6 @@ impl ConfigKey {
     pub(super) const fn not_applicable(mut self, reason: &'static str, doc: &'static str) -> Self {
         self.reason = reason;
         self.with_support(Support::NotApplicable, doc)
-    }
-    pub(super) const fn not_implemented(mut self, reason: &'static str, doc: &'static str) -> Self {
-        self.reason = reason;
-        self.with_support(Support::NotImplemented, doc)
     }
     pub(super) const fn rejected(self, doc: &'static str) -> Self {
         self.with_support(Support::Rejected, doc)

@@ -69,9 +69,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long a record stays locked after a member of a share group acquires it."),
     int("group.share.session.timeout.ms").default("45000").min(1).implemented(
         "A member of a share group is removed after this long without a heartbeat."),
-    long("group.streams.acceptable.recovery.lag").default("10000").min(0).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
-        "The maximum lag at which a streams task counts as caught up."),
+    long("group.streams.acceptable.recovery.lag").default("10000").min(0).internal().implemented(
+        "The maximum lag at which a streams task counts as caught up. Members receive it in \
+         heartbeat responses. As in Kafka 4.4, it does not affect the assignment."),
     int("group.streams.assignment.interval.ms").default("1000").min(0).cluster_wide().implemented(
         "The minimum time between two assignments of a streams group. If this key is not set, the \
          configured minimum applies."),
@@ -96,7 +96,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("group.streams.max.standby.replicas").default("2").min(0).implemented(
         "The upper bound for the standby replicas of a streams group."),
     int("group.streams.max.warmup.replicas").default("20").min(0).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
+        .not_applicable(reasons::WARMUP_TASKS,
         "The upper bound for the warm-up replicas of a streams group."),
     int("group.streams.min.assignment.interval.ms").default("0").min(0).implemented(
         "The lower bound for the assignment interval of a streams group."),
@@ -104,13 +104,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The lower bound for the heartbeat interval of a streams group."),
     int("group.streams.min.session.timeout.ms").default("45000").min(1).implemented(
         "The lower bound for the session timeout of a streams group."),
-    int("group.streams.min.task.offset.interval.ms").default("15000").min(1).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
+    int("group.streams.min.task.offset.interval.ms").default("15000").min(1).internal().implemented(
         "The lower bound for the task offset interval of a streams group."),
     int("group.streams.num.standby.replicas").default("0").min(0).implemented(
         "The number of standby replicas of each task of a streams group."),
     int("group.streams.num.warmup.replicas").default("2").min(0).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
+        .not_applicable(reasons::WARMUP_TASKS,
         "The number of tasks of a streams group that can warm up at the same time."),
     list("group.streams.rack.aware.assignment.tags").default("").implemented(
         "Client tags that every member of a streams group should set. A member that lacks one \
@@ -118,8 +117,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
          place tasks by these tags."),
     int("group.streams.session.timeout.ms").default("45000").min(1).implemented(
         "A member of a streams group is removed after this long without a heartbeat."),
-    int("group.streams.task.offset.interval.ms").default("60000").min(1).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
+    int("group.streams.task.offset.interval.ms").default("60000").min(1).internal().implemented(
         "How often members of streams groups report the offsets of their tasks."),
     class("group.streams.topology.description.plugin.class").not_applicable(reasons::JAVA_PLUGIN,
         "A class that stores the descriptions of streams topologies."),

@@ -60,9 +60,9 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.share.session.timeout.ms"]).implemented(
         "A member is removed after this long without a heartbeat."),
     long("streams.acceptable.recovery.lag").default("10000").min(0)
-        .falls_back_to(&["group.streams.acceptable.recovery.lag"]).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
-        "The maximum lag at which a task counts as caught up."),
+        .falls_back_to(&["group.streams.acceptable.recovery.lag"]).internal().implemented(
+        "The maximum lag at which a task counts as caught up. Members receive it in \
+         heartbeat responses. As in Kafka 4.4, it does not affect the assignment."),
     int("streams.assignment.interval.ms").default("1000").min(0)
         .falls_back_to(&["group.streams.assignment.interval.ms"]).implemented(
         "The minimum time between two assignments of the group."),
@@ -83,7 +83,7 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         "The number of standby replicas of each task."),
     int("streams.num.warmup.replicas").default("2").min(0)
         .falls_back_to(&["group.streams.num.warmup.replicas"]).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
+        .not_applicable(reasons::WARMUP_TASKS,
         "The number of tasks that can warm up at the same time."),
     list("streams.rack.aware.assignment.tags").default("")
         .falls_back_to(&["group.streams.rack.aware.assignment.tags"]).implemented(
@@ -94,8 +94,7 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.streams.session.timeout.ms"]).implemented(
         "A member is removed after this long without a heartbeat."),
     int("streams.task.offset.interval.ms").default("60000").min(1)
-        .falls_back_to(&["group.streams.task.offset.interval.ms"]).internal()
-        .not_implemented(reasons::WARMUP_TASKS,
+        .falls_back_to(&["group.streams.task.offset.interval.ms"]).internal().implemented(
         "How often members report the offsets of their tasks."),
 ];
 

@@ -35,6 +35,10 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
       group.streams.num.standby.replicas group.streams.session.timeout.ms streams.heartbeat.interval.ms \
       streams.num.standby.replicas streams.session.timeout.ms",
      "broker/crates/coordinator/src/group/machine/tests/streams.rs", "streams_groups_honor_configs"),
+    ("group.streams.acceptable.recovery.lag group.streams.min.task.offset.interval.ms \
+      group.streams.task.offset.interval.ms streams.acceptable.recovery.lag streams.task.offset.interval.ms",
+     "broker/crates/coordinator/src/group/machine/tests/streams.rs",
+     "members_receive_the_recovery_lag_and_the_task_offset_interval"),
     ("group.streams.initial.rebalance.delay.ms streams.initial.rebalance.delay.ms",
      "broker/crates/coordinator/src/group/machine/tests/streams.rs",
      "members_that_join_during_the_initial_delay_share_the_first_assignment"),

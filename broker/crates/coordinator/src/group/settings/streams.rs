@@ -8,13 +8,11 @@ use protocol_codec::StrBytes;
 use super::{group_config, group_config_text};
 use crate::group::context::Context;
 
-/// Kafka's defaults for warm-up tasks. Members receive them, although the assignor creates no such tasks.
-pub(in crate::group) const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
-pub(in crate::group) const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
-
+const ACCEPTABLE_RECOVERY_LAG: &str = "streams.acceptable.recovery.lag";
 const INITIAL_REBALANCE_DELAY: &str = "streams.initial.rebalance.delay.ms";
 const RACK_AWARE_TAGS: &str = "streams.rack.aware.assignment.tags";
 const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
+const TASK_OFFSET_INTERVAL: &str = "streams.task.offset.interval.ms";
 
 /// The keys that Kafka uses for the configs of the last assignment.
 const ASSIGNED_STANDBY_REPLICAS: &str = "num.standby.replicas";
@@ -26,6 +24,20 @@ pub(in crate::group) fn standby_replicas(ctx: &Context<'_>, group_id: &StrBytes)
     let replicas =
         value.map_or(config.standby_replicas, |value| value.min(config.standby_replicas_max));
     usize::try_from(replicas).unwrap_or(0)
+}
+
+/// Returns the changelog lag, in offsets, up to which a task counts as caught up.
+pub(in crate::group) fn acceptable_recovery_lag(ctx: &Context<'_>, group_id: &StrBytes) -> i64 {
+    group_config_text(ctx, group_id, ACCEPTABLE_RECOVERY_LAG)
+        .and_then(|lag| lag.parse().ok())
+        .unwrap_or(ctx.config.streams.acceptable_recovery_lag)
+}
+
+/// Returns how often members report the offsets of their tasks.
+pub(in crate::group) fn task_offset_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+    let config = &ctx.config.streams;
+    let value = group_config(ctx, group_id, TASK_OFFSET_INTERVAL);
+    value.unwrap_or(config.task_offset_interval_ms).max(config.task_offset_interval_ms_min)
 }
 
 /// Returns how long the first assignment of an empty group is delayed.

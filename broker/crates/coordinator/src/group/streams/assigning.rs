@@ -101,15 +101,15 @@ pub(super) fn respond(
     let assigned = &member.assignment.assigned;
     let tasks =
         |role| (pending.kind.wants_assignment || has_changed).then(|| tasks(assigned, role));
-    let recovery_lag = settings::ACCEPTABLE_RECOVERY_LAG;
+    let recovery_lag = settings::acceptable_recovery_lag(ctx, &group.id);
     let endpoint_epoch = group.live.specific.endpoint_epoch;
     let response = Response {
         member_id: member_id.clone(),
         member_epoch: member.assignment.epochs.current,
         heartbeat_interval_ms: Streams::heartbeat_interval_ms(ctx, &group.id),
-        acceptable_recovery_lag_legacy: recovery_lag,
-        acceptable_recovery_lag: recovery_lag.into(),
-        task_offset_interval_ms: settings::TASK_OFFSET_INTERVAL_MS,
+        acceptable_recovery_lag_legacy: i32::try_from(recovery_lag).unwrap_or(i32::MAX),
+        acceptable_recovery_lag: recovery_lag,
+        task_offset_interval_ms: settings::task_offset_interval_ms(ctx, &group.id),
         status: Some(status(ctx, group, &member.metadata)),
         active_tasks: tasks(TaskRole::Active),
         standby_tasks: tasks(TaskRole::Standby),

@@ -356,6 +356,37 @@ fn streams_groups_honor_configs() {
 }
 
 #[test]
+fn members_receive_the_recovery_lag_and_the_task_offset_interval() {
+    let config = configured(
+        "group.streams.acceptable.recovery.lag=7\n\
+         group.streams.initial.rebalance.delay.ms=0\n\
+         group.streams.min.task.offset.interval.ms=2000\n\
+         group.streams.task.offset.interval.ms=3000\n",
+    );
+    let mut world = World::new(Arc::new(config), 1);
+    let received = |world: &mut World| {
+        let response = world.heartbeat(0, None, true);
+        (response.acceptable_recovery_lag, response.task_offset_interval_ms)
+    };
+    assert_eq!(received(&mut world), (7, 3_000));
+
+    let configs = [
+        ("streams.acceptable.recovery.lag", "5000000000"),
+        ("streams.task.offset.interval.ms", "1"),
+    ];
+    let records = configs.map(|(name, value)| MetadataRecord::Config {
+        resource: ConfigResource::new(ConfigResourceType::Group, "g"),
+        name: name.into(),
+        value: Some(value.into()),
+    });
+    let image = controller::apply(&world.image, LogPosition::default(), &records).unwrap();
+    world.image = Arc::new(image);
+    world.machine.on_metadata(world.now(), &world.image);
+    world.advance(0);
+    assert_eq!(received(&mut world), (5_000_000_000, 2_000));
+}
+
+#[test]
 fn missing_topics_keep_normal_heartbeat_interval() {
     let mut world = World::new(with_standby(), 1);
     world.image = topics(&["t:4", "log:4"].map(str::to_owned));
