@@ -11,6 +11,7 @@ mod gss;
 mod rules;
 mod server;
 
+use broker_common::bounded_file;
 use broker_config::SaslConfig;
 use broker_config::kerberos::{KerberosConfig, KerberosLogin, Keytab};
 
@@ -21,9 +22,6 @@ pub(crate) use server::{Acceptor, GssapiServer};
 
 /// The bit that offers or selects neither integrity nor encryption. Kafka leaves both to TLS.
 const NO_SECURITY_LAYER: u8 = 1;
-
-/// The library scans the keytab for each authentication. An entry has about 100 bytes.
-const KEYTAB_BYTES_MAX: u64 = 16 << 20;
 
 /// Checks that each GSSAPI listener can accept clients. This reads files, but does not contact the KDC.
 ///
@@ -63,12 +61,7 @@ fn default_realm() -> String {
 /// Returns the library's name for a keytab. A device or a pipe is rejected, because reading it may never end.
 fn keytab_name(keytab: &Keytab) -> Result<String, KerberosError> {
     let path = keytab.path.display();
-    let reason = match keytab.path.metadata() {
-        Ok(file) if file.is_file() && file.len() <= KEYTAB_BYTES_MAX => {
-            return Ok(format!("FILE:{path}"));
-        }
-        Ok(_) => format!("expected a regular file of at most {KEYTAB_BYTES_MAX} bytes"),
-        Err(error) => error.to_string(),
-    };
-    Err(KerberosError::new(format!("cannot read the keytab {path}: {reason}")))
+    bounded_file::check(&keytab.path)
+        .map_err(|error| KerberosError::new(format!("cannot read the keytab {path}: {error}")))?;
+    Ok(format!("FILE:{path}"))
 }

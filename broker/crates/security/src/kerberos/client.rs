@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 
+use broker_common::bounded_file;
 use broker_config::kerberos::{KerberosLogin, TicketSource};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -95,12 +96,24 @@ pub(super) fn credentials(tickets: &TicketSource) -> Result<Credentials, Kerbero
             (c"client_keytab", keytab_name(keytab)?),
             (c"ccache", format!("MEMORY:{}", keytab.principal)),
         ],
-        TicketSource::Cache { name, .. } => {
-            name.iter().map(|name| (c"ccache", name.clone())).collect()
-        }
+        TicketSource::Cache { name: Some(name), .. } => vec![(c"ccache", cache_name(name)?)],
+        TicketSource::Cache { name: None, .. } => Vec::new(),
     };
     let name = tickets.principal().map(Name::principal).transpose()?;
     Credentials::acquire(name.as_ref(), Usage::Initiate, &store)
+}
+
+/// Returns the library's name for a ticket cache. A pipe is rejected, because it would occupy one of the
+/// [`KDC_THREADS`] forever.
+fn cache_name(name: &str) -> Result<String, KerberosError> {
+    let (kind, path) = name.split_once(':').unwrap_or(("FILE", name));
+    if !kind.eq_ignore_ascii_case("FILE") {
+        return Ok(name.to_owned());
+    }
+    bounded_file::check(path).map_err(|error| {
+        KerberosError::new(format!("cannot read the ticket cache {path}: {error}"))
+    })?;
+    Ok(format!("FILE:{path}"))
 }
 
 /// Returns the principals that the broker on `host` may have, the most likely one first.
@@ -122,4 +135,18 @@ fn server_names(login: &KerberosLogin, host: &str) -> Result<Vec<Name>, Kerberos
         names.push(Name::principal(own)?);
     }
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_cache_must_be_a_regular_file() {
+        for name in ["/dev/null", "FILE:/dev/null"] {
+            let tickets = TicketSource::Cache { name: Some(name.to_owned()), principal: None };
+            let error = credentials(&tickets).unwrap_err().to_string();
+            assert!(error.contains("expected a regular file"), "{error}");
+        }
+    }
 }
