@@ -77,7 +77,8 @@ export function shellQuote(text) {
   const toOctal = (char) =>
     Array.from(new TextEncoder().encode(char), (byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
   if (/[\0-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]/.test(text)) return `$'${text.replace(/[^ -~]|[\\']/gu, toOctal)}'`;
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+  // zsh expands a leading equals sign.
+  return /^(?!=)[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 /**
