@@ -34,17 +34,26 @@ const PROPERTIES: &[(&str, Treatment)] = &[
       jdk.tls.acknowledgeCloseNotify jdk.tls.maxHandshakeMessageSize jdk.tls.server.protocols \
       jdk.tls.client.protocols=*tlsv1.2* https.protocols=*tlsv1.2* sun.security.ssl.allow* \
       com.sun.security.enableCRLDP com.sun.security.crl.* com.sun.security.ocsp.* com.redhat.fips=false \
-      socksProxyHost=",
+      socksProxyHost= java.security.krb5.realm= java.security.krb5.kdc= org.bouncycastle.fips.*=false \
+      java.security.auth.policy jdk.tls.useExtendedMasterSecret jdk.tls.allow*=true \
+      jdk.tls.allowUnsafeServerCertChange jdk.tls.maxCertificateChainLength jdk.tls.server.newSessionTicket* \
+      jdk.security.allowNonCaAnchor=false jdk.tls.trustNameService=false com.sun.security.enableAIAcaIssuers=false \
+      javax.net.ssl.*StoreProvider=sun javax.net.ssl.*StoreProvider=sunjsse javax.net.ssl.*StoreProvider=bc",
      Treatment::Harmless),
     ("jdk.tls.disabledAlgorithms jdk.certpath.disabledAlgorithms ocsp.*",
      Treatment::Warning("as in Java, it is read only from the file in -Djava.security.properties")),
+    ("java.security.edg java.security.networkaddress.* javax.net.ssl.truststore* javax.net.ssl.keystore* \
+      javax.net.ssl.keyPassword javax.net.ssl.key*Alias sun.net.spi.nameservice.*",
+     Treatment::Warning("Java 17 has no property of this name either")),
+    ("jdk.security.allowNonCaAnchor jdk.tls.trustNameService com.sun.security.enableAIAcaIssuers",
+     Treatment::Warning("certificates that are valid only with this option are rejected")),
     ("javax.net.ssl.keyStore",
      Treatment::Warning("listeners use ssl.keystore.location, and HTTPS requests present no certificate")),
     ("http*.proxyUser http*.proxyPassword java.net.useSystemProxies=true",
      Treatment::Warning("set HTTPS_PROXY=http://USER:PASSWORD@HOST:PORT instead of the proxy options")),
     ("java.net.preferIPv6Addresses=true",
      Treatment::Warning("addresses are tried in the order of the system's resolver")),
-    ("sun.security.krb5.*",
+    ("sun.security.krb5.* sun.security.jgss.* sun.security.spnego.*",
      Treatment::Warning("the system's Kerberos library reads its settings from krb5.conf")),
     ("jsse.enable* jdk.tls.*.enableSessionTicketExtension jdk.tls.*.enableStatusRequestExtension",
      Treatment::Warning("the TLS extensions are not configurable")),
@@ -52,8 +61,8 @@ const PROPERTIES: &[(&str, Treatment)] = &[
      Treatment::Rejected("set the realm and its KDC in a file, and name it in -Djava.security.krb5.conf")),
     ("socksProxyHost",
      Treatment::Rejected("SOCKS proxies are not supported; use -Dhttps.proxyHost")),
-    ("jdk.net.hosts.file sun.net.spi.nameservice.*",
-     Treatment::Rejected("names are resolved by the system; move these settings to /etc/hosts or /etc/resolv.conf")),
+    ("jdk.net.hosts.file",
+     Treatment::Rejected("names are resolved by the system; move the entries to /etc/hosts")),
     ("java.security.* javax.security.* javax.net.ssl.* jdk.tls.* jdk.certpath.* jdk.security.* jsse.* \
       sun.security.* com.sun.security.* com.sun.net.ssl.* https.protocols https.cipherSuites com.redhat.fips \
       org.bouncycastle.fips.* org.apache.kafka.*allowed*",

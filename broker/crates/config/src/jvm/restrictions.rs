@@ -27,7 +27,7 @@ pub(crate) fn check_restrictions(config: &BrokerConfig) -> Result<(), ConfigErro
             if let Some(allowed) = layers.jvm.list(property)
                 && is_listed(names, name)
                 && !value.is_empty()
-                && !allowed.iter().any(|entry| entry == value)
+                && !allowed.iter().any(|entry| entry == value || entry == "*")
             {
                 let reason = format!("this value is not allowed; add it to -D{property}");
                 return Err(ConfigError::rejected(name, Some(setting), reason));

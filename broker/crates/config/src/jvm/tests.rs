@@ -44,6 +44,22 @@ fn unsupported_security_options_prevent_startup() {
 }
 
 #[test]
+fn options_that_restrict_nothing_allow_startup() {
+    for option in [
+        "-Djava.security.krb5.realm= -Djava.security.krb5.kdc=",
+        "-Djavax.net.ssl.keyStore=jmx.jks -Djavax.net.ssl.keyPassword=a -Djavax.net.ssl.keyStoreProvider=SUN",
+        "-Djdk.security.allowNonCaAnchor=true -Dcom.sun.security.enableAIAcaIssuers=true",
+        "-Djdk.tls.useExtendedMasterSecret=false -Djdk.tls.maxCertificateChainLength=15",
+        "-Dsun.security.jgss.native=true -Dsun.security.jgss.lib=libgssapi_krb5.so",
+        "-Dsun.net.spi.nameservice.provider.1=dns,sun",
+        "-Dorg.bouncycastle.fips.approved_only=false",
+        "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=*",
+    ] {
+        load(option, &["sasl.oauthbearer.jwks.endpoint.url=https://idp/keys"]).unwrap();
+    }
+}
+
+#[test]
 fn revocation_checking_needs_revocation_lists() {
     let option = "-Dcom.sun.net.ssl.checkRevocation=true -Dcom.sun.security.enableCRLDP=true";
     let configs = [
