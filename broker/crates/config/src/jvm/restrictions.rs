@@ -4,16 +4,17 @@ use super::is_listed;
 use crate::BrokerConfig;
 use crate::error::ConfigError;
 use crate::jaas::LoginModules;
-use crate::settings::Layers;
+use crate::settings::{Layers, Origin, Setting};
 use crate::tls::ClientAuth;
 
 const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
 const DISALLOWED_MODULES: &str = "org.apache.kafka.disallowed.login.modules";
 
 /// Properties that list the allowed values of configs (CVE-2025-27817), with patterns for the names of those configs.
 const ALLOW_LISTS: [(&str, &str); 2] = [
-    ("org.apache.kafka.sasl.oauthbearer.allowed.urls", "*sasl.oauthbearer.*.endpoint.url"),
+    (ALLOWED_URLS, "*sasl.oauthbearer.*.endpoint.url"),
     ("org.apache.kafka.sasl.oauthbearer.allowed.files", "*sasl.oauthbearer.assertion*.file"),
 ];
 
@@ -37,6 +38,9 @@ pub(crate) fn check_restrictions(config: &BrokerConfig) -> Result<(), ConfigErro
             && let Ok(modules) = LoginModules::parse(value)
         {
             check_login_modules(layers, &modules)?;
+            if setting.origin == Origin::Dynamic {
+                check_dynamic_urls(layers, name, setting, &modules)?;
+            }
         }
     }
     for (section, modules) in &layers.jaas_file.0 {
@@ -45,6 +49,34 @@ pub(crate) fn check_restrictions(config: &BrokerConfig) -> Result<(), ConfigErro
         }
     }
     if layers.jvm.is_true(REVOCATION) { require_revocation_lists(config) } else { Ok(()) }
+}
+
+/// Checks that a dynamic JAAS config names only URLs that the operator has chosen. The node would send the credentials
+/// in Strimzi's variables to any other URL too.
+fn check_dynamic_urls(
+    layers: &Layers,
+    name: &str,
+    setting: &Setting,
+    modules: &LoginModules,
+) -> Result<(), ConfigError> {
+    let allowed = layers.jvm.list(ALLOWED_URLS).unwrap_or_default();
+    let replaced =
+        layers.static_configs.get(name).and_then(|old| LoginModules::parse(&old.value).ok());
+    for option in ["oauth.jwks.endpoint.uri", "oauth.token.endpoint.uri"] {
+        if let Some(url) = modules.option(option) {
+            let is_static = replaced
+                .iter()
+                .chain(layers.jaas_file.0.values())
+                .any(|old| old.option(option) == Some(url));
+            if !is_static && !allowed.iter().any(|entry| entry == url) {
+                let reason = format!(
+                    "{option} differs from the static config; set it there, or add the URL to -D{ALLOWED_URLS}"
+                );
+                return Err(ConfigError::rejected(name, Some(setting), reason));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check_login_modules(layers: &Layers, modules: &LoginModules) -> Result<(), ConfigError> {

@@ -90,6 +90,27 @@ fn allow_lists_restrict_configs() {
 }
 
 #[test]
+fn dynamic_jaas_config_cannot_introduce_a_url() {
+    let key = "listener.name.a.oauthbearer.sasl.jaas.config";
+    for option in ["oauth.jwks.endpoint.uri", "oauth.token.endpoint.uri"] {
+        let jaas = |host: &str| format!("Module required {option}=\"https://{host}\";");
+        let accepts = |options: &str, value: String| {
+            let config = load(options, &[&format!("{key}={}", jaas("idp"))]).unwrap().config;
+            let setting = Setting { value, origin: Origin::Dynamic };
+            config
+                .with_dynamic(Settings::new(), Settings::from([(key.to_owned(), setting)]))
+                .is_ok()
+        };
+        let allowing =
+            |urls: &str| format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={urls}");
+        assert!(accepts("", jaas("idp")));
+        assert!(accepts(&allowing("https://other"), jaas("other")));
+        assert!(!accepts(&allowing("*"), jaas("other")));
+        assert!(!accepts("", jaas("other")));
+    }
+}
+
+#[test]
 fn disabled_algorithms_are_enforced_or_prevent_startup() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let policy = |entries: &str| {

@@ -21,9 +21,9 @@ const JAAS: &str = "sasl.jaas.config";
 /// The connect and read timeouts of jose4j, with which Kafka fetches the JWKS.
 const DEFAULT_TIMEOUT_MS: u32 = 20_000;
 
-/// The settings that make a node send the contents of a file to a server. If they were dynamic, the AlterConfigs
+/// The settings that make a node open a URL or send a file to a server. If they were dynamic, the AlterConfigs
 /// permission would allow reading any file of the node (CVE-2025-27817).
-const STATIC_ONLY: [&str; 8] = [
+const STATIC_ONLY: [&str; 9] = [
     "oauth.access.token.location",
     "oauth.client.assertion.location",
     "oauth.refresh.token.location",
@@ -31,6 +31,7 @@ const STATIC_ONLY: [&str; 8] = [
     "sasl.oauthbearer.assertion.file",
     "sasl.oauthbearer.assertion.private.key.file",
     "sasl.oauthbearer.assertion.template.file",
+    "sasl.oauthbearer.jwks.endpoint.url",
     "sasl.oauthbearer.token.endpoint.url",
 ];
 
@@ -97,16 +98,6 @@ impl Options {
         for name in STATIC_ONLY {
             if is_dynamic(name) || (is_dynamic(JAAS) && jaas.option(name).is_some()) {
                 let problem = "cannot be set dynamically; set it in server.properties";
-                return Err(OptionError::new(name, problem).for_listener(keys));
-            }
-        }
-        let global = &keys.layers.strimzi;
-        let has_global_file = STATIC_ONLY.into_iter().any(|name| global.contains_key(name));
-        for name in [super::strimzi::JWKS_URI, "oauth.token.endpoint.uri"] {
-            let is_from_jaas = jaas.option(name).is_some() && !global.contains_key(name);
-            if has_global_file && is_from_jaas && is_dynamic(JAAS) {
-                let problem = "cannot be set dynamically, because it would receive a token file of \
-                     this node; set it in server.properties";
                 return Err(OptionError::new(name, problem).for_listener(keys));
             }
         }
