@@ -97,8 +97,12 @@ fn check_login_modules(layers: &Layers, modules: &LoginModules) -> Result<(), Co
 /// Checks that each listener that verifies certificates has revocation lists.
 fn require_revocation_lists(config: &BrokerConfig) -> Result<(), ConfigError> {
     let listeners = &config.listeners;
-    let own =
-        listeners.bound.iter().chain(&listeners.controller).map(|endpoint| (&endpoint.name, false));
+    let own = listeners
+        .bound
+        .iter()
+        .chain(&listeners.controller)
+        .chain(&config.http.listeners)
+        .map(|endpoint| (&endpoint.name, false));
     let has_peers = !config.controller.quorum.is_empty();
     let others = listeners.to_controllers.iter().chain([&listeners.inter_broker]);
     for (name, connects) in own.chain(others.map(|name| (name, has_peers))) {
