@@ -55,7 +55,7 @@ impl GssapiClient {
             match context.initiate(&credentials, &server, &[]) {
                 Ok(token) => return Ok((Self { context, credentials, server }, token)),
                 Err(error) if error.code == Some(UNKNOWN_SERVICE) => {
-                    unknown.push(error.to_string())
+                    unknown.push(error.to_string());
                 }
                 Err(error) => return Err(error),
             }

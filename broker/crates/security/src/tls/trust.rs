@@ -210,7 +210,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let leaf = rules::parse(certificate)?;
-        rules::check_leaf(peer, &leaf)?;
+        check_leaf(peer, &leaf)?;
         let (intermediates, unusable) = rules::usable_intermediates(&leaf, intermediates);
         let Err(error) = self.verify_with_webpki(peer, certificate, &intermediates, now) else {
             return Ok(());
