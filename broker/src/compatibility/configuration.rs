@@ -76,7 +76,7 @@ fn brokers(page: &mut String) {
     section(
         page,
         "### Rejected",
-        "These security features are not implemented yet. The broker does not start with these \
+        "These keys select Java plugins that affect security. The broker does not start with these \
          keys, unless their value is the default or has no effect.",
         keys(Scope::Broker, Support::Rejected),
         ExtraColumn::Update,

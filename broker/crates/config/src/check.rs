@@ -16,7 +16,7 @@ use super::value::{self, Value, split_list};
 /// Validates each configured value on its own.
 ///
 /// # Errors
-/// A value is invalid, or it enables a security feature that is not implemented.
+/// A value is invalid, or it needs a Java plugin that affects security.
 pub(super) fn validate_values(
     settings: &Settings,
     warnings: &mut Vec<String>,
@@ -50,7 +50,16 @@ fn reject_unsupported_protection(
     if !key.is_unsupported_protection(&value.to_string()) {
         return Ok(());
     }
-    let reason = "this security feature is not implemented yet; remove the config to start the broker without it";
+    let closest = match key.name {
+        "alter.config.policy.class.name" | "create.topic.policy.class.name" => "ACLs",
+        "client.quota.callback.class" => "client quotas",
+        "principal.builder.class" => "ssl.principal.mapping.rules or barnabas.ssl.principal.source",
+        "sasl.oauthbearer.jwt.validator.class" => "sasl.oauthbearer.jwks.endpoint.url",
+        _ => "ssl.cipher.suites or barnabas.ssl.crl.location",
+    };
+    let reason = format!(
+        "this value needs a Java plugin, which Barnabas cannot load; remove the config, and consider {closest} instead"
+    );
     Err(ConfigError::rejected(name, Some(setting), reason))
 }
 

@@ -103,7 +103,7 @@ pub enum Support {
     Implemented,
     /// The key tunes something that only Kafka's implementation has. Setting it logs a warning.
     NotApplicable,
-    /// The key enables a security feature that is not implemented. A value that enables it prevents startup.
+    /// The key selects a Java plugin that affects security. A value that needs a plugin prevents startup.
     Rejected,
 }
 
