@@ -146,8 +146,12 @@ impl TlsMaterial {
             ClientAuth::None | ClientAuth::IgnoredForSasl => WebPkiClientVerifier::no_client_auth(),
             auth => Arc::new(verify::ClientVerifier::new(self.trust(&provider)?, auth, &provider)),
         };
-        let issuers: Vec<&[u8]> =
-            verifier.root_hint_subjects().iter().map(|name| name.as_ref()).collect();
+        // rustls panics if a verifier that requests no certificate is asked for its CAs.
+        let issuers: Vec<&[u8]> = if verifier.offer_client_auth() {
+            verifier.root_hint_subjects().iter().map(|name| name.as_ref()).collect()
+        } else {
+            Vec::new()
+        };
         let client_chain = identity.chain(PeerRole::Client, &issuers).to_vec();
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)?
