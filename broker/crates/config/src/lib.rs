@@ -120,6 +120,8 @@ pub struct BrokerConfig {
     pub tier: Option<TierConfig>,
     pub durability: Durability,
     pub validate_compressed: ValidateCompressed,
+    /// `barnabas.validate.max.decompressed.bytes`.
+    pub max_decompressed_batch_bytes: i64,
     /// `barnabas.clock.confirm.ms`.
     pub clock_confirm_ms: i64,
     pub observability: ObservabilityConfig,
@@ -534,6 +536,7 @@ impl BrokerConfig {
             tier: TierConfig::read(&read, roles)?,
             durability: read.durability(),
             validate_compressed: read.validate_compressed(),
+            max_decompressed_batch_bytes: read.number("barnabas.validate.max.decompressed.bytes"),
             clock_confirm_ms: read.number("barnabas.clock.confirm.ms"),
             observability: read.observe(),
             http: read.http()?,

@@ -34,6 +34,24 @@ fn compressed_validation_mode_takes_effect() {
     }
 }
 
+#[test]
+fn decompressed_batch_limit_takes_effect() {
+    const KEY: &str = "barnabas.validate.max.decompressed.bytes";
+    let mut broker = Node::new().with(KEY, "3000000").start();
+    let mut client = Client::connect(&broker.bootstrap());
+    for topic in ["producer", "lz4"] {
+        let _ = create_topic(&mut client, topic, 1, &[("compression.type", topic)]);
+        for (bytes, code) in [(2_900_000, ErrorCode::None), (3_000_000, ErrorCode::MessageTooLarge)]
+        {
+            let zeros = vec![0_u8; bytes];
+            let records = batch(BatchBuilder::new().compression(Compression::Zstd, None), &zeros);
+            assert_eq!(write(&mut client, topic, records).error_code, code.code(), "{topic}");
+        }
+    }
+    let _ = broker.process().wait_for_line(&format!("raise {KEY}"));
+    broker.stop();
+}
+
 /// By default the first scrub starts after an hour and is logged only at debug level.
 #[test]
 fn scrub_interval_and_log_level_take_effect() {

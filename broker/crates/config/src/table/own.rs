@@ -115,4 +115,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).implemented(
         "How compressed batches are validated. full: every record, as in Kafka. header: only the \
          batch header and its checksum."),
+    long("barnabas.validate.max.decompressed.bytes").default("268435456").min(1_048_576).implemented(
+        "The maximum decompressed size of a produced batch. It limits how long one batch can delay other \
+         clients. A larger batch fails with MESSAGE_TOO_LARGE, unless only its header is validated."),
 ];

@@ -117,6 +117,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/security/state_limits.rs", "offsets_and_transactional_ids_are_limited_per_principal"),
     ("barnabas.validate.compressed",
      "tests/tests/it/effects/start.rs", "compressed_validation_mode_takes_effect"),
+    ("barnabas.validate.max.decompressed.bytes",
+     "tests/tests/it/effects/start.rs", "decompressed_batch_limit_takes_effect"),
     ("barnabas.log.level barnabas.scrub.interval.ms",
      "tests/tests/it/effects/start.rs", "scrub_interval_and_log_level_take_effect"),
     ("group.initial.rebalance.delay.ms",

@@ -3,6 +3,7 @@
 use broker_common::blocking;
 use broker_component::{ProducedBatch, produce_checks};
 use bytes::Bytes;
+use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
     validate_produce,
@@ -58,9 +59,9 @@ impl BatchValidator {
                 rules.decompressed_budget = budget;
                 validate_produce(records, &rules, now_ms)
             }
-            ValidationCost::Long => blocking::allow(|| validate_produce(records, &rules, now_ms)),
+            ValidationCost::Long => blocking::allow(|| self.validate_slow(records, &rules, turn)),
             ValidationCost::Heavy => {
-                blocking::allow_heavy(|| validate_produce(records, &rules, now_ms))
+                blocking::allow_heavy(|| self.validate_slow(records, &rules, turn))
             }
         };
         let has_decompressed =
@@ -71,12 +72,35 @@ impl BatchValidator {
             if !turn.try_take() {
                 return None;
             }
-            rules.decompressed_budget = usize::MAX;
-            checked = blocking::allow(|| validate_produce(records, &rules, now_ms));
+            checked = blocking::allow(|| self.validate_slow(records, &rules, turn));
         }
         let decompressed = checked.as_ref().map_or(budget, ValidatedBatch::decompressed_bytes);
         self.decompressed = self.decompressed.saturating_add(decompressed);
         Some(checked)
+    }
+
+    /// Validates a batch during a turn. The limit on the decompressed size bounds the length of the turn.
+    #[inline(never)]
+    fn validate_slow(
+        &self,
+        records: &Bytes,
+        rules: &ProduceRules,
+        turn: &Turn<'_>,
+    ) -> Result<ValidatedBatch, RecordError> {
+        let configured = usize::try_from(turn.broker.config().max_decompressed_batch_bytes);
+        let limit = configured.ok().filter(|_| !self.is_own_write).unwrap_or(usize::MAX);
+        let rules = ProduceRules { decompressed_budget: limit, ..rules.clone() };
+        let exceeded =
+            RecordError::Records(ReadError::Decompress(DecompressError::TooLarge { limit }));
+        validate_produce(records, &rules, self.now_ms).inspect_err(|error| {
+            if *error == exceeded {
+                tracing::warn!(
+                    principal = %turn.context.connection.principal(),
+                    "Rejected a batch because {error}. Send smaller batches, or raise \
+                     barnabas.validate.max.decompressed.bytes."
+                );
+            }
+        })
     }
 
     /// Runs the topic's produce checks on a valid batch. Returns `false` if they have to wait for a turn.
