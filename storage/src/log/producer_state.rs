@@ -44,7 +44,7 @@ pub const SHARED_PRODUCERS_MAX: usize = PRODUCERS_MAX / 2;
 /// The number of producers that are evicted at once, to amortize the sort.
 const EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 16;
 
-/// The number of most recent non-transactional producers that are kept for all of `producer.id.expiration.ms`.
+/// The number of non-transactional producers that are kept for all of `producer.id.expiration.ms`.
 const RECENT_PRODUCERS: usize = PRODUCERS_MAX / 4;
 
 /// The minimum time for which earlier producers are kept: three times librdkafka's default `delivery.timeout.ms`.
@@ -459,8 +459,10 @@ impl ProducerStateManager {
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
     }
 
-    /// Removes the non-transactional producers that precede the [`RECENT_PRODUCERS`] and were idle for a whole window.
+    /// Removes the non-transactional producers beyond the [`RECENT_PRODUCERS`] that were idle for a whole window.
     /// Otherwise, five short-lived producers per second would use up a principal's share of the partition in a day.
+    ///
+    /// The owners with the most producers lose their oldest ones. All state without an owner counts as one owner.
     fn expire_early(&mut self, now_ms: i64, high_watermark: Offset) {
         let (started_ms, idle_below) = self.window_start;
         if now_ms.saturating_sub(started_ms) < RETRY_WINDOW_MS {
@@ -469,14 +471,29 @@ impl ProducerStateManager {
             return;
         }
         self.window_start = (now_ms, high_watermark);
-        let last_offset = |entry: &ProducerStateEntry| {
+        if self.producers.len() <= RECENT_PRODUCERS {
+            return;
+        }
+        let mut by_owner: BTreeMap<_, Vec<(Offset, ProducerId)>> = BTreeMap::new();
+        for entry in self.producers.values() {
             let is_transactional = entry.has_marker() || entry.current_txn_first_offset().is_some();
-            entry.last_data_offset().filter(|_| !is_transactional)
-        };
-        let mut offsets: Vec<Offset> = self.producers.values().filter_map(last_offset).collect();
-        let Some(excess) = offsets.len().checked_sub(RECENT_PRODUCERS) else { return };
-        let kept_from = idle_below.min(*offsets.select_nth_unstable(excess).1);
-        self.producers.retain(|_, entry| last_offset(entry).is_none_or(|last| last >= kept_from));
+            if let Some(last) = entry.last_data_offset().filter(|_| !is_transactional) {
+                let owner = entry.charge.as_ref().and_then(|charge| charge.0.owner());
+                by_owner.entry(owner).or_default().push((last, entry.producer_id()));
+            }
+        }
+        // The rank of a producer is the number of later producers of its owner.
+        let mut ranked: Vec<(usize, (Offset, ProducerId))> = Vec::new();
+        for mut producers in by_owner.into_values() {
+            producers.sort_unstable();
+            ranked.extend(producers.into_iter().rev().enumerate());
+        }
+        ranked.sort_unstable();
+        for (_, (last, producer_id)) in ranked.into_iter().skip(RECENT_PRODUCERS) {
+            if last < idle_below {
+                self.producers.remove(&producer_id);
+            }
+        }
     }
 
     /// Removes all producers, after the log has been fully truncated.

@@ -22,9 +22,15 @@ pub struct Occupancy {
     pub is_full: bool,
 }
 
+/// The broker's part of a [`ProducerCharge`].
+pub trait Charged: fmt::Debug + Send + Sync {
+    /// Returns the type and the name of the principal that is charged, if any.
+    fn owner(&self) -> Option<(&str, &str)>;
+}
+
 /// A value that is dropped when the state of a producer is removed. Clones are equal.
 #[derive(Clone, Debug)]
-pub struct ProducerCharge(pub Arc<dyn fmt::Debug + Send + Sync>);
+pub struct ProducerCharge(pub Arc<dyn Charged>);
 
 impl PartialEq for ProducerCharge {
     fn eq(&self, other: &Self) -> bool {

@@ -31,6 +31,19 @@ fn with_sequences(epoch: i16, first: i32, last: i32) -> ProducerStateManager {
     state
 }
 
+#[derive(Debug)]
+struct User(&'static str);
+
+impl admission::Charged for User {
+    fn owner(&self) -> Option<(&str, &str)> {
+        Some(("User", self.0))
+    }
+}
+
+fn charge_to(name: &'static str) -> ProducerCharge {
+    ProducerCharge(std::sync::Arc::new(User(name)))
+}
+
 fn out_of_order(sequence: i32, last_sequence: i32) -> Result<AppendDecision, ProducerStateError> {
     Err(ProducerStateError::OutOfOrderSequence { producer_id: PID, sequence, last_sequence })
 }
@@ -334,6 +347,25 @@ fn a_crowded_partition_expires_its_oldest_producers_after_the_retry_window() {
 }
 
 #[test]
+fn a_flood_expires_only_the_producers_of_its_principal() {
+    let mut state = ProducerStateManager::new();
+    let first = |id: i64| ProducerBatch { producer_id: ProducerId(id), ..batch(0, 0, 1) };
+    let end = SHARED_PRODUCERS_MAX as i64;
+    // This producer has no owner, as after a restart.
+    state.update(&first(0), Offset(0));
+    for id in 1..end {
+        state.update(&first(id), Offset(id));
+        state.set_charge(ProducerId(id), charge_to(if id == 1 { "bob" } else { "alice" }));
+    }
+    state.remove_expired(RETRY_WINDOW_MS, i64::MAX, Offset(end));
+    state.remove_expired(2 * RETRY_WINDOW_MS, i64::MAX, Offset(end));
+    assert_eq!(state.len(), RECENT_PRODUCERS);
+    let is_duplicate =
+        |id: i64| matches!(check(&state, first(id)), Ok(AppendDecision::Duplicate(_)));
+    assert_eq!([0, 1, 2, end - 1].map(is_duplicate), [true, true, false, true]);
+}
+
+#[test]
 fn markers_evict_the_producers_with_the_oldest_markers() {
     let mut state = ProducerStateManager::new();
     let last = PRODUCERS_MAX as i64;
@@ -351,11 +383,7 @@ fn a_flood_of_producers_and_markers_evicts_no_batches() {
     let mut state = with_sequences(0, 0, 0);
     let mut verifications = verification::Verifications::default();
     let admit_new = |_: &ProducerBatch, occupancy: admission::Occupancy| {
-        if occupancy.is_full {
-            Err(String::new())
-        } else {
-            Ok(ProducerCharge(std::sync::Arc::new(())))
-        }
+        if occupancy.is_full { Err(String::new()) } else { Ok(charge_to("alice")) }
     };
     let checks = admission::Admission {
         verification: verification::Verification::Off,

@@ -11,6 +11,7 @@ use broker_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::{ProducerId, Uuid};
 use storage::log::producer_state::SHARED_PRODUCERS_MAX;
+use storage::log::producer_state::admission::Charged;
 use storage::log::producer_state::verification::is_later;
 use storage::{Occupancy, ProducerBatch, ProducerCharge};
 
@@ -67,6 +68,12 @@ struct ChargeGuard {
     accounts: Arc<Mutex<Accounts>>,
     owner: Owner,
     partition: Option<(Uuid, i32)>,
+}
+
+impl Charged for ChargeGuard {
+    fn owner(&self) -> Option<(&str, &str)> {
+        self.owner.as_ref().map(|principal| (&*principal.kind, &*principal.name))
+    }
 }
 
 impl Drop for ChargeGuard {
