@@ -18,6 +18,8 @@ pub type AdmitNewProducer<'a> =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Occupancy {
     pub producers: usize,
+    /// The number of producers with batches in their current epoch, which markers cannot raise.
+    pub with_batches: usize,
     /// Whether the producer must be rejected, because it could cause the eviction of another producer's batches.
     pub is_full: bool,
 }
@@ -120,7 +122,11 @@ pub fn admit(
         // A client must not bypass its share of the partition with entries that markers have created.
         let is_crowded = producers.len() >= SHARED_PRODUCERS_MAX;
         if is_full || entry.is_none_or(|entry| is_crowded && entry.charge.is_none()) {
-            let occupancy = Occupancy { producers: producers.len(), is_full };
+            let occupancy = Occupancy {
+                producers: producers.len(),
+                with_batches: producers.with_batches,
+                is_full,
+            };
             *charge = Some(admit_new(batch, occupancy).map_err(AdmissionError::NewProducer)?);
         }
     }

@@ -26,6 +26,9 @@ const PARTITION_ACCOUNT_FROM: usize = 1024;
 /// State without an owner leaves at least this fraction of the space that no principal holds.
 const RESERVE_DIVISOR: usize = 16;
 
+/// The lowest value of [`overfull_share`].
+const OVERFULL_SHARE_MIN: usize = 128;
+
 /// The number of rejected batches that one connection remembers.
 const REJECTED_MAX: usize = 256;
 
@@ -104,6 +107,16 @@ fn check(
     checked
 }
 
+/// Returns the number of producers that a principal may hold in a partition, or `None` below the shared limit.
+///
+/// Each restart or leader change renews the shares. They halve with each sixteenth of excess, so that more than 1,000
+/// renewals are needed to fill the partition.
+fn overfull_share(occupancy: Occupancy) -> Option<usize> {
+    let excess = occupancy.with_batches.checked_sub(SHARED_PRODUCERS_MAX)?;
+    let halvings = (excess / (SHARED_PRODUCERS_MAX / 16)).min(16);
+    Some(((SHARED_PRODUCERS_MAX / 8) >> halvings).max(OVERFULL_SHARE_MIN))
+}
+
 impl ProducerBudget {
     /// Creates a budget with a limit in bytes.
     pub fn new(limit: usize) -> Self {
@@ -135,6 +148,9 @@ impl ProducerBudget {
                 .partitions
                 .entry(key)
                 .or_insert_with(|| FairShare::new(SHARED_PRODUCERS_MAX));
+            if overfull_share(occupancy).is_some_and(|share| account.held(&owner) >= share) {
+                return Err(partition_limit);
+            }
             check(account, &owner, 1, occupancy.producers).map_err(|_| partition_limit)?;
             account.charge(&owner, 1);
         }
@@ -200,11 +216,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn renewed_shares_do_not_fill_a_partition() {
+        let [alice, bob] = ["alice", "bob"].map(Principal::user);
+        let mut producers = SHARED_PRODUCERS_MAX;
+        for _ in 0..1_000 {
+            let budget = ProducerBudget::new(usize::MAX);
+            let charge = |principal: &Principal, count: usize| {
+                let is_full = count >= SHARED_PRODUCERS_MAX / 8 * 15;
+                let occupancy = Occupancy { producers: count, with_batches: count, is_full };
+                budget.try_charge(principal, (Uuid::ONE, 0), occupancy, 0).ok()
+            };
+            let held: Vec<_> =
+                (producers..usize::MAX).map_while(|count| charge(&alice, count)).collect();
+            producers += held.len();
+            assert!(charge(&bob, producers).is_some(), "{producers} producers");
+        }
+    }
+
+    #[test]
     fn a_crowded_partition_is_shared_between_principals() {
         let budget = ProducerBudget::new(usize::MAX);
         let [alice, bob] = ["alice", "bob"].map(Principal::user);
         let charge = |principal: &Principal, index: i32, is_full: bool| {
-            let occupancy = Occupancy { producers: SHARED_PRODUCERS_MAX, is_full };
+            let occupancy = Occupancy { producers: SHARED_PRODUCERS_MAX, with_batches: 0, is_full };
             budget.try_charge(principal, (Uuid::ONE, index), occupancy, 0).ok()
         };
         let held: Vec<_> =
