@@ -532,18 +532,26 @@ impl ProducerStateManager {
     }
 
     /// Enforces [`PRODUCERS_MAX`] before a producer is added. Producers without a retained batch are evicted first.
+    /// Among them, those that have only markers go first, because the partition cannot reject a flood of them.
     fn evict_if_full(&mut self, producer_id: ProducerId) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
         }
-        let mut by_age: Vec<(Option<Offset>, i64, ProducerId)> = self
+        let mut by_age: Vec<(bool, Option<Offset>, i64, ProducerId)> = self
             .producers
             .values()
             .filter(|entry| entry.current_txn_first_offset().is_none())
-            .map(|entry| (entry.last_data_offset(), entry.last_timestamp(), entry.producer_id()))
+            .map(|entry| {
+                (
+                    entry.has_written,
+                    entry.last_data_offset(),
+                    entry.last_timestamp(),
+                    entry.producer_id(),
+                )
+            })
             .collect();
         by_age.sort_unstable();
-        for (_, _, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
+        for (_, _, _, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
             self.producers.remove(&oldest);
         }
         self.recount();

@@ -54,6 +54,8 @@ pub struct ProducerStateEntry {
     pub(super) current_txn_first_offset: Option<Offset>,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batches_len: usize,
+    /// Whether the producer has had a batch in any epoch. A snapshot preserves this only for the current epoch.
+    pub(super) has_written: bool,
     /// `None` unless this replica has admitted the producer as the leader. It is not persisted.
     pub(super) charge: Option<ProducerCharge>,
 }
@@ -70,6 +72,7 @@ impl ProducerStateEntry {
             current_txn_first_offset: None,
             batches: [BatchMetadata::default(); BATCHES_RETAINED],
             batches_len: 0,
+            has_written: false,
             charge: None,
         }
     }
@@ -219,6 +222,7 @@ impl ProducerStateEntry {
         if let Some(slot) = self.batches.get_mut(self.batches_len) {
             *slot = batch;
             self.batches_len += 1;
+            self.has_written = true;
         }
     }
 }

@@ -379,6 +379,21 @@ fn markers_evict_the_producers_with_the_oldest_markers() {
 }
 
 #[test]
+fn empty_transactions_do_not_evict_the_epoch_of_a_producer_that_has_written() {
+    let mut state = ProducerStateManager::new();
+    let fenced = ProducerBatch { is_transactional: true, ..batch(0, 0, 1) };
+    state.update(&fenced, Offset(0));
+    for timestamp in 0..=PRODUCERS_MAX as i64 {
+        let producer_id = ProducerId(PID.0 + timestamp);
+        let marker =
+            EndTxnMarker { producer_id, producer_epoch: 1, coordinator_epoch: 0, timestamp };
+        state.end_transaction(&marker, Offset(timestamp + 1));
+    }
+    assert!(state.len() < PRODUCERS_MAX);
+    assert!(matches!(check(&state, fenced), Err(ProducerStateError::InvalidProducerEpoch { .. })));
+}
+
+#[test]
 fn a_flood_of_producers_and_markers_evicts_no_batches() {
     let mut state = with_sequences(0, 0, 0);
     let mut verifications = verification::Verifications::default();
