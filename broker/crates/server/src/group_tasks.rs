@@ -59,8 +59,8 @@ pub(crate) async fn run(
             };
             spawn(async move {
                 let turn = match subscriber {
-                    Some(connection) => Some(cpu.background_turn(&connection).await),
-                    None => None,
+                    Some(connection) => cpu.background_turn(&connection).await,
+                    None => cpu.assignment_turn(scheduled.task.owner.clone()).await,
                 };
                 tokio::task::spawn_blocking(move || {
                     run_blocking(&context.groups, &*authorizer, scheduled);
@@ -101,7 +101,7 @@ fn run_blocking(
     authorizer: &dyn Authorizer,
     scheduled: ShardTask<BackgroundTask>,
 ) {
-    let ShardTask { partition, shard, task: BackgroundTask { group_id, epoch, spec }, .. } =
+    let ShardTask { partition, shard, task: BackgroundTask { group_id, epoch, spec, .. }, .. } =
         scheduled;
     let may_describe = |subscriber: &Subscriber, topic: &str| {
         let topic = Resource::Topic(topic);

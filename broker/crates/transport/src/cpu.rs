@@ -14,6 +14,7 @@ use std::task::Poll;
 
 use broker_common::fair_semaphore::{FairPermit, FairSemaphore};
 use broker_common::per_owner::PerOwner;
+use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
 use broker_security::context::ConnectionInfo;
 
@@ -28,6 +29,8 @@ const PRINCIPALS_MAX: usize = 32;
 pub struct CpuTurns {
     cores: usize,
     turns: FairSemaphore<Owner>,
+    /// Separate from `turns`, so that a rebalance does not wait for its principal's batches.
+    assignments: FairSemaphore<Option<Principal>>,
     directories: PerOwner<PathBuf, FairSemaphore<Owner>>,
     waits: AtomicU64,
 }
@@ -45,7 +48,14 @@ impl CpuTurns {
     /// Creates the turns for a node with this many cores.
     pub fn new(cores: usize) -> Self {
         let turns = FairSemaphore::new(PRINCIPALS_MAX, cores);
-        Self { cores, turns, directories: PerOwner::default(), waits: AtomicU64::new(0) }
+        let assignments = FairSemaphore::new(PRINCIPALS_MAX, cores);
+        Self {
+            cores,
+            turns,
+            assignments,
+            directories: PerOwner::default(),
+            waits: AtomicU64::new(0),
+        }
     }
 
     /// Returns a turn if the connection's principal can have one now.
@@ -61,6 +71,11 @@ impl CpuTurns {
     /// Waits for a turn for a separate task that works for the connection's principal.
     pub async fn background_turn(&self, connection: &ConnectionInfo) -> FairPermit {
         self.turns.acquire(owner(connection)).await
+    }
+
+    /// Waits for a turn to compute the assignment of a group. Loaded groups without an `owner` count as one principal.
+    pub async fn assignment_turn(&self, owner: Option<Principal>) -> FairPermit {
+        self.assignments.acquire(owner).await
     }
 
     /// Runs `work`, which reads from the log directory `dir`. It holds a turn only while it is polled.

@@ -16,6 +16,7 @@ use super::assignor::Assign as _;
 use super::pattern;
 use super::share::states::ShareStateUpdate;
 use super::streams::assignor as tasks;
+use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
 
 /// A task that a group has scheduled.
@@ -25,6 +26,8 @@ pub struct BackgroundTask {
     /// The group epoch that the task's input belongs to.
     pub epoch: i32,
     pub spec: TaskSpec,
+    /// The principal whose request scheduled the task, or else the last one that added state to the group.
+    pub owner: Owner,
 }
 
 /// The kind and input of a background task.

@@ -83,6 +83,12 @@ impl Charges {
         self.admit(group_id, Size::active(bytes.saturating_sub(before)))
     }
 
+    /// Returns the principal that pays for the work of a group in the current event.
+    pub(super) fn payer(&self, group_id: &StrBytes) -> Owner {
+        let entry = self.by_group.get(group_id);
+        entry.map_or_else(|| self.requester.clone(), |entry| entry.payer(&self.requester))
+    }
+
     /// Marks a group to be measured at the end of the event.
     pub(super) fn mark(&mut self, group_id: &StrBytes, change: Change) {
         match self.changed.get_mut(group_id) {

@@ -44,7 +44,8 @@ pub(crate) fn schedule_assignment<P: Protocol>(ctx: &mut Context<'_>, group: &mu
     };
     let epoch = group.epochs.group;
     group.live.task_epoch = Some(epoch);
-    ctx.out.tasks.push(BackgroundTask { group_id: group.id.clone(), epoch, spec });
+    let owner = ctx.charges.payer(&group.id);
+    ctx.out.tasks.push(BackgroundTask { group_id: group.id.clone(), epoch, spec, owner });
 }
 
 /// Returns whether the assignment interval has not elapsed yet. If so, sets a timer for its end.

@@ -148,7 +148,7 @@ impl World {
             }
             Action::RunTask(pick) if !self.tasks.is_empty() => {
                 let task = self.tasks.remove(pick % self.tasks.len());
-                let BackgroundTask { group_id, epoch, spec } = task;
+                let BackgroundTask { group_id, epoch, spec, .. } = task;
                 let result = Some(spec.run(|_, _| true));
                 self.handle(Event::TaskDone { group_id, epoch, result });
             }

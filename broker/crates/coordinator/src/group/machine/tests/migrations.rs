@@ -144,7 +144,7 @@ impl World {
     }
 
     fn run_tasks(&mut self) {
-        for BackgroundTask { group_id, epoch, spec } in std::mem::take(&mut self.tasks) {
+        for BackgroundTask { group_id, epoch, spec, .. } in std::mem::take(&mut self.tasks) {
             let result = Some(spec.run(|_, _| true));
             self.handle(Event::TaskDone { group_id, epoch, result });
         }

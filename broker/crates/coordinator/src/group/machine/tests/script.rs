@@ -201,7 +201,7 @@ impl World {
         let mut shown = show::outcome(outcome);
         for task in &outcome.tasks {
             // Tasks run synchronously.
-            let BackgroundTask { group_id, epoch, spec } = task.clone();
+            let BackgroundTask { group_id, epoch, spec, .. } = task.clone();
             shown += &format!("  the assignor runs for epoch {epoch}\n");
             let result = Some(spec.run(|_, _| true));
             shown += &self.handle(Event::TaskDone { group_id, epoch, result });

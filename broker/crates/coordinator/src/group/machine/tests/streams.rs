@@ -220,7 +220,7 @@ impl World {
         self.next_token += 1;
         let beat = StreamsHeartbeat::new(request, ClientInfo::default(), member.connection);
         self.handle(Event::StreamsHeartbeat(token, Box::new(beat)));
-        while let Some(BackgroundTask { group_id, epoch, spec }) = self.tasks.pop() {
+        while let Some(BackgroundTask { group_id, epoch, spec, .. }) = self.tasks.pop() {
             let result = Some(spec.run(|_, _| true));
             self.handle(Event::TaskDone { group_id, epoch, result });
         }
@@ -538,4 +538,28 @@ proptest! {
         }
         world.assert_converged();
     }
+}
+
+#[test]
+fn an_assignment_belongs_to_the_principal_that_caused_it() {
+    let mut world = World::new(Arc::new(GroupConfig::default()), 1);
+    let request = Request {
+        group_id: "g".into(),
+        member_id: "m0".into(),
+        rebalance_timeout_ms: REBALANCE_MS,
+        process_id: Some("process".into()),
+        topology: Some(topology()),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Request::default()
+    };
+    let beat = StreamsHeartbeat::new(request, ClientInfo::default(), world.members[0].connection);
+    let alice = Some(broker_common::principal::Principal::user("alice"));
+    let event = Event::StreamsHeartbeat(Token(0), Box::new(beat));
+    let outcome = world.machine.handle_for(world.now(), alice.clone(), event);
+    world.apply(outcome);
+    // The initial rebalance delay passes.
+    world.advance(5_000);
+    assert_eq!(world.tasks[0].owner, alice);
 }
