@@ -20,9 +20,11 @@ impl Principal {
         Some(Self { kind: kind.into(), name: name.into() })
     }
 
-    /// Parses `User:alice`, and treats a bare `alice` as a user.
+    /// Parses `User:alice`, and treats a bare `alice` or `spiffe://example.org/billing` as a user.
     pub fn parse_or_user(text: &str) -> Self {
-        Self::parse(text).unwrap_or_else(|| Self::user(text))
+        Self::parse(text)
+            .filter(|parsed| &*parsed.kind != "spiffe" || !parsed.name.starts_with("//"))
+            .unwrap_or_else(|| Self::user(text))
     }
 
     /// Returns `User:NAME`.
@@ -53,5 +55,12 @@ mod tests {
         assert_eq!(Principal::parse_or_user("Group:a:b"), carol);
         assert_eq!(Principal::parse("alice"), None);
         assert_eq!(Principal::parse_or_user("alice").to_string(), "User:alice");
+    }
+
+    #[test]
+    fn a_spiffe_id_is_a_user() {
+        for text in ["spiffe://a/b", "User:spiffe://a/b"] {
+            assert_eq!(Principal::parse_or_user(text), Principal::user("spiffe://a/b"));
+        }
     }
 }
