@@ -1,9 +1,32 @@
-//! Startup warnings for cluster configs that are valid but cause problems later.
+//! Startup warnings for configs that are valid but cause problems later.
+
+use std::collections::BTreeSet;
 
 use broker_common::internal_topics::replication_warnings;
 
 use super::BrokerConfig;
-use super::listeners::is_loopback;
+use super::listeners::{HTTPS, is_loopback};
+use super::settings::broker_key;
+
+/// Returns a warning for each config whose prefix names no listener. Such a mistake can leave a protection disabled.
+pub(super) fn unmatched_prefixes(config: &BrokerConfig) -> Vec<String> {
+    let names = config.listeners.known_names().map(String::as_str).chain([HTTPS]);
+    let names: BTreeSet<String> = names.map(str::to_lowercase).collect();
+    let expected = names.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+    let configs = config.layers.static_configs.iter();
+    configs
+        .filter_map(|(key, setting)| {
+            let rest = key.strip_prefix("listener.name.")?;
+            let applies = names.iter().any(|name| rest.starts_with(&format!("{name}.")));
+            (!applies && broker_key(key).is_some()).then(|| {
+                format!(
+                    "{}: {key} applies to no listener; use one of these names, in lower case: {expected}",
+                    setting.origin
+                )
+            })
+        })
+        .collect()
+}
 
 pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
     let quorum = &config.controller.quorum;
@@ -43,6 +66,17 @@ mod tests {
         let overrides = THREE.iter().chain(more).map(|given| (*given).to_owned()).collect();
         let sources = Sources { overrides, ..Sources::default() };
         BrokerConfig::load(&sources).unwrap().warnings.join("\n")
+    }
+
+    #[test]
+    fn warns_about_a_prefix_that_names_no_listener() {
+        for (name, warns) in
+            [("plain", true), ("PLAINTEXT", true), ("plaintext", false), ("https", false)]
+        {
+            let config = format!("listener.name.{name}.ssl.client.auth=required");
+            let warnings = warnings(&["controller.quorum.voters=1@localhost:9093", &config]);
+            assert_eq!(warnings.contains("applies to no listener"), warns, "{name}: {warnings}");
+        }
     }
 
     #[test]

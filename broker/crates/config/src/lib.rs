@@ -448,6 +448,7 @@ impl BrokerConfig {
         warnings.extend(zookeeper::check(&config)?);
         warnings.extend(initial_topics::warnings(&config));
         warnings.extend(advice::advice(&config));
+        warnings.extend(advice::unmatched_prefixes(&config));
         Ok(LoadedConfig { config, notes, warnings })
     }
 

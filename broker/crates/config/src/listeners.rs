@@ -92,6 +92,12 @@ impl fmt::Display for SecurityProtocol {
 }
 
 impl Listeners {
+    /// Returns the names that this node uses or maps to a protocol. A name may repeat.
+    pub(super) fn known_names(&self) -> impl Iterator<Item = &String> {
+        let own = self.bound.iter().chain(&self.controller).map(|endpoint| &endpoint.name);
+        own.chain(&self.to_controllers).chain(self.protocols.keys())
+    }
+
     /// Returns the security protocol of a listener. All listeners of this node and all controller listeners have one.
     pub fn protocol(&self, listener: &str) -> SecurityProtocol {
         self.protocols.get(listener).copied().unwrap_or_default()
