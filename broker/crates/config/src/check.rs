@@ -86,6 +86,11 @@ fn unknown_key_warning(name: &str, setting: &Setting) -> String {
     if let Some(default) = topic_key.and_then(|key| key.broker_defaults.first()) {
         return format!("{origin}: {name} is a topic config; set {default} to change its default");
     }
+    let base = table::strip_listener_prefix(name).unwrap_or(name);
+    if let Some(own) = table::find(Scope::Broker, &format!("{OWN_PREFIX}{base}")) {
+        let prefix = name.strip_suffix(base).unwrap_or_default();
+        return format!("{origin}: {name} is unknown; did you mean {prefix}{}?", own.name);
+    }
     let candidates = table::keys(Scope::Broker).map(|key| key.name);
     match hint::nearest(name, candidates) {
         Some(suggestion) => format!("{origin}: {name} is unknown; did you mean {suggestion}?"),

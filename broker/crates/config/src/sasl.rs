@@ -407,7 +407,7 @@ impl SaslReader<'_> {
         };
         let reason = format!(
             "PLAIN on listener {listener} has no users{hint}; add them like this: {module} \
-             user_alice=\"PASSWORD\";"
+             user_alice=\"PASSWORD\"; or set barnabas.sasl.plain.scram.users=true"
         );
         ConfigError::rejected(&key, self.layers.get(&key), reason)
     }

@@ -299,6 +299,12 @@ fn accepts_unsupported_security_keys_at_defaults() {
 }
 
 #[test]
+fn warning_suggests_the_missing_own_prefix() {
+    let warnings = load("listener.name.ssl.ssl.crl.location=a").unwrap().warnings.join("\n");
+    assert!(warnings.contains("mean listener.name.ssl.barnabas.ssl.crl.location?"), "{warnings}");
+}
+
+#[test]
 fn warnings_name_typos_dropped_keys_and_duplicates() {
     let text = "num.partitons=3\nzookeeper.connect=z:2181\nlog.dirs=/a\nlog.dirs=/b\n\
         com.example.key=1\nnum.io.threads=9\nsuper.users=User:a\nremote.log.reader.threads=1";
