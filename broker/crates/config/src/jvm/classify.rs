@@ -52,7 +52,7 @@ const PROPERTIES: &[(&str, Treatment)] = &[
     ("http*.proxyUser http*.proxyPassword java.net.useSystemProxies=true",
      Treatment::Warning("set HTTPS_PROXY=http://USER:PASSWORD@HOST:PORT instead of the proxy options")),
     ("java.net.preferIPv6Addresses=true",
-     Treatment::Warning("addresses are tried in the order of the system's resolver")),
+     Treatment::Warning("outgoing connections follow the system's resolver; only listeners apply this option")),
     ("sun.security.krb5.* sun.security.jgss.* sun.security.spnego.*",
      Treatment::Warning("the system's Kerberos library reads its settings from krb5.conf")),
     ("jsse.enable* jdk.tls.*.enableSessionTicketExtension jdk.tls.*.enableStatusRequestExtension",
