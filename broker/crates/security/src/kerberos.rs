@@ -13,6 +13,7 @@ mod server;
 
 use broker_common::bounded_file;
 use broker_config::SaslConfig;
+use broker_config::jvm::SystemProperties;
 use broker_config::kerberos::{KerberosConfig, KerberosLogin, Keytab};
 
 pub use client::GssapiClient;
@@ -26,16 +27,26 @@ const NO_SECURITY_LAYER: u8 = 1;
 /// Checks that each GSSAPI listener can accept clients. This reads files, but does not contact the KDC.
 ///
 /// # Errors
-/// The library is missing, a rule is invalid, or a keytab lacks the listener's principal.
+/// The library or its config file is missing, a rule is invalid, or a keytab lacks the listener's principal.
 pub fn check(config: &SaslConfig) -> Result<(), KerberosError> {
     for (listener, kerberos) in config.kerberos() {
         NameRules::parse(&kerberos.rules)
-            .and_then(|_| Acceptor::default().credentials(&kerberos.keytab))
+            .and_then(|_| check_config_file())
+            .and_then(|()| Acceptor::default().credentials(&kerberos.keytab))
             .map_err(|error| {
                 KerberosError::new(format!("GSSAPI on listener {listener}: {error}"))
             })?;
     }
     Ok(())
+}
+
+/// Checks the file in `java.security.krb5.conf`. The library skips a missing file, and then has no default realm.
+fn check_config_file() -> Result<(), KerberosError> {
+    let properties = SystemProperties::of_process();
+    let Some(path) = properties.get("java.security.krb5.conf") else { return Ok(()) };
+    bounded_file::check(path).map_err(|error| {
+        KerberosError::new(format!("cannot read {path} (-Djava.security.krb5.conf): {error}"))
+    })
 }
 
 /// Checks that `login` has or obtains a ticket. This blocks until the KDC responds.

@@ -188,6 +188,11 @@ fn unusable_configs_prevent_startup_and_fail_the_doctor() {
         let report = barnabas(&kdc, &doctor, "").failed();
         assert!(report.contains(expected), "{report}");
     }
+    let node = with_kerberos(Node::new(), &kdc, SERVICE)
+        .run_by(&["env", "KAFKA_OPTS=-Djava.security.krb5.conf=/missing"]);
+    let mut broker = node.launch();
+    assert_eq!(broker.process().wait_for_end().code(), Some(78));
+    assert!(broker.process().output().contains("cannot read /missing"));
 }
 
 #[test]
