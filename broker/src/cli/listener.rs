@@ -26,6 +26,9 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(5);
 const PASSWORD_MECHANISMS: [SaslMechanism; 3] =
     [SaslMechanism::ScramSha512, SaslMechanism::ScramSha256, SaslMechanism::Plain];
 
+const KERBEROS_ADVICE: &str = "run kinit and pass --sasl-mechanism GSSAPI, or pass \
+                               -X sasl.kerberos.keytab=FILE -X sasl.kerberos.principal=NAME";
+
 /// A TLS record with an empty ClientHello, which a TLS server rejects with an alert (RFC 8446, sections 5.1 and 6).
 const EMPTY_CLIENT_HELLO: [u8; 9] = [22, 3, 1, 0, 4, 1, 0, 0, 0];
 
@@ -118,13 +121,15 @@ pub(super) async fn diagnose(
         seeds.iter().find(|seed| seed.address == address)?.security.sasl.load().is_some();
     Some(match listener {
         Listener::Sasl(_) if message.contains(broker_client::NOT_VERIFIED) => Failure::new(message),
+        Listener::Sasl(_) if message.contains("No Kerberos credentials") => {
+            advised(message, KERBEROS_ADVICE)
+        }
         Listener::Sasl(_) if has_login => {
             advised(message, "check the credentials and the mechanism")
         }
         Listener::Sasl(enabled) => advised(
             format!("{address} requires SASL authentication ({})", enabled.join(", ")),
-            "pass --user NAME (--sasl-user for acl and quota) to be prompted for the password, use \
-             a client config file with -F FILE, or save the options with barnabas profile create",
+            login_advice(&enabled),
         ),
         Listener::WithoutSasl if has_login => advised(
             format!("{address} does not use SASL authentication"),
@@ -139,12 +144,28 @@ pub(super) async fn diagnose(
             format!("{address} does not use TLS"),
             "connect without TLS, or use the port of a TLS listener",
         ),
+        Listener::TlsFailed if message.contains("CertificateRevoked") => {
+            advised(message, "the client certificate or its CA is revoked, so obtain a new one")
+        }
         Listener::TlsFailed => advised(
             message,
             "use --tls-ca FILE to trust the broker's CA, and --tls-cert FILE if the listener \
              requires a client certificate",
         ),
     })
+}
+
+/// Returns how to pass credentials for one of the `enabled` mechanisms.
+fn login_advice(enabled: &[String]) -> &'static str {
+    let is_enabled = |mechanism: SaslMechanism| enabled.iter().any(|name| name == mechanism.name());
+    if enabled.is_empty() || PASSWORD_MECHANISMS.into_iter().any(is_enabled) {
+        "pass --user NAME (--sasl-user for acl and quota) to be prompted for the password, use \
+         a client config file with -F FILE, or save the options with barnabas profile create"
+    } else if is_enabled(SaslMechanism::Gssapi) {
+        KERBEROS_ADVICE
+    } else {
+        "configure OAUTHBEARER in a client config file, and pass it with -F FILE"
+    }
 }
 
 fn advised(message: impl Into<String>, advice: &str) -> Failure {

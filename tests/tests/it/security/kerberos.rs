@@ -62,6 +62,8 @@ fn clients_authenticate_with_mapped_names() {
     let _ = kdc.ticket_cache("cache", "Alice", SERVICE);
     let create =
         |flags: &str| barnabas(&kdc, &format!("topic create letters -b {address} {flags}"), "");
+    let anonymous = create("-X security.protocol=PLAINTEXT").failed();
+    assert!(anonymous.contains("run kinit"), "{anonymous}");
     let denied = create(&keytab_flags(&kdc, "bob")).failed();
     assert!(denied.to_lowercase().contains("authoriz"), "{denied}");
     let _ = create(&keytab_flags(&kdc, "alice/other")).failed();
