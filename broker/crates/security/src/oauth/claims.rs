@@ -84,11 +84,16 @@ pub(super) fn check_strimzi(
     claims: &JsonObject,
     now_ms: i64,
 ) -> Result<Bearer, ClaimError> {
-    let expires_ms = seconds(claims, "exp")?.saturating_mul(1000);
+    // Unlike RFC 7519, Strimzi accepts a quoted expiry, and several audiences in one string.
+    let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
+    let quoted = text("exp").parse::<u32>().map(i64::from);
+    let expires_ms = quoted.or_else(|_| seconds(claims, "exp"))?.saturating_mul(1000);
     if now_ms >= expires_ms {
         return Err(ClaimError::Expired((now_ms - expires_ms) / 1000));
     }
-    check_audience(rules.audience.as_slice(), claims)?;
+    if text("aud").split(' ').all(|audience| rules.audience.as_deref() != Some(audience)) {
+        check_audience(rules.audience.as_slice(), claims)?;
+    }
     check_issuer(rules.issuer.as_deref(), claims)?;
     let token_type = claims.get("typ").or(claims.get("token_type")).and_then(Value::as_str);
     if rules.checks_token_type && token_type != Some("Bearer") {

@@ -61,13 +61,17 @@ fn options_select_the_checks_and_the_principal() {
         json!({"aud": ["other"]}),
         json!({"typ": "Refresh"}),
         json!({"exp": 1}),
+        json!({"exp": "1"}),
+        json!({"aud": "other kafka2"}),
         json!({"sub": null}),
     ] {
         assert!(!authenticates(&bootstrap, &provider.sign(&claims(&changes))), "{changes}");
     }
-    for (changes, user) in
-        [(json!({}), "client-alice"), (json!({"user": {"name": "bob"}}), "user-bob")]
-    {
+    for (changes, user) in [
+        (json!({}), "client-alice"),
+        (json!({"aud": "other kafka", "exp": "4000000000"}), "client-alice"),
+        (json!({"user": {"name": "bob"}}), "user-bob"),
+    ] {
         let mut client = Client::connect(&bootstrap);
         let mechanism = "OAUTHBEARER".into();
         assert_eq!(client.call(1, &sasl_handshake::Request { mechanism }).error_code, 0);
