@@ -211,10 +211,14 @@ fn validates_listeners_and_voters_against_roles() {
 fn enumerated_keys_reject_unknown_values() {
     let has_set = |key: &&ConfigKey| {
         let named = matches!(key.validator, Validator::OneOf(_) | Validator::OneOfIgnoreCase(_));
-        // Any string can be a hostname of the web console or the name of a topic.
-        let takes_any =
-            ["barnabas.http.names", "barnabas.create.topics", "barnabas.balance.excluded.topics"]
-                .contains(&key.name);
+        // Any string can be a hostname of the web console, the name of a topic or a path.
+        let takes_any = [
+            "barnabas.http.names",
+            "barnabas.create.topics",
+            "barnabas.balance.excluded.topics",
+            "barnabas.ssl.crl.location",
+        ]
+        .contains(&key.name);
         named || key.name.starts_with(table::OWN_PREFIX) && !takes_any
     };
     let keys: Vec<&ConfigKey> = table::keys(table::Scope::Broker).filter(has_set).collect();

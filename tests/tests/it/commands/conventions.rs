@@ -181,11 +181,12 @@ fn sources_have_no_camel_case_json_names() {
         let source = std::fs::read_to_string(path).unwrap();
         let product = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
         for line in product.lines() {
-            // A single lowercase letter starts a unit, such as kB.
+            // A single lowercase letter starts a unit, such as kB. JAAS options have Java's names.
             let is_camel_case = |text: &&str| {
                 text.chars().take(2).all(|c| c.is_ascii_lowercase())
                     && text.chars().all(|c| c.is_ascii_alphanumeric())
                     && !is_snake_case(text)
+                    && !line.contains("jaas_option(")
             };
             let names = line.split('"').skip(1).step_by(2).filter(is_camel_case);
             offenders.extend(names.map(|name| format!("{}: {name}", path.display())));

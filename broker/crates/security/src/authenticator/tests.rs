@@ -82,7 +82,7 @@ impl Fixture {
     fn connect(&self) -> ConnectionInfo {
         let at = ListenerInfo {
             name: "SASL_PLAINTEXT".into(),
-            kind: crate::context::ListenerKind::Broker,
+            kind: ListenerKind::Broker,
             protocol: broker_config::SecurityProtocol::SaslPlaintext,
         };
         ConnectionInfo::new(1, &at, ([127, 0, 0, 1], 1).into())
