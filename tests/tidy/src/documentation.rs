@@ -62,7 +62,9 @@ fn prose(page: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the targets of the relative links and pictures of a page.
 fn links(page: &str) -> impl Iterator<Item = &str> {
-    let starts = prose(page).flat_map(|line| line.split("](").skip(1));
+    // A Kerberos name rule looks like a link.
+    let lines = prose(page).filter(|line| !line.starts_with("| `RULE:"));
+    let starts = lines.flat_map(|line| line.split("](").skip(1));
     starts.filter_map(|rest| rest.split(')').next()).filter(|link| !link.contains(':'))
 }
 
