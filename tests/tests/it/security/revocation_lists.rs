@@ -21,7 +21,8 @@ fn certificate_is_revoked_while_the_broker_runs() {
     wait_until("alice connects", || connects("alice").then_some(()));
 
     secured.authority().revoke(&[7]);
-    let _ = broker.process().wait_for_line("Reloaded the TLS keys and certificates");
+    // The controller listener reloads the same file first.
+    let _ = broker.process().wait_for_line("keys and certificates listener=SSL");
     assert!(!connects("alice"));
     wait_until("bob connects", || connects("bob").then_some(()));
 }
