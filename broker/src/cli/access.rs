@@ -1,8 +1,6 @@
 //! Finds the nodes that a command connects to and the credentials for them, which come from options, a client config
 //! file or the configuration of a local node.
 
-mod kerberos;
-pub(super) mod properties;
 mod security_args;
 
 use std::fmt;
@@ -14,23 +12,18 @@ use std::sync::{Arc, Once, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use broker_client::Security;
+use broker_client::properties::{self, BOOTSTRAP_SERVERS};
 use broker_common::sasl_mechanism::SaslMechanism;
-use broker_config::jvm::SystemProperties;
-use broker_config::oauth::OauthLogin;
-use broker_config::tls::{StoreSource, TlsConfig};
-use broker_config::{BrokerConfig, LoginModules, SaslIdentity, SecurityProtocol, Sources};
+use broker_config::tls::StoreSource;
+use broker_config::{BrokerConfig, SaslIdentity, SecurityProtocol};
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::ClientTls;
 use clap::Args;
 
-use self::properties::BOOTSTRAP_SERVERS;
 pub(super) use self::security_args::{SecurityArgs, shorten_credential_flags};
 use super::bootstrap::{self, ClusterSelection};
 use super::local_node;
 use super::output::print_stderr;
-
-/// A placeholder listener name, used to parse a client's `ssl.*` configs with the broker's config loader.
-const LISTENER: &str = "CLIENT";
 
 /// Kafka's default address, which also applies in containers.
 const DEFAULT_ADDRESS: &str = "localhost:9092";
@@ -203,50 +196,17 @@ impl ClientAccess {
             .ok_or_else(|| format!("security.protocol={name} is not a valid protocol"))?;
         let mut access = Self::default();
         if protocol.has_sasl() {
-            access.load_login(value)?;
+            access.set_login(properties::java_identity(&value)?)?;
         }
         if protocol.has_tls() {
-            access.load_tls(&tls_config(settings)?, true)?;
+            access.tls = Some(properties::open_tls(&properties::java_tls_config(settings)?, true)?);
         }
         Ok(access)
     }
 
-    fn load_tls(&mut self, config: &TlsConfig, verifies_certificate: bool) -> Result<(), String> {
-        let open = if verifies_certificate { ClientTls::open } else { ClientTls::open_unverified };
-        self.tls = Some(Arc::new(open(config).map_err(|error| error.to_string())?));
-        Ok(())
-    }
-
-    fn load_login<'a>(&mut self, value: impl Fn(&str) -> Option<&'a str>) -> Result<(), String> {
-        let mechanism = mechanism(value("sasl.mechanism").unwrap_or("GSSAPI"))?;
-        if mechanism == SaslMechanism::Gssapi {
-            self.login = Some(kerberos::identity(value)?);
-            return Ok(());
-        }
-        let jaas = LoginModules::parse(value("sasl.jaas.config").unwrap_or_default());
-        let jaas = jaas.map_err(|reason| format!("sasl.jaas.config: {reason}"))?;
-        if mechanism == SaslMechanism::OauthBearer {
-            let login = OauthLogin::for_client(value, &jaas).map_err(|error| error.to_string())?;
-            let login = Arc::new(login);
-            self.tokens =
-                Arc::new(TokenSource::connect(&login).map_err(|error| error.to_string())?);
-            self.login = Some(login.into());
-            return Ok(());
-        }
-        let credentials = jaas.option("username").zip(jaas.option("password"));
-        let (user, password) =
-            credentials.ok_or("sasl.jaas.config has no username and password")?;
-        let is_by_token =
-            jaas.option("tokenauth").is_some_and(|is| is.eq_ignore_ascii_case("true"));
-        let (user, password) = (user.to_owned(), password.to_owned());
-        self.login = Some(SaslIdentity {
-            mechanism,
-            user,
-            password,
-            is_delegation_token: is_by_token,
-            oauth: None,
-            kerberos: None,
-        });
+    fn set_login(&mut self, login: SaslIdentity) -> Result<(), String> {
+        self.tokens = properties::token_source(&login)?;
+        self.login = Some(login);
         Ok(())
     }
 
@@ -276,28 +236,6 @@ impl ClientAccess {
         let lacks_credentials = protocol.has_sasl() && login.is_none();
         Ok(Self { tls, login, lacks_credentials, ..Self::default() })
     }
-}
-
-fn mechanism(name: &str) -> Result<SaslMechanism, String> {
-    SaslMechanism::from_name(name).ok_or_else(|| {
-        let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-        format!("sasl.mechanism={name} is not supported; use one of {names}")
-    })
-}
-
-/// Parses the `ssl.*` entries of the Java client's properties.
-fn tls_config(settings: &[(String, String)]) -> Result<TlsConfig, String> {
-    let mut overrides = vec![
-        format!("listeners={LISTENER}://localhost:9092"),
-        format!("listener.security.protocol.map={LISTENER}:SSL"),
-    ];
-    let tls_settings = settings.iter().filter(|(key, _)| key.starts_with("ssl."));
-    overrides.extend(tls_settings.map(|(key, value)| format!("{key}={value}")));
-    let sources = Sources { overrides, ..Sources::default() };
-    let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
-    let mut tls = loaded.config.tls(LISTENER).map_err(|error| error.to_string())?;
-    tls.truststore = tls.truststore.or_else(|| SystemProperties::of_process().truststore());
-    Ok(tls)
 }
 
 impl fmt::Debug for ClientAccess {

@@ -4,13 +4,13 @@ pub(super) mod store;
 
 use std::collections::BTreeMap;
 
+use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs, PASSWORD};
 use broker_common::address::Address;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use self::store::ProfileStore;
 use super::access::SecurityArgs;
-use super::access::properties::{BOOTSTRAP_SERVERS, ClientConfigs, PASSWORD};
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
 use super::prompt::{self, HiddenInput};

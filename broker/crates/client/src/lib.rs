@@ -12,6 +12,7 @@ mod connection;
 pub mod json_api;
 mod link;
 pub mod list_offsets;
+pub mod properties;
 #[cfg(test)]
 mod tests;
 pub mod topic;

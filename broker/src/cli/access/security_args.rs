@@ -4,21 +4,16 @@ use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use broker_client::properties::{
+    BOOTSTRAP_SERVERS, CA_FILE, CERTIFICATE_FILE, ClientConfigs, KEY_FILE, MECHANISM, PASSWORD,
+    canonical, open_tls,
+};
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::env::{PASSWORD_VARIABLE, USER_VARIABLE};
-use broker_config::{LoginModules, SaslIdentity};
 use clap::{Args, Command};
 
-use super::properties::{
-    BOOTSTRAP_SERVERS, CA_FILE, CERTIFICATE_FILE, ClientConfigs, JAAS, KEY_FILE, MECHANISM,
-    PASSWORD, canonical,
-};
-use super::{ClientAccess, MechanismChoice, tls_config};
+use super::{ClientAccess, MechanismChoice};
 use crate::cli::prompt::{self, HiddenInput};
-
-/// The login module for librdkafka's OAuth configs, which have no `sasl.jaas.config`.
-const OAUTH_JAAS: &str =
-    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
 
 /// The sources of client configs. Flags override `-X`, which overrides the file.
 #[derive(Clone, Default, Args)]
@@ -160,59 +155,23 @@ impl SecurityArgs {
         let mut access = ClientAccess::default();
         let mut is_server_verified = false;
         if protocol.has_tls() {
-            let config = tls_config(&configs.java_tls_configs()?)?;
+            let config = configs.tls_config()?;
             let verifies_certificate = configs.verifies_certificate()?;
             is_server_verified = verifies_certificate && config.verifies_hostname;
-            access.load_tls(&config, verifies_certificate)?;
+            access.tls = Some(open_tls(&config, verifies_certificate)?);
         }
         if !protocol.has_sasl() {
             return Ok(access);
         }
-        if configs.uses_oauth() {
-            access.load_login(|key| match key {
-                MECHANISM => Some(SaslMechanism::OauthBearer.name()),
-                JAAS => configs.get(key).or(Some(OAUTH_JAAS)),
-                _ => configs.get(key),
-            })?;
-            return Ok(access);
-        }
-        if configs.uses_kerberos() {
-            access.login = Some(super::kerberos::identity(|key| configs.get(key))?);
-            return Ok(access);
-        }
-        if configs.get(MECHANISM).is_none() {
+        if configs.get(MECHANISM).is_none() && !configs.uses_kerberos() {
             let selected = self.selected_mechanism.clone();
             access.choice = Some(MechanismChoice { allows_plain: is_server_verified, selected });
         }
-        access.login = Some(self.identity(configs)?);
-        Ok(access)
-    }
-
-    fn identity(&self, configs: &ClientConfigs) -> Result<SaslIdentity, String> {
-        let mechanism = match configs.get(MECHANISM) {
-            Some(name) => super::mechanism(&name.to_uppercase())?,
-            None => SaslMechanism::ScramSha512,
-        };
-        if let Some(jaas) = configs.get(JAAS) {
-            LoginModules::parse(jaas).map_err(|reason| format!("{JAAS}: {reason}"))?;
-        }
-        let user = configs.user().ok_or(
+        let login = configs.identity(&|user| self.prompt_once(user))?.ok_or(
             "SASL requires a user; pass --sasl-user NAME, or set sasl.username or sasl.jaas.config",
         )?;
-        let password = match configs.password() {
-            Some(password) => password,
-            None => self.prompt_once(&user)?,
-        };
-        let token_option = configs.jaas_option("tokenauth");
-        let is_delegation_token = token_option.is_some_and(|is| is.eq_ignore_ascii_case("true"));
-        Ok(SaslIdentity {
-            mechanism,
-            user,
-            password,
-            is_delegation_token,
-            oauth: None,
-            kerberos: None,
-        })
+        access.set_login(login)?;
+        Ok(access)
     }
 
     fn prompt_once(&self, user: &str) -> Result<String, String> {

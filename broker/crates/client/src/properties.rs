@@ -2,24 +2,29 @@
 //!
 //! Synonyms are stored under one key, so that an override replaces the value in a file however either is spelled.
 
+mod credentials;
+mod kerberos;
+
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
+use std::{fmt, fs};
 
 use broker_config::hint::nearest;
 use broker_config::kerberos::SERVICE_NAME;
 use broker_config::{LoginModules, SecurityProtocol, properties};
 
-pub(in crate::cli) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+pub use self::credentials::{java_identity, java_tls_config, open_tls, token_source};
+
+pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const USERNAME: &str = "sasl.username";
-pub(in crate::cli) const PASSWORD: &str = "sasl.password";
-pub(super) const MECHANISM: &str = "sasl.mechanism";
-pub(super) const JAAS: &str = "sasl.jaas.config";
-pub(super) const CA_FILE: &str = "ssl.truststore.location";
-pub(super) const CERTIFICATE_FILE: &str = "ssl.certificate.location";
-pub(super) const KEY_FILE: &str = "ssl.key.location";
-pub(super) const KERBEROS_KEYTAB: &str = "sasl.kerberos.keytab";
-pub(super) const KERBEROS_PRINCIPAL: &str = "sasl.kerberos.principal";
+pub const PASSWORD: &str = "sasl.password";
+pub const MECHANISM: &str = "sasl.mechanism";
+const JAAS: &str = "sasl.jaas.config";
+pub const CA_FILE: &str = "ssl.truststore.location";
+pub const CERTIFICATE_FILE: &str = "ssl.certificate.location";
+pub const KEY_FILE: &str = "ssl.key.location";
+const KERBEROS_KEYTAB: &str = "sasl.kerberos.keytab";
+const KERBEROS_PRINCIPAL: &str = "sasl.kerberos.principal";
 const PROTOCOL: &str = "security.protocol";
 const CA_PEM: &str = "ssl.truststore.certificates";
 const CERTIFICATE_PEM: &str = "ssl.keystore.certificate.chain";
@@ -104,24 +109,32 @@ const ALTERNATIVES: [(&str, &str); 7] = [
 const LITERAL_KEYS: [&str; 2] = [USERNAME, PASSWORD];
 
 /// Returns the key under which `key` is stored.
-pub(super) fn canonical(key: &str) -> &str {
+pub fn canonical(key: &str) -> &str {
     SYNONYMS.iter().find(|(synonym, _)| *synonym == key).map_or(key, |(_, stored)| stored)
 }
 
-/// The client configs of one command or profile. It has no `Debug` implementation because it holds secrets.
-#[derive(Clone, Default)]
-pub(in crate::cli) struct ClientConfigs(BTreeMap<String, String>);
+/// The client configs of one command, profile or mirror. Errors are messages for the user, without secrets.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ClientConfigs(BTreeMap<String, String>);
+
+impl fmt::Debug for ClientConfigs {
+    /// Omits the values, which may be secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientConfigs").finish_non_exhaustive()
+    }
+}
 
 impl ClientConfigs {
     /// Reads a Java or librdkafka config file. Keys that do not concern the connection are kept but have no effect.
-    pub(in crate::cli) fn read(file: &Path) -> Result<Self, String> {
+    pub fn read(file: &Path) -> Result<Self, String> {
         let path = file.display();
         let text =
             fs::read_to_string(file).map_err(|error| format!("cannot read {path}: {error}"))?;
         Self::parse(&text).map_err(|reason| format!("{path}, {reason}"))
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    /// Parses the contents of a file like [`Self::read`].
+    pub fn parse(text: &str) -> Result<Self, String> {
         let escape_literal = |line: &str| match line.split_once('=') {
             Some((key, value)) if LITERAL_KEYS.contains(&key) => {
                 format!("{key}={}\n", escape(value))
@@ -140,7 +153,7 @@ impl ClientConfigs {
     ///
     /// # Errors
     /// The user name or password contains a line break.
-    pub(in crate::cli) fn to_file(&self) -> Result<String, String> {
+    pub fn to_file(&self) -> Result<String, String> {
         let line = |(key, value): (&String, &String)| match LITERAL_KEYS.contains(&key.as_str()) {
             true if value.contains(['\n', '\r']) => Err(format!("{key} contains a line break")),
             true => Ok(format!("{key}={value}\n")),
@@ -150,7 +163,7 @@ impl ClientConfigs {
     }
 
     /// Returns the configs for display. Unknown keys are masked too, because they may hold another program's secrets.
-    pub(in crate::cli) fn masked(&self) -> BTreeMap<String, String> {
+    pub fn masked(&self) -> BTreeMap<String, String> {
         let mask = |(key, value): (&String, &String)| {
             let is_public = PUBLIC_KEYS.contains(&key.as_str());
             (key.clone(), if is_public { value.clone() } else { "[hidden]".to_owned() })
@@ -159,12 +172,12 @@ impl ClientConfigs {
     }
 
     /// Returns a value without surrounding whitespace.
-    pub(in crate::cli) fn get(&self, key: &str) -> Option<&str> {
+    pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(|value| value.trim())
     }
 
-    /// Sets a value and removes its [`ALTERNATIVES`], which could otherwise take precedence.
-    pub(in crate::cli) fn set(&mut self, key: &str, value: &str) {
+    /// Sets a value and removes its `ALTERNATIVES`, which could otherwise take precedence.
+    pub fn set(&mut self, key: &str, value: &str) {
         let is_alternative = |other: &str| {
             ALTERNATIVES.iter().any(|pair| *pair == (key, other) || *pair == (other, key))
         };
@@ -177,7 +190,7 @@ impl ClientConfigs {
     ///
     /// # Errors
     /// An argument is malformed or has an unsupported key. The message never contains a value.
-    pub(super) fn apply_overrides(&mut self, arguments: &[String]) -> Result<(), String> {
+    pub fn apply_overrides(&mut self, arguments: &[String]) -> Result<(), String> {
         let mut overrides = Self::default();
         for argument in arguments {
             let (key, value) = argument.split_once('=').ok_or_else(|| {
@@ -222,7 +235,8 @@ impl ClientConfigs {
         self.get(key).map(parse).transpose()
     }
 
-    pub(super) fn protocol(&self) -> Result<SecurityProtocol, String> {
+    /// Returns `security.protocol`, which defaults to PLAINTEXT.
+    pub fn protocol(&self) -> Result<SecurityProtocol, String> {
         let name = self.get(PROTOCOL).unwrap_or("PLAINTEXT").to_uppercase();
         SecurityProtocol::from_name(&name).ok_or_else(|| {
             format!(
@@ -233,7 +247,7 @@ impl ClientConfigs {
     }
 
     /// Turns on SASL, TLS or both. It never turns one off.
-    pub(super) fn enable(&mut self, sasl: bool, tls: bool) -> Result<(), String> {
+    pub fn enable(&mut self, sasl: bool, tls: bool) -> Result<(), String> {
         let current = self.protocol()?;
         self.set_protocol(sasl || current.has_sasl(), tls || current.has_tls());
         Ok(())
@@ -250,7 +264,7 @@ impl ClientConfigs {
     }
 
     /// Selects a user, and drops the credentials of any other user.
-    pub(super) fn set_user(&mut self, user: &str) {
+    pub fn set_user(&mut self, user: &str) {
         if self.user().as_deref() != Some(user) {
             self.0.retain(|key, _| key != PASSWORD && key != JAAS);
         }
@@ -260,12 +274,13 @@ impl ClientConfigs {
         self.set(USERNAME, user);
     }
 
-    pub(super) fn uses_oauth(&self) -> bool {
+    /// Returns whether OAUTHBEARER is selected.
+    pub fn uses_oauth(&self) -> bool {
         self.get(MECHANISM).is_some_and(|name| name.eq_ignore_ascii_case("OAUTHBEARER"))
     }
 
     /// Returns whether GSSAPI is selected. Config files often omit it, because it is the default of other clients.
-    pub(super) fn uses_kerberos(&self) -> bool {
+    pub fn uses_kerberos(&self) -> bool {
         if let Some(name) = self.get(MECHANISM) {
             return name.eq_ignore_ascii_case("GSSAPI");
         }
@@ -273,25 +288,28 @@ impl ClientConfigs {
         self.user().is_none() && (has_keys || self.jaas_option("serviceName").is_some())
     }
 
-    pub(in crate::cli) fn user(&self) -> Option<String> {
+    /// Returns the user in `sasl.username` or `sasl.jaas.config`.
+    pub fn user(&self) -> Option<String> {
         self.get(USERNAME).map(str::to_owned).or_else(|| self.jaas_option("username"))
     }
 
-    pub(in crate::cli) fn password(&self) -> Option<String> {
+    /// Returns the password in `sasl.password` or `sasl.jaas.config`.
+    pub fn password(&self) -> Option<String> {
         self.0.get(PASSWORD).cloned().or_else(|| self.jaas_option("password"))
     }
 
     /// Returns an option of `sasl.jaas.config`, or `None` if that config is missing or malformed.
-    pub(super) fn jaas_option(&self, name: &str) -> Option<String> {
+    fn jaas_option(&self, name: &str) -> Option<String> {
         LoginModules::parse(self.get(JAAS)?).ok()?.option(name).map(str::to_owned)
     }
 
-    pub(super) fn verifies_certificate(&self) -> Result<bool, String> {
+    /// Returns whether the broker's certificate is verified, which is the default.
+    pub fn verifies_certificate(&self) -> Result<bool, String> {
         Ok(self.flag(VERIFIES_CERTIFICATE)?.unwrap_or(true))
     }
 
     /// Makes file paths absolute, so that a profile works in any directory.
-    pub(in crate::cli) fn resolve_paths(&mut self) -> Result<(), String> {
+    pub fn resolve_paths(&mut self) -> Result<(), String> {
         for (key, value) in &mut self.0 {
             let is_tls_file =
                 key.starts_with("ssl.") && key.ends_with(".location") && value != "probe";
@@ -307,7 +325,7 @@ impl ClientConfigs {
     ///
     /// # Errors
     /// A certificate or key file cannot be read, or certificate revocation is configured.
-    pub(super) fn java_tls_configs(&self) -> Result<Vec<(String, String)>, String> {
+    fn java_tls_configs(&self) -> Result<Vec<(String, String)>, String> {
         let convert = |(key, value): (&String, &String)| {
             let read = |pem_key: &str| match fs::read_to_string(value.trim()) {
                 Ok(pem) => Ok((pem_key.to_owned(), pem)),

@@ -1,11 +1,11 @@
-//! The Kerberos credentials of a command, from the configs of the Java client or librdkafka.
+//! The Kerberos credentials of a client, from the configs of the Java client or librdkafka.
 
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::jvm::SystemProperties;
 use broker_config::kerberos::{KerberosLogin, Keytab, SERVICE_NAME, TicketSource};
 use broker_config::{LoginModules, SaslIdentity};
 
-use super::properties::{JAAS, KERBEROS_KEYTAB, KERBEROS_PRINCIPAL};
+use super::{JAAS, KERBEROS_KEYTAB, KERBEROS_PRINCIPAL};
 
 /// librdkafka's default for `sasl.kerberos.service.name`.
 const DEFAULT_SERVICE: &str = "kafka";
