@@ -15,6 +15,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `append.rs`, `follow.rs` | appending as leader and as follower |
+//! | `copying_leader.rs` | a leader that appends the batches of another cluster |
 //! | `read.rs` | reading by offset |
 //! | `log_end.rs` | the log end, readable without a lock |
 //! | `atomic_offset.rs` | an offset that threads share |
@@ -58,6 +59,7 @@ pub(crate) mod close;
 mod commit;
 pub mod confirmed_start;
 pub(crate) mod copy;
+mod copying_leader;
 pub(crate) mod deferred_wakes;
 pub(crate) mod durable;
 pub mod export;
@@ -437,10 +439,15 @@ impl Log {
         self.writer.lock().epochs.epoch_for_offset(offset)
     }
 
-    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown.
+    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown. On a
+    /// copying leader, every epoch after that of the last batch ends at the log end offset.
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         let writer = self.writer.lock();
-        writer.epochs.end_offset_for_epoch(epoch, writer.next_offset)
+        let end_offset = writer.next_offset;
+        writer.epochs.end_offset_for_epoch(epoch, end_offset).or_else(|| {
+            let epoch = writer.epochs.latest().map_or(epoch, |latest| latest.epoch);
+            writer.is_copying.then_some(EpochEndOffset { epoch, end_offset })
+        })
     }
 
     /// Returns whether the log has files. The first append creates them.

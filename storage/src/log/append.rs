@@ -206,7 +206,7 @@ impl Log {
         }
 
         let mut writer = self.lock_to_append()?;
-        if !writer.role.accepts(origin.kind, leader_epoch) {
+        if writer.is_copying || !writer.role.accepts(origin.kind, leader_epoch) {
             let log = self.topic_partition.to_string();
             return Err(AppendError::NotLeader { log, epoch: leader_epoch });
         }
@@ -290,7 +290,7 @@ impl Log {
     }
 
     /// Fails if the disk is full.
-    fn check_space(&self) -> Result<(), AppendError> {
+    pub(super) fn check_space(&self) -> Result<(), AppendError> {
         let dir = &self.context().dir;
         if (dir.is_full() || dir.space_budget().is_check_due()) && !dir.is_hung() {
             // On an error the directory keeps its state.

@@ -20,6 +20,7 @@ use thiserror::Error;
 
 use super::append::AppendError;
 use super::truncate::TruncateError;
+use super::writer::WriterGuard;
 use super::{Log, Unwritable, Writer};
 use crate::log::producer_state::ProducerBatch;
 use crate::segment::{BatchInfo, relative};
@@ -48,6 +49,12 @@ pub enum FollowerAppendError {
     /// The offset after the batch does not fit in 64 bits.
     #[error("the batch at offset {offset} ends beyond the largest possible offset")]
     OffsetOverflow { offset: Offset },
+    /// Only from [`Log::append_copied`]. A retry succeeds once the leader epoch is higher.
+    #[error("found a batch of leader epoch {epoch}, expected an epoch below this leader's")]
+    EpochTooHigh { epoch: LeaderEpoch },
+    /// Only from [`Log::append_copied`]. The batch belongs to another history than the log.
+    #[error("the batch at offset {offset} has leader epoch {epoch}, expected at least {expected}")]
+    EpochDecreased { offset: Offset, epoch: LeaderEpoch, expected: LeaderEpoch },
     /// Includes [`Unwritable::NotFollower`].
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
@@ -60,9 +67,9 @@ pub enum FollowerAppendError {
 
 /// A validated batch from the leader.
 #[derive(Debug)]
-struct FetchedBatch {
-    header: BatchHeader,
-    info: BatchInfo,
+pub(super) struct FetchedBatch {
+    pub(super) header: BatchHeader,
+    pub(super) info: BatchInfo,
     marker: Option<EndTransactionMarker>,
 }
 
@@ -82,14 +89,25 @@ impl Log {
         let has_only_markers = || incoming.iter().all(|batch| batch.marker.is_some());
         self.check_reserved_space(records.len(), has_only_markers)?;
         self.align_empty_log(&incoming, leader_epoch)?;
+        let writer = self.check_follows(self.lock_to_append()?, Some(leader_epoch))?;
+        self.append_fetched(writer, records, &incoming, now_ms)
+    }
+
+    /// Appends `incoming`, the parsed batches of `records`. The caller has checked the role.
+    pub(super) fn append_fetched(
+        self: &Arc<Self>,
+        mut writer: WriterGuard<'_>,
+        records: &Bytes,
+        incoming: &[FetchedBatch],
+        now_ms: i64,
+    ) -> Result<FollowerAppendInfo, FollowerAppendError> {
         let config = self.config.load();
-        let mut writer = self.check_follows(self.lock_to_append()?, Some(leader_epoch))?;
         let (next_offset, high_watermark) = (writer.next_offset, writer.high_watermark);
         let is_present = |batch: &&FetchedBatch| batch.info.last_offset < next_offset;
         let present = incoming.iter().take_while(is_present).count();
         let (present, mut rest) = incoming.split_at(present);
         check_order(rest, next_offset)?;
-        debug_assert!(size_of(&incoming) <= records.len(), "only complete batches are parsed");
+        debug_assert!(size_of(incoming) <= records.len(), "only complete batches are parsed");
         let mut bytes = records.get(size_of(present)..).unwrap_or_default();
         let mut appended = FollowerAppendInfo::default();
         while !rest.is_empty() {
@@ -206,7 +224,7 @@ fn size_of(batches: &[FetchedBatch]) -> usize {
 }
 
 /// Validates the complete batches in `records`, stopping at the first one with an epoch above `leader_epoch`.
-fn parse(
+pub(super) fn parse(
     records: &Bytes,
     leader_epoch: LeaderEpoch,
 ) -> Result<Vec<FetchedBatch>, FollowerAppendError> {

@@ -38,7 +38,7 @@ pub enum CommitLimit {
 
 impl CommitLimit {
     /// Returns whether durability depends only on the local disk.
-    fn is_sole_replica(self) -> bool {
+    pub(super) fn is_sole_replica(self) -> bool {
         matches!(self, CommitLimit::SoleReplica | CommitLimit::SoleReplicaUpTo(_))
     }
 }

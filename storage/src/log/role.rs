@@ -58,8 +58,12 @@ impl Log {
 
     fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch) {
         let next_offset = writer.next_offset;
-        // Kafka assigns an epoch at its first batch, which would drop an earlier entry.
-        if writer.epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
+        writer.is_copying = epoch < writer.first_local_epoch;
+        if writer.is_copying {
+            // An earlier local epoch without records can be higher than the epoch of the next copied batch.
+            writer.epochs.truncate_from_end(next_offset);
+        } else if writer.epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
+            // Kafka assigns an epoch at its first batch, which would drop an earlier entry.
             writer.epochs.assign(epoch, next_offset);
         }
         writer.freeze_high_watermark();
@@ -88,6 +92,7 @@ impl Log {
 
     fn begin_following(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch) {
         writer.role = ReplicaRole::Follower { epoch: Some(epoch) };
+        writer.is_copying = false;
         writer.committed = CommitLimit::UpTo(writer.high_watermark);
         let notifications = self.waiters.lock().end_term();
         drop(writer);

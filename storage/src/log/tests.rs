@@ -4,6 +4,7 @@ mod basics;
 mod checkpoints;
 mod cold_reads;
 mod compaction;
+mod copying_leader;
 mod durability;
 mod faults;
 mod following;

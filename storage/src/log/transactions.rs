@@ -66,6 +66,11 @@ impl Log {
         (first <= offset).then_some(producer_id)
     }
 
+    /// Returns whether any transaction has no marker yet.
+    pub fn has_open_transaction(&self) -> bool {
+        self.blocking_producer(Offset::MAX).is_some()
+    }
+
     /// Like [`Log::read`], for `read_committed` consumers.
     ///
     /// # Errors

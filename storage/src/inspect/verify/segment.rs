@@ -185,7 +185,7 @@ impl LogVerifier<'_, '_> {
         Ok(())
     }
 
-    /// Checks for an offset gap, which is valid only in the compacted part of the log.
+    /// Checks for an offset gap, which is valid only in the compacted part of the log and before its start offset.
     fn gap(&mut self, batch: &ScannedBatch<'_>, due: Offset, checks: &mut SegmentChecks) {
         let found = Offset(batch.header.base_offset);
         if found == due {
@@ -193,7 +193,8 @@ impl LogVerifier<'_, '_> {
         }
         self.open.note_gap();
         let is_compacted = self.checkpointed.compacted_up_to.is_some_and(|end| due < end);
-        if !is_compacted && checks.gap.is_none() {
+        let is_deleted = due < found && self.checkpointed.log_start >= Some(found);
+        if !is_compacted && !is_deleted && checks.gap.is_none() {
             let description = format!("the batch has offset {found}, expected {due}");
             checks.gap = Some((batch.position, description));
         }

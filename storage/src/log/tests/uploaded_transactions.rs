@@ -70,6 +70,18 @@ fn stored_min_local_offset(disk: &TestDisk) -> Offset {
 }
 
 #[test]
+fn upload_by_a_copying_leader_keeps_the_local_copies_readable() {
+    for (first_local_epoch, is_verified) in [(i32::MAX, true), (5, true), (4, false)] {
+        let log = tiered().create();
+        write(&log, 0, 7, 0);
+        end(&log, 0, 7, true);
+        log.set_remote(uploaded(2, 4));
+        log.set_first_local_epoch(LeaderEpoch(first_local_epoch));
+        assert_eq!(log.check_uploaded_transactions(EPOCH), is_verified, "{first_local_epoch}");
+    }
+}
+
+#[test]
 fn truncated_marker_does_not_reopen_an_uploaded_transaction() {
     let log = tiered().create();
     write(&log, 0, 7, 0);
