@@ -6,7 +6,7 @@
 //! Producers resume only when both fit again.
 
 use std::io::{self, IoSlice};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use simulation_hooks::RareBranch;
 
@@ -24,6 +24,9 @@ const RESERVE_BYTES: u64 = 4 << 20;
 /// The headroom is this fraction of the disk, so that the warning about low space at 5 % comes first.
 const HEADROOM_DIVISOR: u64 = 32;
 const HEADROOM_BYTES_MAX: u64 = 128 << 20;
+
+/// Appends that can wait leave this multiple of the headroom, so that they never make the disk full for producers.
+const DEFERRABLE_HEADROOMS: u64 = 3;
 
 /// The space that appends leave for checkpoints, truncations and the clean shutdown marker.
 const MAINTENANCE_BYTES: u64 = 1 << 20;
@@ -51,11 +54,25 @@ pub(crate) struct SpaceBudget {
     /// The unused part of the released reserve. The file system does not report it as free while the blocks that it
     /// keeps for root are in use.
     released: AtomicU64,
+    /// Whether less than [`DEFERRABLE_HEADROOMS`] were free at the last check.
+    is_low: AtomicBool,
+    /// Whether an append has been deferred since the space became low.
+    is_awaited: AtomicBool,
 }
 
 impl SpaceBudget {
     pub(crate) fn new() -> Self {
-        Self { unchecked: AtomicI64::new(i64::MAX), released: AtomicU64::new(0) }
+        Self {
+            unchecked: AtomicI64::new(i64::MAX),
+            released: AtomicU64::new(0),
+            is_low: AtomicBool::new(false),
+            is_awaited: AtomicBool::new(false),
+        }
+    }
+
+    fn set_low(&self, is_low: bool) {
+        self.is_low.store(is_low, Ordering::Relaxed);
+        self.is_awaited.fetch_and(is_low, Ordering::Relaxed);
     }
 
     pub(crate) fn note_appended(&self, bytes: u64) {
@@ -65,6 +82,23 @@ impl SpaceBudget {
     /// Returns whether appends may have reached the headroom since the last call of [`maintain`].
     pub(crate) fn is_check_due(&self) -> bool {
         self.unchecked.load(Ordering::Relaxed) <= 0
+    }
+}
+
+impl LogDir {
+    /// Returns whether there is space for appends that can wait, such as a copy of another cluster. If not, retention
+    /// runs at every tick until there is. It performs no I/O.
+    pub fn admit_deferrable(&self) -> bool {
+        let is_low = self.space_budget().is_low.load(Ordering::Relaxed);
+        if is_low {
+            self.space_budget().is_awaited.store(true, Ordering::Relaxed);
+        }
+        !is_low && !self.is_full()
+    }
+
+    /// Returns whether appends are waiting for free space.
+    pub(crate) fn needs_space(&self) -> bool {
+        self.is_full() || self.space_budget().is_awaited.load(Ordering::Relaxed)
     }
 }
 
@@ -161,6 +195,7 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
 pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let path = dir.path().join(RESERVE_FILE);
     let (space, has_reserve) = (fs.space(dir.path())?, fs.exists(&path)?);
+    dir.space_budget().set_low(space.usable < DEFERRABLE_HEADROOMS * headroom(space));
     // The margin keeps a new reserve from filling the disk again.
     let margin = if has_reserve && !dir.is_full() { 0 } else { 2 * RESERVE_BYTES };
     let Some(spare) = space.usable.checked_sub(headroom(space) + margin) else {

@@ -512,8 +512,8 @@ impl Log {
     /// Removes the files whose delay has elapsed. A failure is logged, and the next startup removes the file.
     pub(super) fn remove_deleted_files(&self, now_ms: i64) {
         // On a full disk, free space matters more than slow readers.
-        let is_full = self.dir().is_full();
-        let is_due = |files: &mut DeletedFiles| files.delay.has_elapsed(now_ms) || is_full;
+        let needs_space = self.dir().needs_space();
+        let is_due = |files: &mut DeletedFiles| files.delay.has_elapsed(now_ms) || needs_space;
         let due: Vec<DeletedFiles> = match self.deleted_files.lock().allocated_mut() {
             Some(deleted) => deleted.extract_if(.., is_due).collect(),
             None => return,

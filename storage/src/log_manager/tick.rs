@@ -105,8 +105,9 @@ impl LogManager {
             )
         };
         let is_full = self.dirs.iter().any(|dir| dir.log_dir().is_full());
+        let needs_space = || self.dirs.iter().any(|dir| dir.log_dir().needs_space());
         let changed = self.take_changed_logs();
-        let visits_all = producers || retention || is_full;
+        let visits_all = producers || retention || needs_space();
         for log in if visits_all { self.claimed_logs(|_| true) } else { changed } {
             let task = format_args!("periodic maintenance of {}", log.topic_partition());
             catch_panic(task, || self.maintain_log(&log, now, producers, retention));
@@ -126,7 +127,7 @@ impl LogManager {
         if high_watermarks {
             catch_panic("the high watermark checkpoint", || self.update_high_watermarks());
         }
-        if space || self.dirs.iter().any(|dir| dir.log_dir().is_full()) {
+        if space || needs_space() {
             catch_panic("the disk space check", || self.check_disk_space());
         }
         self.report()
@@ -158,7 +159,7 @@ impl LogManager {
             let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
             log.remove_expired_producers(now.earliest_ms, expiration_ms);
         }
-        if (retention || log.dir().is_full())
+        if (retention || log.dir().needs_space())
             && !log.dir().is_offline()
             && let Err(error) = log.delete_old_segments(now)
         {
