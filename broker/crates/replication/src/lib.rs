@@ -7,6 +7,7 @@
 //! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
 //! | [`isr_reason`] | the reasons for ISR changes, for the log |
 //! | `changes` | logs leader and ISR changes with their causes |
+//! | [`partition::copying`] | a read-only partition whose leader copies a log of another cluster |
 //! | [`partition::isr_changes`] | sends ISR changes to the controller |
 //! | [`partition::isr_checks`] | the periodic check for lagging followers |
 //! | [`partition::start_checks`] | finds and repairs replicas that lack old records |

@@ -5,6 +5,7 @@
 
 mod access;
 mod completeness;
+pub mod copying;
 mod followers;
 mod initial_copy;
 mod invariants;
@@ -25,6 +26,7 @@ use broker_common::clock::Clock;
 use broker_config::Durability;
 use broker_metrics::TopicCounters;
 use controller::image::topics::PartitionRegistration;
+use parking_lot::Mutex;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use simulation_hooks::Defect;
@@ -35,6 +37,7 @@ use storage::{
 };
 use tokio::sync::Notify;
 
+use self::copying::WriteMode;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::IsrChecks;
 use self::start_checks::StartChecks;
@@ -104,6 +107,9 @@ pub struct Partition {
     is_isr_check_scheduled: AtomicBool,
     /// The last result of [`LeaderState::depends_on_full_disks`].
     depends_on_full_disks: AtomicBool,
+    write_mode: Mutex<WriteMode>,
+    /// See [`Partition::is_read_only`].
+    is_read_only: AtomicBool,
     completeness: completeness::Completeness,
     this: Weak<Self>,
     waiters: Purgatory,
@@ -179,6 +185,7 @@ impl Partition {
         shared: Arc<ReplicaContext>,
         log: Option<Arc<Log>>,
         registration: &PartitionRegistration,
+        write_mode: WriteMode,
         counters: Arc<TopicCounters>,
     ) -> Arc<Self> {
         let leadership = Leadership::from_registration(registration);
@@ -197,6 +204,8 @@ impl Partition {
             awaits_reset: AtomicBool::new(false),
             is_isr_check_scheduled: AtomicBool::new(false),
             depends_on_full_disks: AtomicBool::new(false),
+            write_mode: Mutex::default(),
+            is_read_only: AtomicBool::new(false),
             completeness: completeness::Completeness::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
@@ -216,6 +225,7 @@ impl Partition {
                 }
             }));
         }
+        partition.set_write_mode(write_mode);
         partition.note_replicas(registration);
         partition.take_role(registration, false);
         partition.update_hwm_and_isr();
@@ -318,7 +328,8 @@ impl Partition {
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
         }
-        let awaits_reset = is_leader && !has_led && remote::may_need_reset(log, epoch);
+        let awaits_reset = is_leader
+            && (self.may_need_truncation(log) || !has_led && remote::may_need_reset(log, epoch));
         if is_leader && !awaits_reset {
             self.init_leader_state(log, registration);
         } else {

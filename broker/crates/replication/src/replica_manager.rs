@@ -36,6 +36,7 @@ use self::log_reports::LogReporter;
 use crate::changes::ImageTransition;
 use crate::directory_assignments::DirectoryAssignments;
 use crate::leader::IsrChanged;
+use crate::partition::copying::WriteMode;
 use crate::partition::isr_changes::IsrChangeQueue;
 use crate::partition::isr_checks::IsrChecks;
 use crate::partition::{IsrCounters, Partition, ReplicaContext};
@@ -72,6 +73,8 @@ pub struct ReplicaManager {
     changed_ms: AtomicI64,
     leadership_transfer: LeadershipTransfer,
     pending_resets: Mutex<remote::PendingResets>,
+    /// Starts the retries of `pending_resets`.
+    reset_postponed: Notify,
 }
 
 /// The information needed to open the log of a replica.
@@ -84,6 +87,7 @@ struct PlacementContext {
     /// The directory that the previous image assigned to the replica.
     previous: Option<Uuid>,
     remote: Option<RemoteRange>,
+    mode: WriteMode,
 }
 
 /// Partitions whose log directory is unavailable, by directory id.
@@ -117,6 +121,7 @@ impl ReplicaManager {
             changed_ms: AtomicI64::new(i64::MIN / 2),
             leadership_transfer: LeadershipTransfer::default(),
             pending_resets: Mutex::default(),
+            reset_postponed: Notify::new(),
         }
     }
 
@@ -251,21 +256,14 @@ impl ReplicaManager {
                 |replicas| TopicReplicas::clone(replicas),
             );
             let config = Arc::new(log_config(image, &topic.name));
-            for partition_id in partitions {
-                let before =
-                    delta.previous.topics.by_id(id).and_then(|old| old.partition(*partition_id));
+            for index in partitions {
+                let before = delta.previous.topics.by_id(id).and_then(|old| old.partition(*index));
                 let previous = before.and_then(|old| old.directory(self.shared.node_id));
-                let remote = remote::remote_range(image, (*id, *partition_id));
-                let context = PlacementContext { is_startup, unassigned, previous, remote };
-                catch_panic(format_args!("updating replica {}-{partition_id}", topic.name), || {
-                    self.update(
-                        &mut replicas,
-                        topic,
-                        *partition_id,
-                        &config,
-                        context,
-                        &mut changes,
-                    );
+                let remote = remote::remote_range(image, (*id, *index));
+                let mode = WriteMode::of(image, (*id, *index));
+                let context = PlacementContext { is_startup, unassigned, previous, remote, mode };
+                catch_panic(format_args!("updating replica {}-{index}", topic.name), || {
+                    self.update(&mut replicas, topic, *index, &config, context, &mut changes);
                 });
             }
             topics.insert(replicas);
@@ -341,6 +339,7 @@ impl ReplicaManager {
             && (partition.log().is_some() || !(is_recreated || restarts_empty || is_moved))
         {
             self.assignments.correct(&self.logs, partition, assigned);
+            partition.set_write_mode(context.mode);
             let isr_changed = partition.update(registration);
             changes.isr.extend(isr_changed.map(|changed| (partition.clone(), changed)));
             changes.updated.push(partition.clone());
@@ -376,14 +375,11 @@ impl ReplicaManager {
         if let Some(directory) = found.filter(|directory| *directory != assigned) {
             self.assignments.push(ReplicaDirectory { topic_id: topic.id, partition_id, directory });
         }
-        let partition = Partition::new(
-            topic_partition,
-            topic.id,
-            self.shared.clone(),
-            opened.ok().inspect(|log| log.set_remote(context.remote)),
-            registration,
-            replicas.counters.clone(),
-        );
+        let log = opened.ok().inspect(|log| log.set_remote(context.remote));
+        let (shared, counters) = (self.shared.clone(), replicas.counters.clone());
+        let mode = context.mode;
+        let partition =
+            Partition::new(topic_partition, topic.id, shared, log, registration, mode, counters);
         changes.updated.push(partition.clone());
         *slot = Some(partition);
     }

@@ -44,6 +44,11 @@ impl LeaderState {
             && self.followers.iter().all(is_follower_stable)
     }
 
+    /// Returns the followers, in sync or not, whose last fetch in this leader epoch was not at `end`.
+    pub(crate) fn followers_not_at(&self, end: Offset) -> Vec<BrokerId> {
+        self.followers.iter().filter(|it| it.end != Some(end)).map(|it| it.id).collect()
+    }
+
     /// Returns whether a broker is in the ISR according to the metadata.
     pub(crate) fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.isr.contains(&broker_id)

@@ -3,6 +3,8 @@
 //! Such a leader was elected uncleanly, or belongs to a restored cluster. It rejects all requests until its log starts
 //! at the committed end offset. The reset does not wait for the object store, so the producer state is lost.
 //! A leader that may only lack the markers of uploaded transactions keeps its log, and reads those from the bucket.
+//!
+//! The truncation before a leader copies another cluster (`copying.rs`) runs in the same step.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,6 +18,7 @@ use storage::log::truncate::TruncateError;
 use storage::{Log, RemoteAgreement};
 
 use super::Partition;
+use super::copying::truncate_to_common_end;
 
 impl Partition {
     /// Returns whether this leader rejects requests until [`Partition::reset_to_remote`] succeeds.
@@ -28,8 +31,11 @@ impl Partition {
     pub(crate) fn reset_to_remote(self: &Arc<Self>, registration: &PartitionRegistration) {
         let Some(log) = self.log.as_ref().filter(|log| log.failure().is_none()) else { return };
         let (own, leader_epoch) = (Arc::clone(log), registration.leader_epoch);
-        let expected = log.remote();
+        let (expected, common_end) = (log.remote(), self.common_end());
         let job = move || -> Result<(), TruncateError> {
+            if let Some(point) = common_end {
+                truncate_to_common_end(&own, point, leader_epoch)?;
+            }
             // A hung disk can delay this job until a later leader has uploaded records, which this log may simply fetch.
             let Some(remote) = own.remote() else { return Ok(()) };
             if Some(remote) != expected || remote.commit_epoch > Some(leader_epoch) {
@@ -59,7 +65,7 @@ impl Partition {
             }
             Some(Err(error)) => tracing::error!(
                 partition = %self.topic_partition,
-                "The partition is unavailable until its log is reset to the end of the remote log: {error}"
+                "The partition is unavailable until its log is truncated, or reset to the end of the remote log: {error}"
             ),
         }
     }

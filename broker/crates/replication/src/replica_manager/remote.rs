@@ -72,12 +72,19 @@ impl ReplicaManager {
             }
             is_pending()
         });
+        let is_postponed = !pending.is_empty();
+        drop(pending);
+        if is_postponed {
+            self.reset_postponed.notify_one();
+        }
     }
 
     /// Retries the resets that a hung or full disk has prevented, until the process ends.
     pub async fn retry_resets(&self, node: &NodeContext) {
         loop {
+            self.reset_postponed.notified().await;
             tokio::time::sleep(RESET_RETRY_INTERVAL).await;
+            // If another thread holds the lock, it notifies this task again or leaves nothing to do.
             if self.pending_resets.try_lock().is_some_and(|pending| !pending.is_empty()) {
                 blocking::allow(|| {
                     let _roles = node.connectivity.lock_roles();

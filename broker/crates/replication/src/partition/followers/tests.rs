@@ -1,6 +1,8 @@
 //! A race between threads in `update_hwm_and_isr`, which the cluster simulation cannot produce, and
 //! the tagged fields of a fetch.
 
+mod copying;
+
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
 use broker_common::clock::trust::Trust;
@@ -15,6 +17,7 @@ use storage::{
 use super::*;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
 use crate::partition::ReplicaContext;
+use crate::partition::copying::WriteMode;
 use crate::replica_manager::fetcher::follow::Followup;
 
 const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
@@ -55,7 +58,8 @@ fn lead_with_clock(logs: &LogManager, clock: Clock) -> Arc<Partition> {
         leader_epoch: LEADER_EPOCH,
         ..PartitionRegistration::default()
     };
-    Partition::new(name, topic_id, Arc::new(shared), Some(log), &registration, Arc::default())
+    let (shared, mode) = (Arc::new(shared), WriteMode::default());
+    Partition::new(name, topic_id, shared, Some(log), &registration, mode, Arc::default())
 }
 
 fn append_one_record(log: &Arc<Log>) {

@@ -105,6 +105,9 @@ impl Partition {
                 }
                 followup
             }
+            FollowerAction::Truncate { to } if self.must_recopy_instead(log, to) => {
+                self.restart(log, &leader, to, "compaction may have applied the removed records")
+            }
             FollowerAction::Truncate { to } => {
                 let (end, committed) = (own.end.0, log.high_watermark().0);
                 tracing::info!(

@@ -113,10 +113,8 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     let lag_broker = broker.clone();
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
-    if node.remote_log.is_some() {
-        let (node, replicas) = (node.clone(), replicas.clone());
-        spawn(async move { replicas.retry_resets(&node).await });
-    }
+    let (reset_node, reset_replicas) = (node.clone(), replicas.clone());
+    spawn(async move { reset_replicas.retry_resets(&reset_node).await });
     spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
 }
 

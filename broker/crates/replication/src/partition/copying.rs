@@ -1,0 +1,302 @@
+//! A read-only partition, whose leader copies a log of another cluster. See docs/internals/mirroring.md.
+//!
+//! Every operation names its leader epoch, and a log accepts either copied or local batches in one epoch. A leader that
+//! must first remove its own records does so before it serves any request, so its high watermark never falls within an
+//! epoch.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use broker_common::blocking;
+use bytes::Bytes;
+use controller::MetadataImage;
+use controller::command::StartAdvance;
+use controller::image::mirrors::{CutoverPoint, PartitionId};
+use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use storage::log::follow::{FollowerAppendError, FollowerAppendInfo};
+use storage::log::retention::DeleteRecordsError;
+use storage::log::truncate::TruncateError;
+use storage::{
+    AbortedTxn, AppendError, EndTransaction, Log, NotDurable, RequiredAcks, SegmentError,
+    TransactionVersion,
+};
+use tokio::sync::oneshot;
+
+use super::{Partition, PartitionError};
+use crate::purgatory::OffsetKind;
+
+/// The writes that the metadata allows for a partition. The default is an ordinary partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteMode {
+    pub(super) is_read_only: bool,
+    /// See [`Log::set_first_local_epoch`].
+    pub(super) first_local_epoch: LeaderEpoch,
+    /// The end of the records that the source has too, until all replicas have removed the later ones.
+    pub(super) common_end: Option<CutoverPoint>,
+}
+
+impl WriteMode {
+    pub(crate) fn of(image: &MetadataImage, id: PartitionId) -> Self {
+        let Some(topic) = image.mirrors.topic(&id.0) else { return Self::default() };
+        let (partition, is_copying) = (image.mirrors.partition(id), topic.state.is_copying());
+        let first_local = partition.and_then(|it| it.first_local_epoch).unwrap_or_default();
+        Self {
+            is_read_only: image.mirrors.read_only(&id.0).is_some(),
+            first_local_epoch: if is_copying { LeaderEpoch(i32::MAX) } else { first_local },
+            common_end: partition.and_then(|it| it.truncate_to).filter(|_| is_copying),
+        }
+    }
+}
+
+/// The end of the copied part of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyEnd {
+    /// The offset after the last copied batch.
+    pub offset: Offset,
+    /// The epoch of that batch, or `None` if the log does not have it.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The transactions that were open at `offset`.
+    pub aborted: Vec<AbortedTxn>,
+}
+
+/// An error of a copying leader.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
+    #[error(transparent)]
+    Append(#[from] FollowerAppendError),
+    #[error("cannot abort a transaction: {0}")]
+    Marker(AppendError),
+    #[error(transparent)]
+    NotDurable(#[from] NotDurable),
+    #[error(transparent)]
+    Segment(#[from] SegmentError),
+    #[error("cannot advance the log start offset: {0}")]
+    Start(#[from] DeleteRecordsError),
+    /// A retry cannot succeed.
+    #[error(
+        "cannot truncate to offset {offset}, because tiered storage has the offsets below \
+         {remote_end}: delete the topic to copy it again"
+    )]
+    Uploaded { offset: Offset, remote_end: Offset },
+}
+
+impl Partition {
+    /// Returns whether clients and the broker's own features must not change the log. Call it after reading the leader
+    /// epoch of the write.
+    #[inline]
+    pub fn is_read_only(&self) -> bool {
+        self.is_read_only.load(Ordering::Acquire)
+    }
+
+    /// Applies `mode`. Call it before [`Partition::update`] with the same metadata.
+    pub(crate) fn set_write_mode(&self, mode: WriteMode) {
+        let before = std::mem::replace(&mut *self.write_mode.lock(), mode);
+        self.is_read_only.store(mode.is_read_only, Ordering::Release);
+        if let Some(log) = self.log().filter(|_| before != mode) {
+            log.set_first_local_epoch(mode.first_local_epoch);
+        }
+    }
+
+    /// Returns whether copied batches leave enough disk space for producers. It performs no I/O.
+    pub fn has_room_to_copy(&self) -> bool {
+        self.log().is_some_and(|log| log.dir().admit_deferrable())
+            && self.check_followers_have_space().is_ok()
+    }
+
+    /// Calls [`Log::append_copied`] as the leader of `epoch`, and wakes the followers.
+    ///
+    /// # Errors
+    /// This broker is not a copying leader in `epoch`, or the log rejected a batch or failed to write it.
+    pub fn append_copied(
+        &self,
+        epoch: LeaderEpoch,
+        records: &Bytes,
+        now_ms: i64,
+    ) -> Result<FollowerAppendInfo, CopyError> {
+        self.copy_and_wake(epoch, &|log| log.append_copied(records, epoch, now_ms))
+    }
+
+    /// Advances the log end offset to `offset` on all replicas. The source must have no batch that overlaps the skipped
+    /// offsets, and no later batch with an epoch below `source_epoch`.
+    ///
+    /// # Errors
+    /// The errors of [`Partition::append_copied`].
+    pub fn skip_to(
+        &self,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        source_epoch: Option<LeaderEpoch>,
+        now_ms: i64,
+    ) -> Result<(), CopyError> {
+        self.copy_and_wake(epoch, &|log| log.skip_to(offset, source_epoch, epoch, now_ms))?;
+        Ok(())
+    }
+
+    fn copy_and_wake(
+        &self,
+        epoch: LeaderEpoch,
+        append: &dyn Fn(&Arc<Log>) -> Result<FollowerAppendInfo, FollowerAppendError>,
+    ) -> Result<FollowerAppendInfo, CopyError> {
+        let (log, _) = self.leader_log(Some(epoch))?;
+        self.check_followers_have_space().map_err(FollowerAppendError::from)?;
+        let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || append(log));
+        // A failed append may have written some of the batches.
+        self.waiters.wake(OffsetKind::LogEnd);
+        self.schedule_isr_check();
+        Ok(appended?)
+    }
+
+    /// Advances the log start offset of all replicas to `offset`, but not beyond the high watermark. For a tiered log,
+    /// it instead returns the change that the caller must send to the controller.
+    ///
+    /// # Errors
+    /// This broker is not the leader in `epoch`, or the log is not writable.
+    pub fn advance_start(
+        &self,
+        epoch: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<Option<StartAdvance>, CopyError> {
+        // Read this first, so that it cannot cover the local records of a later epoch.
+        let start_offset = offset.min(self.log().map_or(Offset::ZERO, |log| log.high_watermark()));
+        let (log, _) = self.leader_log(Some(epoch))?;
+        if start_offset <= log.confirmed_start_offset() {
+            return Ok(None);
+        }
+        if log.is_tiered() {
+            let partition = (self.topic_id, self.topic_partition.partition);
+            return Ok(Some(StartAdvance { partition, leader_epoch: epoch, start_offset }));
+        }
+        log.delete_records_before(start_offset)?;
+        self.wake_waiters();
+        Ok(None)
+    }
+
+    /// Aborts the open transactions after the last copied batch, and raises the epochs of the producers that
+    /// `must_fence` selects. Any leader can repeat it. The result is final after [`Partition::wait_durable`].
+    ///
+    /// # Errors
+    /// This broker is not the leader of a read-only partition in `epoch`, or the log cannot be read or written.
+    pub fn finish_copy(
+        &self,
+        epoch: LeaderEpoch,
+        first_local_epoch: LeaderEpoch,
+        must_fence: &dyn Fn(ProducerId) -> bool,
+        now_ms: i64,
+    ) -> Result<CopyEnd, CopyError> {
+        let (log, leadership) = self.leader_log(Some(epoch))?;
+        let stale = PartitionError::NotLeader(Some(leadership));
+        // In this order, a late call cannot see the transaction of a local producer.
+        let producers = log.active_producers_unless_hung().filter(|_| self.is_read_only());
+        let mut producers = producers.ok_or(stale)?;
+        producers.sort_unstable_by_key(|producer| producer.producer_id());
+        for producer in producers {
+            // A new epoch drops the batches, of which another producer with this ID could seem to send duplicates.
+            let fences = !producer.batches().is_empty() && must_fence(producer.producer_id());
+            if fences || producer.current_txn_first_offset().is_some() {
+                let coordinator_epoch = producer.coordinator_epoch().max(0);
+                let end = EndTransaction {
+                    producer_id: producer.producer_id(),
+                    producer_epoch: producer.producer_epoch().saturating_add(i16::from(fences)),
+                    marker: EndTransactionMarker { committed: false, coordinator_epoch },
+                    version: TransactionVersion::default(),
+                    fence: None,
+                };
+                let appended = self.end_transaction(log, &end, epoch, RequiredAcks::All, now_ms);
+                appended.map_err(CopyError::Marker)?;
+            }
+        }
+        let last_copying = LeaderEpoch(first_local_epoch.0 - 1);
+        let offset = log.end_offset_for_epoch(last_copying).ok_or(stale)?.end_offset;
+        let end = log.log_end_offset();
+        let aborted =
+            if offset < end { log.aborted_transactions(offset, end)? } else { Vec::new() };
+        Ok(CopyEnd { offset, last_epoch: log.epoch_for_offset(offset - 1), aborted })
+    }
+
+    /// Waits until the whole log is committed and survives a power failure of any one machine. It has no timeout.
+    ///
+    /// # Errors
+    /// This broker is not the leader in `epoch` or loses the leadership, or the log fails.
+    pub async fn wait_durable(&self, epoch: LeaderEpoch) -> Result<(), CopyError> {
+        let (log, _) = self.leader_log(Some(epoch))?;
+        let (sender, receiver) = oneshot::channel();
+        log.when_committed(
+            log.log_end_offset(),
+            epoch,
+            Box::new(move |result| {
+                let _closed = sender.send(result);
+            }),
+        );
+        receiver.await.unwrap_or(Err(NotDurable::NotLeader))?;
+        Ok(())
+    }
+
+    /// Returns the followers that do not match this leader's truncated log yet. Copying must wait for all of them,
+    /// because the source may have used the epochs of their removed records, and unclean recovery prefers longer logs.
+    ///
+    /// # Errors
+    /// This broker is not the leader in `epoch` or has not truncated yet, or the records to remove are uploaded.
+    pub fn untruncated_replicas(&self, epoch: LeaderEpoch) -> Result<Vec<BrokerId>, CopyError> {
+        let (log, _) = self.leader_log(Some(epoch))?;
+        let excess = self.common_end().and_then(|point| excess_start(log, point));
+        let end = log.log_end_offset();
+        let behind = self.followers.lock().as_ref().map(|state| state.followers_not_at(end));
+        match excess {
+            Some(offset) if offset < remote_end(log) => {
+                Err(CopyError::Uploaded { offset, remote_end: remote_end(log) })
+            }
+            None if behind.is_some() || !self.has_followers() => Ok(behind.unwrap_or_default()),
+            // The role is changing.
+            _ => Err(PartitionError::NotLeader(None).into()),
+        }
+    }
+
+    pub(super) fn common_end(&self) -> Option<CutoverPoint> {
+        self.write_mode.lock().common_end
+    }
+
+    /// Returns whether [`truncate_to_common_end`] would change the log, or the log cannot be checked now.
+    pub(super) fn may_need_truncation(&self, log: &Log) -> bool {
+        self.common_end().is_some_and(|point| {
+            log.dir().is_hung() || excess_start(log, point) >= Some(remote_end(log))
+        })
+    }
+
+    /// Returns whether this follower must discard its log instead of truncating it to `offset`.
+    pub(crate) fn must_recopy_instead(&self, log: &Log, offset: Offset) -> bool {
+        self.common_end().is_some() && log.may_be_compacted_past(offset)
+    }
+}
+
+fn remote_end(log: &Log) -> Offset {
+    log.remote().map_or(Offset::ZERO, |range| range.end_offset)
+}
+
+/// Returns the first offset of `log` that the source does not share, if there is one. It is below `point` if this
+/// cluster has lost and overwritten records that the source had copied.
+fn excess_start(log: &Log, point: CutoverPoint) -> Option<Offset> {
+    let epoch_end = point.last_epoch.and_then(|epoch| log.end_offset_for_epoch(epoch));
+    let offset = epoch_end.map_or(point.end_offset, |end| end.end_offset.min(point.end_offset));
+    (offset < log.log_end_offset()).then_some(offset)
+}
+
+/// Removes the records after `point`, unless they are uploaded. The log must have the follower role in `epoch`.
+pub(super) fn truncate_to_common_end(
+    log: &Arc<Log>,
+    point: CutoverPoint,
+    epoch: LeaderEpoch,
+) -> Result<(), TruncateError> {
+    let Some(offset) = excess_start(log, point).filter(|it| *it >= remote_end(log)) else {
+        return Ok(());
+    };
+    let restarts = offset < log.log_start_offset() || log.may_be_compacted_past(offset);
+    let to = if restarts { remote_end(log) } else { offset };
+    tracing::warn!(
+        partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
+        "Truncating to offset {to}, because the source cluster lacks the records from offset {offset} on"
+    );
+    if restarts { log.restart_copy(to, to, epoch) } else { log.truncate_to(to, epoch).map(|_| ()) }
+}

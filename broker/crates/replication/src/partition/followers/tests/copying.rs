@@ -1,0 +1,75 @@
+//! Tests of the changes between a writable partition and a copying one.
+
+use controller::image::mirrors::CutoverPoint;
+use protocol_codec::ProducerId;
+
+use super::*;
+
+/// Starts a read-only `epoch`, with the same leader and ISR.
+fn elect(
+    partition: &Arc<Partition>,
+    epoch: i32,
+    first_local_epoch: i32,
+    common_end: Option<CutoverPoint>,
+) -> PartitionRegistration {
+    let first_local_epoch = LeaderEpoch(first_local_epoch);
+    partition.set_write_mode(WriteMode { is_read_only: true, first_local_epoch, common_end });
+    let registration = PartitionRegistration {
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[0, 1]),
+        leader: Some(BrokerId(0)),
+        leader_epoch: LeaderEpoch(epoch),
+        ..PartitionRegistration::default()
+    };
+    partition.update(&registration);
+    registration
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_removes_its_own_records_before_it_serves_requests() {
+    for (is_compacted, end) in [(false, Offset(2)), (true, Offset::ZERO)] {
+        let logs = open_logs();
+        let partition = lead(&logs);
+        let (log, mut config) = (partition.log().unwrap(), LogConfig::default());
+        config.cleanup_policy.compact = is_compacted;
+        log.update_config(config);
+        (0..3).for_each(|_| append_one_record(log));
+        log.set_committed(CommitLimit::UpTo(Offset(3)));
+        log.roll().unwrap();
+
+        let point = CutoverPoint { end_offset: Offset(2), last_epoch: Some(LEADER_EPOCH) };
+        let registration = elect(&partition, 9, i32::MAX, Some(point));
+        assert!(partition.log_for_follower(None).is_err());
+        partition.reset_to_remote(&registration);
+        assert_eq!((log.log_end_offset(), log.high_watermark(), log.failure()), (end, end, None));
+        assert_eq!(partition.untruncated_replicas(LeaderEpoch(9)).unwrap(), [1, 2].map(BrokerId));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn finishing_a_copy_writes_each_marker_once() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    elect(&partition, 9, i32::MAX, None);
+    // Producer 0 has an open transaction, and the ID of producer 1 collides.
+    for id in 0..3 {
+        let mut builder = BatchBuilder::new().producer(id, 0, 0).transactional(id == 0);
+        builder.append(0, None, None, &[]).unwrap();
+        let mut batch = builder.build().unwrap().to_vec();
+        batch[..8].copy_from_slice(&id.to_be_bytes());
+        partition.append_copied(LeaderEpoch(9), &batch.into(), 0).unwrap();
+    }
+    let finish =
+        |epoch| partition.finish_copy(LeaderEpoch(epoch), LeaderEpoch(10), &|id| id.0 == 1, 0);
+    for epoch in [10, 11] {
+        elect(&partition, epoch, 10, None);
+        let end = finish(epoch).unwrap();
+        let aborted: Vec<_> = end.aborted.iter().map(|it| it.producer_id.0).collect();
+        assert_eq!((end.offset, aborted, log.log_end_offset()), (Offset(3), vec![0], Offset(5)));
+    }
+    let epochs = [0, 1, 2].map(|id| log.producer(ProducerId(id)).unwrap().producer_epoch());
+    assert_eq!(epochs, [0, 1, 0]);
+    partition.set_write_mode(WriteMode::default());
+    assert!(finish(11).is_err());
+}
