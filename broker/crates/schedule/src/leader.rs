@@ -81,7 +81,9 @@ impl LeaderTask for DelayedDelivery {
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
     ) -> Option<BoxFuture<()>> {
-        let state = self.scheduler.add(partition.log()?)?;
+        // The source cluster delivers the records of a mirror topic until the cutover is complete.
+        let log = partition.log().filter(|_| !partition.is_read_only())?;
+        let state = self.scheduler.add(log)?;
         let leader = Leader {
             context: self.clone(),
             partition: partition.clone(),

@@ -194,19 +194,26 @@ impl RejectedBatches {
         charge: impl FnOnce() -> Result<ProducerCharge, NewProducerError>,
     ) -> Result<ProducerCharge, NewProducerError> {
         let key = (topic_id, partition, batch.producer_id);
-        let follows_rejected = self.oldest.get(&key).is_some_and(|&(epoch, sequence)| {
-            epoch == batch.producer_epoch && is_later(batch.base_sequence, sequence)
-        });
-        if follows_rejected || self.overflowed && batch.base_sequence != 0 {
+        if self.follows_rejected(key, batch) || self.overflowed && batch.base_sequence != 0 {
             return Err(NewProducerError::EarlierBatchRejected);
         }
         self.oldest.remove(&key);
-        charge().inspect_err(|_| {
-            if self.oldest.len() < REJECTED_MAX {
-                self.oldest.insert(key, (batch.producer_epoch, batch.base_sequence));
-            } else {
-                self.overflowed = true;
-            }
+        charge().inspect_err(|_| self.record((topic_id, partition), batch))
+    }
+
+    /// Records that the batch of a new producer was rejected with a retriable error.
+    pub fn record(&mut self, (topic_id, partition): (Uuid, i32), batch: &ProducerBatch) {
+        let key = (topic_id, partition, batch.producer_id);
+        if self.oldest.len() >= REJECTED_MAX && !self.oldest.contains_key(&key) {
+            self.overflowed = true;
+        } else if !self.follows_rejected(key, batch) {
+            self.oldest.insert(key, (batch.producer_epoch, batch.base_sequence));
+        }
+    }
+
+    fn follows_rejected(&self, key: (Uuid, i32, ProducerId), batch: &ProducerBatch) -> bool {
+        self.oldest.get(&key).is_some_and(|&(epoch, sequence)| {
+            epoch == batch.producer_epoch && is_later(batch.base_sequence, sequence)
         })
     }
 }

@@ -19,6 +19,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use super::init_producer_id::error_for_version;
 use super::marker_state;
 use super::produce::is_internal;
+use super::read_only::read_only;
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 use crate::transaction::verification::{self, VerificationMode};
@@ -147,18 +148,27 @@ fn results(
     topics.into_iter().map(of_topic).collect()
 }
 
-/// Returns the errors of unauthorized and unknown partitions.
+/// Returns the errors of unauthorized, unknown and read-only partitions. The latter would also reject the marker.
 fn rejected(
     broker: &Broker,
     context: &RequestContext,
     topics: &[AddPartitionsToTxnTopic],
 ) -> PartitionErrors {
-    let mut rejected = unknown(broker, topics);
+    let (mut rejected, image) = (unknown(broker, topics), broker.image());
     for AddPartitionsToTxnTopic { name, partitions } in topics {
         if is_internal(name) || !broker.allows(context, Operation::Write, Resource::Topic(name)) {
             let denied =
                 |index: &i32| ((name.clone(), *index), ErrorCode::TopicAuthorizationFailed);
             rejected.extend(partitions.iter().map(denied));
+        } else if let Some(topic) = image.topics.by_name(name)
+            && let Some(reason) = read_only(&image, topic.id)
+        {
+            let error = if reason.is_temporary {
+                ErrorCode::ConcurrentTransactions
+            } else {
+                ErrorCode::PolicyViolation
+            };
+            rejected.extend(partitions.iter().map(|index| ((name.clone(), *index), error)));
         }
     }
     rejected

@@ -91,7 +91,7 @@ fn delete(
 
 fn delete_up_to(partition: Arc<Partition>, offset: i64) -> Result<DelayedDeleteRecords, ErrorCode> {
     let (log, leadership) = partition.leader_log(None).map_err(|error| error.error_code())?;
-    if !log.config().cleanup_policy.delete {
+    if !log.config().cleanup_policy.delete || partition.is_read_only() {
         return Err(ErrorCode::PolicyViolation);
     }
     let offset = match offset {

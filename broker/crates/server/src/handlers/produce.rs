@@ -49,6 +49,7 @@ use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
 use crate::handlers::absent::{absent, absent_by_name};
 use crate::handlers::marker_state;
+use crate::handlers::read_only::read_only;
 use crate::response::{Fault, IntoReply, Reply};
 
 /// The only client id that may write to internal topics, as in Kafka.
@@ -348,12 +349,38 @@ impl<'a> ProduceContext<'a> {
         let Some(Records::Memory(records)) = &data.records else {
             return Err(RecordError::NoBatch.code().into());
         };
+        if partition.is_read_only() {
+            return Err(self.reject_read_only(partition, log, records));
+        }
         let placement = Placement {
             number: self.count,
             leader_epoch: leadership.epoch,
             verification: self.first_in_transaction,
         };
         self.append_records((partition, log), records, placement, None)
+    }
+
+    #[cold]
+    fn reject_read_only(&self, partition: &Partition, log: &Log, records: &[u8]) -> BatchRejection {
+        // The image can be older or newer than the replica's state, and a retry then gets the right result.
+        let message = match read_only(&self.broker.image(), partition.topic_id()) {
+            Some(reason) if !reason.is_temporary => {
+                return BatchRejection::from(ErrorCode::PolicyViolation)
+                    .with_message(reason.message);
+            }
+            Some(reason) => reason.message,
+            None => "The topic is temporarily read-only".to_owned(),
+        };
+        // The topic can become writable between two pipelined batches, and the second must not overtake the first.
+        let header = BatchHeader::read(records).ok().filter(BatchHeader::has_producer_id);
+        if let Some(batch) = header.as_ref().map(ProducerBatch::from)
+            && log.producer(batch.producer_id).is_none()
+        {
+            let key = (partition.topic_id(), partition.topic_partition().partition);
+            let rejected = self.context.connection.extensions.get::<Mutex<RejectedBatches>>();
+            rejected.lock().record(key, &batch);
+        }
+        BatchRejection::from(ErrorCode::NotEnoughReplicas).with_message(message)
     }
 
     /// Validates and appends one batch. `permit` is the turn at the CPU that the request has waited for, if any.

@@ -361,6 +361,10 @@ pub(crate) fn log_for_marker<'a>(
         // If the metadata of either broker is merely behind, the coordinator's retry succeeds.
         return Err(ErrorCode::FencedLeaderEpoch);
     }
+    if partition.is_read_only() {
+        // A coordinator retries. Reporting success would be wrong if this broker has missed the cutover.
+        return Err(ErrorCode::PolicyViolation);
+    }
     if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
         return Err(ErrorCode::NotEnoughReplicas);
     }
