@@ -24,6 +24,7 @@ mod balancer;
 mod client_quotas;
 mod delegation_tokens;
 mod features;
+mod mirrors;
 mod placement;
 mod replication;
 mod restore;
@@ -36,6 +37,9 @@ pub use delegation_tokens::{
     ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
 };
 pub use features::{FeatureUpdate, UpdateFeatures, UpgradeType};
+pub use mirrors::{
+    MirrorChange, MirrorReport, MirrorTopicChange, NewMirrorTopic, TruncatePartition, TruncateTopic,
+};
 pub use placement::{
     AlterPartitionReassignments, ElectionType, PartitionRef, PartitionResult, Reassignment,
 };
@@ -177,6 +181,7 @@ pub enum Command {
     CallBalancer(String),
     Tier(TierCommand),
     Restore(Restore),
+    Mirror(Vec<MirrorChange>),
 }
 
 /// The result of a [`Command`]. Each variant belongs to the command with the same name.
@@ -236,6 +241,7 @@ pub enum CommandOutcome {
     CallBalancer(String),
     Tier(Vec<Result<(), ApiError>>),
     Restore(Result<(), ApiError>),
+    Mirror(Vec<Result<(), ApiError>>),
 }
 
 /// A broker's registration request.
@@ -465,6 +471,9 @@ impl Command {
                 create.topics.iter().all(|topic| topic.name.starts_with("__"))
             }
             Command::CreatePartitions { .. } | Command::Restore(_) => false,
+            Command::Mirror(changes) => {
+                !changes.iter().any(|change| matches!(change, MirrorChange::CreateTopic(_)))
+            }
             // Revoking access cannot wait for free space.
             Command::CreateAcls { acls } => acls.iter().all(|acl| acl.permission_type == acl::DENY),
             Command::AlterUserScramCredentials(alter) => alter.upsertions.is_empty(),

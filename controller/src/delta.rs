@@ -26,7 +26,7 @@ pub struct MetadataDelta {
     pub topics_deleted: BTreeMap<Uuid, Arc<TopicImage>>,
     /// Whether any topic was deleted, including one that the previous image did not have yet.
     pub has_deletions: bool,
-    /// Partitions that are new or changed, by topic.
+    /// Partitions that are new or changed, by topic. A new mirror state of a topic changes all its partitions.
     pub partitions_changed: BTreeMap<Uuid, BTreeSet<i32>>,
     /// Names of configs that were set, changed or removed, by resource.
     pub configs_changed: BTreeMap<ConfigResource, BTreeSet<Arc<str>>>,
@@ -39,6 +39,8 @@ pub struct MetadataDelta {
     /// Whether ACLs, SCRAM credentials or delegation tokens changed.
     pub security_changed: bool,
     pub client_quotas_changed: bool,
+    /// Whether a mirror, or the mirror state of a topic or partition, changed.
+    pub mirrors_changed: bool,
     /// The partitions whose manifest pointer is new or changed. That alone does not add them to
     /// [`MetadataDelta::partitions_changed`].
     pub pointers_changed: BTreeSet<PartitionId>,
@@ -94,7 +96,21 @@ impl MetadataDelta {
                 delta.pointers_changed.insert(*id);
             }
         }
+        delta.add_changed_mirrors(previous, image);
         delta
+    }
+
+    fn add_changed_mirrors(&mut self, previous: &MetadataImage, image: &MetadataImage) {
+        let (old, new) = (&previous.mirrors, &image.mirrors);
+        self.mirrors_changed = old != new;
+        for item in old.topics.diff(&new.topics) {
+            let (DiffItem::Add(id, _)
+            | DiffItem::Update { new: (id, _), .. }
+            | DiffItem::Remove(id, _)) = item;
+            if let Some(topic) = image.topics.by_id(id) {
+                self.add_changed_partitions(None, topic);
+            }
+        }
     }
 
     /// Returns whether nothing changed.
@@ -115,6 +131,7 @@ impl MetadataDelta {
             && !self.producer_ids_changed
             && !self.security_changed
             && !self.client_quotas_changed
+            && !self.mirrors_changed
     }
 
     fn add_changed_partitions(&mut self, old: Option<&TopicImage>, new: &TopicImage) {

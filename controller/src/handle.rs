@@ -1,5 +1,6 @@
 //! The broker's interface to the controller: starts it, submits commands and reads the image.
 
+mod mirrors;
 pub mod observers;
 pub mod tier;
 

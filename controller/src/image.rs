@@ -16,6 +16,7 @@ pub mod client_quotas;
 pub mod configs;
 pub mod controllers;
 pub mod features;
+pub mod mirrors;
 pub mod producer_ids;
 pub mod security;
 pub mod tier;
@@ -32,6 +33,7 @@ use self::client_quotas::ClientQuotasImage;
 use self::configs::{ConfigResource, ConfigsImage};
 use self::controllers::ControllersImage;
 use self::features::FeaturesImage;
+use self::mirrors::MirrorsImage;
 use self::producer_ids::ProducerIdsImage;
 use self::security::{AclsImage, DelegationTokensImage, ScramImage};
 use self::tier::{BackupPosition, TierImage};
@@ -57,6 +59,7 @@ pub struct MetadataImage {
     pub client_quotas: ClientQuotasImage,
     pub balancer: BalancerImage,
     pub tier: TierImage,
+    pub mirrors: MirrorsImage,
     /// The last log entry whose records are in this image.
     pub last_applied: LogPosition,
 }
@@ -203,6 +206,7 @@ impl MetadataImage {
             .map(MetadataRecord::Balancer)
             .for_each(&mut write);
         self.tier.records().map(MetadataRecord::Tier).for_each(&mut write);
+        self.mirrors.records().map(MetadataRecord::Mirror).for_each(&mut write);
         self.access_records(write);
     }
 
@@ -252,11 +256,13 @@ impl MetadataImage {
                 self.tier.remove_topic(*topic_id, has_objects);
                 self.configs.remove_all(&ConfigResource::topic(name));
                 self.balancer.remove_topic(*topic_id);
+                self.mirrors.remove_topic(*topic_id);
             }
             MetadataRecord::Balancer(record) => {
                 self.balancer.replay(record, &mut self.brokers.marks)
             }
             MetadataRecord::Tier(record) => self.tier.replay(record),
+            MetadataRecord::Mirror(record) => self.mirrors.replay(record),
             MetadataRecord::DeletedTopic { topic_id } => self.topics.remember_deleted(*topic_id),
             MetadataRecord::Partition { topic_id, partition_id, registration } => {
                 self.topics.set_partition(topic_id, *partition_id, registration.clone())?;

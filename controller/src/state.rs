@@ -35,6 +35,7 @@ mod heartbeat;
 mod internal_topics;
 mod leadership;
 mod limits;
+mod mirrors;
 mod partition_update;
 mod placement;
 mod producer_ids;
@@ -191,7 +192,7 @@ pub fn decide(
                 CommandOutcome::AlterConfigs(alter_configs::decide(image, request, context, out))
             }
             Command::AllocateProducerIds { broker_id, broker_epoch } => {
-                let block = producer_ids::allocate(image, broker_id, broker_epoch, out);
+                let block = producer_ids::allocate(image, broker_id, broker_epoch, context, out);
                 CommandOutcome::AllocateProducerIds(block)
             }
             Command::AssignReplicasToDirs { broker_id, broker_epoch, ref replicas } => {
@@ -236,6 +237,9 @@ pub fn decide(
                 CommandOutcome::Restore(restore::decide(image, request, context, out))
             }
             Command::Tier(ref command) => CommandOutcome::Tier(tier::decide(image, command, out)),
+            Command::Mirror(ref changes) => {
+                CommandOutcome::Mirror(mirrors::decide(image, changes, context, out))
+            }
             // The handle passes this command to the balancer before it gets here.
             Command::CallBalancer(_) => CommandOutcome::CallBalancer(String::new()),
             // These commands involve raft, so the node handles them before they get here.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
+use crate::image::mirrors::{Mirror, MirrorTopic};
 use crate::image::tier::{BucketOwner, IncompleteTransaction, ManifestPointer, PartitionId};
 
 /// One atomic step of a restore. Repeating a step has no effect and succeeds.
@@ -28,6 +29,8 @@ pub enum RestoreStep {
         /// The deleted topics that may still have objects.
         deleted_topics: Vec<Uuid>,
     },
+    /// Creates paused mirrors. It precedes their topics.
+    Mirrors { mirrors: Vec<Arc<Mirror>>, shared_producer_ids_end: i64 },
     /// Creates topics with their previous IDs, on the current brokers.
     Topics(Vec<RestoredTopic>),
     /// Makes transactions in restored partitions count as aborted.
@@ -46,6 +49,8 @@ pub struct RestoredTopic {
     pub configs: ConfigMap,
     pub replication_factor: i16,
     pub partitions: Vec<RestoredPartition>,
+    /// `None` for an ordinary topic.
+    pub mirror: Option<MirrorTopic>,
 }
 
 /// A partition of a [`RestoredTopic`].

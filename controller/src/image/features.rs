@@ -25,6 +25,9 @@ pub const TIER_VERSION: &str = "barnabas.tier.version";
 /// The feature that allows schedule topics. It is finalized together with the first such topic.
 pub const DELIVER_VERSION: &str = "barnabas.deliver.version";
 
+/// The feature that allows the records of cluster mirroring. It is finalized together with the first mirror.
+pub const MIRROR_VERSION: &str = "barnabas.mirror.version";
+
 /// Finalized levels by feature name. Features at level 0 have no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FeaturesImage {

@@ -9,6 +9,7 @@ use crate::image::brokers::BrokerRegistration;
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::ConfigResource;
 use crate::image::controllers::ControllerRegistration;
+use crate::image::mirrors::MirrorRecord;
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::tier::TierRecord;
 use crate::image::topics::PartitionRegistration;
@@ -65,6 +66,8 @@ pub enum MetadataRecord {
     Balancer(BalancerRecord),
     /// Changes the state of tiered storage.
     Tier(TierRecord),
+    /// Changes the state of cluster mirroring.
+    Mirror(MirrorRecord),
 }
 
 /// A change to a broker's registration. `None` leaves a field unchanged.

@@ -233,6 +233,14 @@ impl TopicsImage {
         !self.by_id.contains_key(id) && self.deleted.contains(id)
     }
 
+    /// Returns whether it is certain that no topic ever had this ID. Once deleted IDs may have been forgotten, it is
+    /// false for every ID.
+    pub(crate) fn never_had(&self, id: &Uuid) -> bool {
+        self.deleted.len() < DELETED_IDS_MAX
+            && !self.by_id.contains_key(id)
+            && !self.deleted.contains(id)
+    }
+
     /// Returns whether no topic was deleted since `earlier`. Takes constant time.
     pub(crate) fn has_same_deletions(&self, earlier: &Self) -> bool {
         self.deleted.len() == earlier.deleted.len() && self.deleted.back() == earlier.deleted.back()

@@ -25,6 +25,7 @@ use crate::image::topics::PartitionRegistration;
 use crate::image::voters::{Voter, VoterSet};
 
 mod balancer;
+mod mirrors;
 mod security;
 mod tier;
 
@@ -73,7 +74,12 @@ const TIER_DELETED_TOPIC: u8 = 29;
 const TIER_RESTORING: u8 = 30;
 const TIER_ANNOUNCED_BACKUP: u8 = 31;
 const TIER_TRANSACTION: u8 = 32;
-const LAST_KIND: u8 = TIER_TRANSACTION;
+const MIRROR: u8 = 33;
+const REMOVE_MIRROR: u8 = 34;
+const MIRROR_TOPIC: u8 = 35;
+const MIRROR_PARTITION: u8 = 36;
+const SHARED_PRODUCER_IDS: u8 = 37;
+const LAST_KIND: u8 = SHARED_PRODUCER_IDS;
 
 /// An error while decoding a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -229,6 +235,7 @@ fn kind_of(record: &MetadataRecord) -> u8 {
         MetadataRecord::RemoveDelegationToken { .. } => REMOVE_DELEGATION_TOKEN,
         MetadataRecord::Balancer(record) => balancer::kind_of(record),
         MetadataRecord::Tier(record) => tier::kind_of(record),
+        MetadataRecord::Mirror(record) => mirrors::kind_of(record),
     }
 }
 
@@ -296,6 +303,7 @@ fn encode_body(record: &MetadataRecord, w: &mut FieldWriter<'_>) {
         MetadataRecord::RemoveDelegationToken { token_id } => w.string(token_id),
         MetadataRecord::Balancer(record) => balancer::encode(record, w),
         MetadataRecord::Tier(record) => tier::encode(record, w),
+        MetadataRecord::Mirror(record) => mirrors::encode(record, w),
     }
 }
 
@@ -374,6 +382,7 @@ fn decode_body(kind: u8, r: &mut FieldReader<'_>) -> Result<Option<MetadataRecor
         REMOVE_DELEGATION_TOKEN => MetadataRecord::RemoveDelegationToken { token_id: r.string()? },
         BALANCER_BROKER..=BALANCER_PAUSED => MetadataRecord::Balancer(balancer::decode(kind, r)?),
         TIER_POINTER..=TIER_TRANSACTION => MetadataRecord::Tier(tier::decode(kind, r)?),
+        MIRROR..=SHARED_PRODUCER_IDS => MetadataRecord::Mirror(mirrors::decode(kind, r)?),
         _ => return Ok(None),
     }))
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, ErrorCode};
 
 use super::limits::MetadataUsage;
-use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, elections, schedule, tier, topic_name};
+use super::{
+    DecisionContext, RECORDS_PER_USER_OP_MAX, elections, mirrors, schedule, tier, topic_name,
+};
 use crate::command::{
     AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
 };
@@ -40,6 +42,7 @@ pub(super) fn decide(
         let result = if occurrences.get(&change.resource) == Some(&1) {
             let before = out.len();
             alter(image, change, context, out)
+                .and_then(|()| mirrors::check_config_records(image, &out[before..]))
                 .and_then(|()| usage.try_add(&out[before..]))
                 .inspect_err(|_| out.truncate(before))
         } else {
@@ -106,7 +109,7 @@ pub fn resolve_change(
     Ok(ResolvedChange { existing, proposed, changes })
 }
 
-fn alter(
+pub(super) fn alter(
     image: &MetadataImage,
     change: &ConfigChange,
     context: &DecisionContext<'_>,

@@ -8,7 +8,7 @@ use protocol_codec::ErrorCode;
 use super::create_topics::{assigned_partition, new_partition};
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
-use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, placement, schedule};
+use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, mirrors, placement, schedule};
 use crate::command::{CreatePartitionsResult, NewPartitions};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -94,6 +94,7 @@ fn add_partitions(
              coordinator of each group or transactional ID.",
         ));
     }
+    mirrors::check_new_partitions(image, topic)?;
     schedule::check_partition_count(image, &topic.name, request.count)?;
     let replicas = topic.partition(0).map_or(0, |partition| partition.replicas.len());
     let added = match &request.assignments {
@@ -137,7 +138,7 @@ fn additional_partitions(request: &NewPartitions, topic: &TopicImage) -> Result<
     }
 }
 
-fn auto_assigned_partitions(
+pub(super) fn auto_assigned_partitions(
     image: &MetadataImage,
     count: usize,
     replicas: usize,

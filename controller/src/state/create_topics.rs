@@ -182,13 +182,24 @@ fn checked_configs(
         .iter()
         .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
         .collect();
+    check_configs(image, &topic.name, &configs, context)?;
+    Ok(configs)
+}
+
+/// Validates the configs of a new topic.
+pub(super) fn check_configs(
+    image: &MetadataImage,
+    name: &Arc<str>,
+    configs: &ConfigMap,
+    context: &DecisionContext<'_>,
+) -> Result<(), ApiError> {
     configs.values().try_for_each(|value| check_value_length(value))?;
     if !configs.is_empty() {
-        let resource = ConfigResource::topic(topic.name.clone());
-        context.rules.validate(&resource, &configs, &ConfigMap::new())?;
-        super::tier::check_topic_configs(image, &configs, &ConfigMap::new())?;
+        let resource = ConfigResource::topic(name.clone());
+        context.rules.validate(&resource, configs, &ConfigMap::new())?;
+        super::tier::check_topic_configs(image, configs, &ConfigMap::new())?;
     }
-    Ok(configs)
+    Ok(())
 }
 
 fn auto_assigned_partitions(
@@ -373,7 +384,7 @@ fn default_dir(image: &MetadataImage, broker_id: BrokerId) -> Uuid {
     }
 }
 
-fn unused_topic_id(image: &MetadataImage, random: &mut SeededRandom) -> Uuid {
+pub(super) fn unused_topic_id(image: &MetadataImage, random: &mut SeededRandom) -> Uuid {
     loop {
         let id = random.topic_id();
         if image.topics.by_id(&id).is_none() {

@@ -64,6 +64,7 @@ pub(super) fn decide(
         };
         results.push(DeleteTopicResult { name, topic_id, result });
     }
+    super::mirrors::exclude_deleted(image, out);
     results
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, ErrorCode};
 
 use super::DecisionContext;
+use super::mirrors::MIRROR_LEVEL;
 use super::schedule::DELIVER_LEVEL;
 use super::tier::TIER_LEVEL;
 use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
@@ -12,8 +13,8 @@ use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
 use crate::image::features::{
-    DELIVER_VERSION, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TIER_VERSION,
-    TRANSACTION_VERSION,
+    DELIVER_VERSION, GROUP_VERSION, METADATA_VERSION, MIRROR_VERSION, SHARE_VERSION,
+    STREAMS_VERSION, TIER_VERSION, TRANSACTION_VERSION,
 };
 use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
@@ -36,8 +37,8 @@ pub const METADATA_VERSION_MIN: i16 = 7;
 /// downgrade cannot cross any of them.
 const METADATA_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// The features that a new cluster has and that UpdateFeatures can change. [`TIER_VERSION`] and [`DELIVER_VERSION`]
-/// are not among them.
+/// The features that a new cluster has and that UpdateFeatures can change. [`TIER_VERSION`], [`DELIVER_VERSION`] and
+/// [`MIRROR_VERSION`] are not among them.
 pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature {
         name: METADATA_VERSION,
@@ -74,6 +75,9 @@ pub fn supported_level(name: &str) -> i16 {
     if name == DELIVER_VERSION {
         return DELIVER_LEVEL;
     }
+    if name == MIRROR_VERSION {
+        return MIRROR_LEVEL;
+    }
     SUPPORTED.iter().find(|feature| feature.name == name).map_or(0, |feature| feature.max)
 }
 
@@ -85,6 +89,11 @@ pub fn tier_feature() -> BrokerFeature {
 /// Returns the feature with which every broker registers to show that it supports schedule topics.
 pub fn deliver_feature() -> BrokerFeature {
     BrokerFeature { name: DELIVER_VERSION.into(), min_supported: 0, max_supported: DELIVER_LEVEL }
+}
+
+/// Returns the feature with which every broker registers to show that it supports mirrors.
+pub fn mirror_feature() -> BrokerFeature {
+    BrokerFeature { name: MIRROR_VERSION.into(), min_supported: 0, max_supported: MIRROR_LEVEL }
 }
 
 /// Returns whether the cluster has its ID and initial feature levels.
@@ -166,6 +175,9 @@ fn check(
     if **name == *DELIVER_VERSION {
         let reason = "The first schedule topic sets this feature, and it cannot be changed.";
         return reject(reason.to_owned());
+    }
+    if **name == *MIRROR_VERSION {
+        return reject("The first mirror sets this feature, and it cannot be changed.".to_owned());
     }
     if is_always_enabled(name) {
         return match level {

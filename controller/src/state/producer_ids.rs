@@ -1,8 +1,14 @@
 //! AllocateProducerIds: allocates blocks of producer IDs to brokers.
+//!
+//! A new cluster starts at a random ID. Mirrored batches keep their producer IDs, and a local producer with the same ID
+//! would have its first batches discarded as duplicates.
+
+use std::ops::Range;
 
 use protocol_codec::{BrokerId, ErrorCode, ProducerId};
 
-use super::checked_broker;
+use super::random::SeededRandom;
+use super::{DecisionContext, checked_broker};
 use crate::command::ProducerIdsBlock;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -11,14 +17,28 @@ use crate::image::record::MetadataRecord;
 /// The number of IDs in a block, as in Kafka.
 pub(super) const PRODUCER_IDS_PER_BLOCK: i32 = 1000;
 
+/// The IDs at which a cluster can start. A cluster that starts at 0 never reaches them, and JSON parsers that use
+/// floating-point numbers read them exactly.
+pub(super) const RANDOM_IDS: Range<i64> = (1 << 40)..(1 << 52);
+
+/// Returns a random multiple of 2^32 in [`RANDOM_IDS`]. Brokers discard their cached blocks after a jump of this size.
+pub(super) fn random_start(random: &mut SeededRandom) -> ProducerId {
+    let choices = (RANDOM_IDS.end - RANDOM_IDS.start) >> 32;
+    ProducerId(RANDOM_IDS.start + ((random.below(choices as usize) as i64) << 32))
+}
+
 pub(super) fn allocate(
     image: &MetadataImage,
     broker_id: BrokerId,
     broker_epoch: i64,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<ProducerIdsBlock, ApiError> {
     checked_broker(image, broker_id, broker_epoch)?;
-    let first = image.producer_ids.next_producer_id;
+    let first = match image.producer_ids.next_producer_id {
+        ProducerId(0) => random_start(&mut SeededRandom::new(context.seed)),
+        next => next,
+    };
     let Some(next) = first.0.checked_add(i64::from(PRODUCER_IDS_PER_BLOCK)) else {
         return Err(ApiError::new(
             ErrorCode::UnknownServerError,

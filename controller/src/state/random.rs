@@ -4,7 +4,7 @@ use broker_rng::SeededRng;
 use protocol_codec::Uuid;
 
 /// Kafka reserves the first 100 IDs for the metadata topic and special directories.
-const RESERVED_IDS: u128 = 100;
+pub(super) const RESERVED_IDS: u128 = 100;
 
 /// A generator in two 64-bit lanes, seeded by 128 bits.
 #[derive(Clone, Debug)]

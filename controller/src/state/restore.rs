@@ -9,12 +9,13 @@ use super::limits::MetadataUsage;
 use super::random::SeededRandom;
 use super::schedule::{self, DELIVER_TO};
 use super::tier::{TIER_LEVEL, brokers_without_bucket};
-use super::{DecisionContext, acls, placement};
+use super::{DecisionContext, acls, mirrors, placement};
 use crate::command::{Restore, RestoreStep, RestoredTopic};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::features::TIER_VERSION;
+use crate::image::mirrors::MirrorRecord;
 use crate::image::record::MetadataRecord;
 use crate::image::tier::{BucketOwner, TierRecord};
 
@@ -30,6 +31,9 @@ pub(super) fn decide(
     let result = match step {
         RestoreStep::Begin { backup, next_producer_id, deleted_topics } => {
             begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
+        }
+        RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
+            mirrors::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out)
         }
         RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
         RestoreStep::Transactions(transactions) if is_running => {
@@ -50,7 +54,8 @@ pub(super) fn decide(
             created
         }
         RestoreStep::Finish { .. } if is_owner => Ok(()),
-        RestoreStep::Topics(_)
+        RestoreStep::Mirrors { .. }
+        | RestoreStep::Topics(_)
         | RestoreStep::Transactions(_)
         | RestoreStep::DeletedUsers(_)
         | RestoreStep::Finish { .. } => Err(concurrent_restore()),
@@ -113,13 +118,15 @@ fn create_topics(
     Ok(())
 }
 
-fn create_topic(
+/// Creates a topic with a given ID and given leader epochs. Its configs are not validated.
+pub(super) fn create_topic(
     image: &MetadataImage,
     topic: &RestoredTopic,
     random: &mut SeededRandom,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
-    let RestoredTopic { name, id: topic_id, configs, replication_factor, partitions } = topic;
+    let RestoredTopic { name, id: topic_id, configs, replication_factor, partitions, mirror } =
+        topic;
     check_name(image, name)?;
     // The target of a schedule topic is not checked. It may be restored later, or have been deleted before the backup.
     if configs.contains_key(DELIVER_TO) {
@@ -134,6 +141,10 @@ fn create_topic(
             .map_err(|error| unplaced(error.to_string()))?;
     let topic_id = *topic_id;
     out.push(MetadataRecord::Topic { name: name.clone(), topic_id });
+    if let Some(state) = mirror {
+        image.mirrors.get(&state.mirror).ok_or_else(concurrent_restore)?;
+        out.push(MetadataRecord::Mirror(MirrorRecord::Topic(topic_id, state.clone())));
+    }
     out.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
         resource: ConfigResource::topic(name.clone()),
         name: key.clone(),

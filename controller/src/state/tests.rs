@@ -22,6 +22,7 @@ use crate::testing::TestConfigRules;
 
 mod balancer;
 mod invariants;
+mod mirrors;
 mod parse;
 mod print;
 mod schedule;

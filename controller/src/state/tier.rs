@@ -127,7 +127,7 @@ fn advance_start(image: &MetadataImage, request: &StartAdvance) -> Change {
     Ok((start_offset > old.start_offset).then_some(record))
 }
 
-/// Checks that the partition is tiered and has this leader epoch.
+/// Checks that the partition is tiered, has this leader epoch and is not about to be truncated.
 fn check_leader(
     image: &MetadataImage,
     (topic_id, partition_id): PartitionId,
@@ -139,6 +139,10 @@ fn check_leader(
     if leader_epoch != current {
         let message = format!("Expected leader epoch {current}, but got {leader_epoch}.");
         return Err(ApiError::new(ErrorCode::FencedLeaderEpoch, message));
+    }
+    if image.mirrors.partition((topic_id, partition_id)).is_some_and(|it| it.truncate_to.is_some())
+    {
+        return Err(invalid("A failback has yet to truncate the partition."));
     }
     if !image.is_tiered(&topic.name) {
         let message = format!("Tiered storage is disabled for topic {}.", topic.name);

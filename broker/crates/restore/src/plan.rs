@@ -12,6 +12,7 @@ use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
+use controller::image::mirrors::{MirrorState, MirrorTopic};
 use controller::image::tier::{ManifestPointer, PartitionId};
 use controller::image::topics::TopicImage;
 use protocol_codec::{LeaderEpoch, ProducerId};
@@ -172,6 +173,7 @@ impl Inputs<'_> {
             configs,
             replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
             partitions,
+            mirror: mirror_state(&self.backup.image, topic),
         })
     }
 
@@ -254,6 +256,10 @@ impl Inputs<'_> {
              still being copied, wait for the copy, because the restored cluster deletes the objects that it does not use",
             self.manifests.incomplete.clone(),
         );
+        list(
+            "These mirrors are paused, and the topics that they were copying are marked as failed",
+            image.mirrors.by_name.keys().map(ToString::to_string).collect(),
+        );
         let resources = image.configs.iter().map(|(resource, _)| resource);
         let brokers =
             resources.filter(|it| it.kind == ConfigResourceType::Broker && !it.name.is_empty());
@@ -271,6 +277,18 @@ impl Inputs<'_> {
         );
         warnings
     }
+}
+
+/// Returns the state of a restored mirror topic. It cannot resume, because it may have been promoted after the backup,
+/// and because a restore aborts incomplete transactions. A stopped topic becomes an ordinary one, because its log may
+/// end before its cutover point. So does a schedule topic, to which the restore has to write.
+fn mirror_state(backup: &MetadataImage, topic: &TopicImage) -> Option<MirrorTopic> {
+    let previous =
+        backup.mirrors.read_only(&topic.id).filter(|_| !backup.is_schedule(&topic.name))?;
+    let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
+                  mirror to copy it again.";
+    let state = MirrorState::Failed { reason: reason.into() };
+    Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
 }
 
 /// Returns the highest number of replicas that a partition has once its reassignment is complete.

@@ -5,7 +5,7 @@
 //!    A read-only restore writes no marker.
 //! 3. Record the backup's key in the metadata. Uploads, backups and garbage collection wait until step 6.
 //! 4. Restore the configs, the quotas and the ACLs of topics and groups, so that no topic exists without them.
-//! 5. Restore the topics, the offsets of groups, the pending records of schedule topics and the users.
+//! 5. Restore the mirrors, the topics, the offsets of groups, the pending records of schedule topics and the users.
 //! 6. Restore the ACLs of the cluster and end the restore in one step, because they can deny the operator another try.
 
 use std::time::Duration;
@@ -157,6 +157,11 @@ async fn execute(
     let warnings = &mut report.warnings;
     let incomplete =
         transactions::find_incomplete(tier.bucket(), &backup.image, &topics, warnings).await?;
+    if backup.image.mirrors.records().next().is_some() {
+        let mirrors = backup.image.mirrors.by_name.values().cloned().collect();
+        let shared_producer_ids_end = backup.image.mirrors.shared_producer_ids_end;
+        submit(tier, owner, RestoreStep::Mirrors { mirrors, shared_producer_ids_end }).await?;
+    }
     for batch in batches(topics) {
         submit(tier, owner, RestoreStep::Topics(batch)).await?;
     }

@@ -7,6 +7,10 @@ use protocol_codec::{Offset, Uuid};
 use super::*;
 use crate::acl::AclBinding;
 use crate::image::balancer::{BalancerRecord, BrokerMark, DrainOptions, MoveReason, QueuedMove};
+use crate::image::mirrors::{
+    AbortedTransaction, Cutover, CutoverPoint, Mirror, MirrorPartition, MirrorRecord, MirrorState,
+    MirrorTopic, NameFilter,
+};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::tier::{
     BackupPosition, BucketOwner, IncompleteTransaction, ManifestPointer, TierRecord,
@@ -244,6 +248,45 @@ fn tier_kinds() -> Vec<MetadataRecord> {
     records.map(MetadataRecord::Tier).into()
 }
 
+fn mirror_kinds() -> Vec<MetadataRecord> {
+    let id = Uuid::from_bytes([0xAB; 16]);
+    let mirror = Mirror {
+        name: "m".into(),
+        source_cluster_id: "c".into(),
+        topics: NameFilter { include: vec!["t".into()], exclude: vec!["u".into()] },
+        groups: NameFilter { include: vec!["g".into()], exclude: Vec::new() },
+        syncs_acls: true,
+        rate_limit: Some(5),
+        config_overrides: [("k".into(), "v".into())].into(),
+        replication_factor: Some(3),
+        is_paused: false,
+    };
+    let topic = MirrorTopic {
+        mirror: "m".into(),
+        source_topic_id: Uuid::ZERO,
+        since_ms: 1,
+        state: MirrorState::Failed { reason: "r".into() },
+        state_epoch: 2,
+        state_since_ms: 3,
+        is_forced: true,
+    };
+    let point = CutoverPoint { end_offset: Offset(9), last_epoch: Some(LeaderEpoch(2)) };
+    let aborted = vec![AbortedTransaction { producer_id: ProducerId(1), first_offset: Offset(8) }];
+    let partition = MirrorPartition {
+        first_local_epoch: Some(LeaderEpoch(4)),
+        cutover: Some(Cutover { point, aborted }),
+        truncate_to: Some(point),
+    };
+    let records = [
+        MirrorRecord::Mirror(Arc::new(mirror)),
+        MirrorRecord::RemoveMirror("m".into()),
+        MirrorRecord::Topic(id, topic),
+        MirrorRecord::Partition((id, 7), partition),
+        MirrorRecord::SharedProducerIdsEnd(6),
+    ];
+    records.map(MetadataRecord::Mirror).into()
+}
+
 #[test]
 fn a_snapshot_keeps_the_state_of_the_balancer() {
     let (empty, at) = (crate::MetadataImage::default(), crate::LogPosition::default());
@@ -257,9 +300,15 @@ fn encoding_matches_the_golden_file() {
     let deleted = MetadataRecord::DeletedTopic { topic_id: Uuid::from_bytes([0xAB; 16]) };
     let cordoned = MetadataRecord::CordonBroker { broker_id: BrokerId(3), is_cordoned: true };
     let later_kinds = vec![voters(), controller(), deleted, cordoned];
-    let records =
-        [one_of_each(), one_of_each_security_kind(), later_kinds, balancer_kinds(), tier_kinds()]
-            .concat();
+    let records = [
+        one_of_each(),
+        one_of_each_security_kind(),
+        later_kinds,
+        balancer_kinds(),
+        tier_kinds(),
+        mirror_kinds(),
+    ]
+    .concat();
     let mut actual = String::new();
     for record in &records {
         let mut bytes = Vec::new();

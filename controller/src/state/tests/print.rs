@@ -22,6 +22,7 @@ pub(super) fn outcome(outcome: &CommandOutcome) -> String {
         CommandOutcome::Bootstrap
         | CommandOutcome::DescribeQuorum(_)
         | CommandOutcome::CallBalancer(_)
+        | CommandOutcome::Mirror(_)
         | CommandOutcome::Restore(_)
         | CommandOutcome::Tier(_) => {}
         CommandOutcome::Balance(results) => {

@@ -22,6 +22,7 @@ fn restored_topic(id: u8, name: &str, target: Option<&str>) -> RestoredTopic {
         configs: target.map(|target| (DELIVER_TO.into(), target.into())).into_iter().collect(),
         replication_factor: 1,
         partitions: vec![RestoredPartition { leader_epoch: LeaderEpoch(5), pointer: None }],
+        mirror: None,
     }
 }
 

@@ -56,7 +56,7 @@ impl ProducerIdManager {
     /// The controller is unavailable or rejected the allocation.
     pub async fn next(&self) -> Result<ProducerId, ProducerIdError> {
         let mut blocks = self.blocks.lock().await;
-        // The ids of a block from before a restore also occur in the restored logs.
+        // The ids of a block from before a restore or the first mirror also occur in the restored or mirrored logs.
         let floor = self.controller.image().producer_ids.next_producer_id.0 - RESTORE_GAP / 2;
         let is_usable = |block: &ProducerIdsBlock| block.len > 0 && block.first.0 >= floor;
         if !is_usable(&blocks.current) {

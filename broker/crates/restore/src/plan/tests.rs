@@ -1,6 +1,7 @@
 //! The decisions of a plan that the end-to-end tests cannot reach.
 
 use broker_tier::backup::MetadataKey;
+use controller::image::mirrors::MirrorRecord;
 use controller::image::tier::TierRecord;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
@@ -78,6 +79,28 @@ fn an_offset_in_a_missing_segment_moves_to_the_restored_start_offset() {
     let (current, topic_defaults) = (&image(&[]), &TopicDefaults::new());
     let plan = Inputs { backup, manifests, current, topic_defaults, generation: 2 }.plan().unwrap();
     assert_eq!(plan.groups, [group("g", ORDERS, 0, 30)]);
+}
+
+#[test]
+fn a_mirror_topic_stays_read_only_but_does_not_resume() {
+    for (state, expected) in
+        [(MirrorState::Mirroring, Some("failed")), (MirrorState::Stopped, None)]
+    {
+        let mirrored = MirrorTopic {
+            mirror: "m".into(),
+            source_topic_id: ORDERS,
+            since_ms: 0,
+            state,
+            state_epoch: 0,
+            state_since_ms: 0,
+            is_forced: false,
+        };
+        let record = MetadataRecord::Mirror(MirrorRecord::Topic(ORDERS, mirrored));
+        let mut backup = backup(Vec::new());
+        backup.image = image(&[topic("my.orders", ORDERS), vec![record]]);
+        let topics = plan(&backup, &image(&[]), 2).topics;
+        assert_eq!(topics[0].mirror.as_ref().map(|it| it.state.name()), expected);
+    }
 }
 
 #[test]

@@ -1,0 +1,104 @@
+//! The commands of cluster mirroring.
+
+use std::sync::Arc;
+
+use protocol_codec::{LeaderEpoch, Uuid};
+use serde::{Deserialize, Serialize};
+
+use crate::config_rules::ConfigMap;
+use crate::image::mirrors::{Cutover, CutoverPoint, Mirror, PartitionId};
+
+/// A change to the metadata of cluster mirroring. The changes of one command are decided in order and fail
+/// independently. Repeating a change has no effect and succeeds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorChange {
+    /// Creates a mirror if `expected` is `None`, and otherwise replaces the definition `expected`.
+    SetMirror { expected: Option<Arc<Mirror>>, mirror: Arc<Mirror> },
+    /// Removes a mirror whose topics are all stopped, with their cutover points.
+    DeleteMirror(Arc<str>),
+    /// Creates a topic in the state `Mirroring`.
+    CreateTopic(NewMirrorTopic),
+    /// Makes an existing writable topic a mirror topic in the state `Truncating`.
+    Truncate(TruncateTopic),
+    /// Changes a mirror topic. Fails with `INVALID_UPDATE_VERSION` unless `state_epoch` is current.
+    Topic { topic_id: Uuid, state_epoch: u64, change: MirrorTopicChange },
+    /// Raises the leader epoch to `source_epoch` plus [`MirrorChange::EPOCH_MARGIN`], unless it is ahead by half of that
+    /// margin. Any broker may send it.
+    RaiseEpoch { partition: PartitionId, source_epoch: LeaderEpoch },
+    /// Reports for a partition. Fails with `FENCED_LEADER_EPOCH` unless `leader_epoch` is current.
+    Report { partition: PartitionId, leader_epoch: LeaderEpoch, report: MirrorReport },
+}
+
+impl MirrorChange {
+    /// The distance between the leader epoch of a source partition and a newly raised local one.
+    pub const EPOCH_MARGIN: i32 = 1000;
+
+    /// Returns whether [`MirrorChange::RaiseEpoch`] would change the leader epoch `local`.
+    pub fn needs_raise(local: LeaderEpoch, source: LeaderEpoch) -> bool {
+        local.0 < source.0.saturating_add(Self::EPOCH_MARGIN / 2)
+    }
+}
+
+/// A topic of the source that the destination does not have yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewMirrorTopic {
+    pub mirror: Arc<str>,
+    pub name: Arc<str>,
+    /// [`Uuid::ZERO`] if the source has no topic IDs. The topic gets this ID unless the cluster may have used it before.
+    pub source_topic_id: Uuid,
+    /// Includes the overrides of the mirror.
+    pub configs: ConfigMap,
+    pub replication_factor: i16,
+    /// The source's leader epoch of each partition, or -1 if it is unknown.
+    pub source_epochs: Vec<LeaderEpoch>,
+}
+
+/// Starts a failback, or mirrors a stopped topic again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TruncateTopic {
+    pub mirror: Arc<str>,
+    pub topic_id: Uuid,
+    /// The current state epoch, or `None` if the topic has no mirror state.
+    pub state_epoch: Option<u64>,
+    pub source_topic_id: Uuid,
+    /// One entry for each local partition.
+    pub partitions: Vec<TruncatePartition>,
+}
+
+/// A partition of a [`TruncateTopic`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TruncatePartition {
+    pub point: CutoverPoint,
+    /// The first local epoch that the source recorded at its cutover. `None` if `point` is this cluster's own cutover.
+    pub source_first_epoch: Option<LeaderEpoch>,
+}
+
+/// The change of a [`MirrorChange::Topic`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorTopicChange {
+    /// Adds the partitions that the topic lacks. The list has the source's leader epoch of every partition.
+    AddPartitions(Vec<LeaderEpoch>),
+    /// Replaces the configs of the topic. Omitted [local configs](crate::image::mirrors::is_local_config) are kept.
+    SetConfigs(ConfigMap),
+    /// Changes `Mirroring` to `Draining`.
+    Drain,
+    /// Changes `Draining` back to `Mirroring`.
+    CancelDrain,
+    /// Changes `Draining` to `Stopping`.
+    Promote,
+    /// Changes any state before `Stopping` to `Stopping`.
+    Failover,
+    /// Changes any state before `Stopping` to `Failed`, with this reason.
+    Fail(Arc<str>),
+}
+
+/// The report of a partition leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorReport {
+    /// No transaction is open, and the log is committed and durable.
+    Stopped(Cutover),
+    /// Every replica has truncated its log.
+    Truncated,
+    /// The partition cannot be mirrored safely for this reason, which fails its topic.
+    Failed(Arc<str>),
+}

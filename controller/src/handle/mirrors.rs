@@ -1,0 +1,55 @@
+//! Submits the commands of cluster mirroring.
+
+use super::ControllerHandle;
+use crate::command::{Command, CommandOutcome, MirrorChange};
+use crate::error::{ApiError, ControllerError};
+use crate::image::MetadataImage;
+
+/// A command ends with the change that reaches this number of partitions and configs. It bounds the size of a metadata
+/// log entry.
+const WEIGHT_PER_COMMAND: usize = 5000;
+
+impl ControllerHandle {
+    /// Submits changes like [`ControllerHandle::submit`], and returns one result for each. A long list becomes several
+    /// commands, and an empty one none.
+    ///
+    /// # Errors
+    /// [`ControllerError`] if a command has no outcome. Some changes may have been applied, and all can be retried.
+    pub async fn submit_mirror(
+        &self,
+        changes: Vec<MirrorChange>,
+    ) -> Result<Vec<Result<(), ApiError>>, ControllerError> {
+        let mut results = Vec::with_capacity(changes.len());
+        let batches = split(&self.image(), changes);
+        for batch in batches {
+            match self.submit(Command::Mirror(batch)).await? {
+                CommandOutcome::Mirror(more) => results.extend(more),
+                other => {
+                    return Err(ControllerError::Internal(format!("unexpected outcome {other:?}")));
+                }
+            }
+        }
+        Ok(results)
+    }
+}
+
+fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorChange>> {
+    let (mut batches, mut batch, mut weight) = (Vec::new(), Vec::new(), 0);
+    for change in changes {
+        weight += match &change {
+            MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),
+            MirrorChange::Truncate(topic) => topic.partitions.len(),
+            MirrorChange::Topic { topic_id, .. } => {
+                image.topics.by_id(topic_id).map_or(1, |topic| topic.partitions().len())
+            }
+            _ => 1,
+        };
+        batch.push(change);
+        if weight >= WEIGHT_PER_COMMAND {
+            batches.push(std::mem::take(&mut batch));
+            weight = 0;
+        }
+    }
+    batches.extend((!batch.is_empty()).then_some(batch));
+    batches
+}

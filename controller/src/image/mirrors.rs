@@ -1,0 +1,256 @@
+//! The state of cluster mirroring: the mirrors and their topics. The address and the credentials of a source are in
+//! each node's configuration, and the position of a partition is its log end offset, so neither is stored here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
+use serde::{Deserialize, Serialize};
+
+pub use super::balancer::PartitionId;
+
+/// Returns whether a topic config concerns the replicas or the bucket of this cluster. Clients may change such a config
+/// on a mirror topic, and a mirror never removes it.
+pub fn is_local_config(name: &str) -> bool {
+    ["remote.", "local.retention.", "barnabas.tier."].iter().any(|it| name.starts_with(it))
+        || name.ends_with(".throttled.replicas")
+        || matches!(name, "min.insync.replicas" | "unclean.leader.election.enable")
+}
+
+/// Selects topics or groups by name. Each pattern is a regular expression that must match the whole name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NameFilter {
+    /// An empty list selects all names.
+    pub include: Vec<String>,
+    pub exclude: Vec<String>,
+}
+
+/// Defines what is copied from one source cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mirror {
+    pub name: Arc<str>,
+    /// Never changes.
+    pub source_cluster_id: Arc<str>,
+    pub topics: NameFilter,
+    pub groups: NameFilter,
+    pub syncs_acls: bool,
+    /// The limit for the whole cluster in bytes per second. `None` is unlimited.
+    pub rate_limit: Option<u64>,
+    /// The topic configs that replace those of the source.
+    pub config_overrides: BTreeMap<Arc<str>, Arc<str>>,
+    /// The replication factor of new mirror topics. `None` selects the default.
+    pub replication_factor: Option<i16>,
+    pub is_paused: bool,
+}
+
+/// The state of a mirror topic. Clients can write only in [`MirrorState::Stopped`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorState {
+    /// The leaders remove the records that the source does not have. `Mirroring` follows the last report.
+    Truncating,
+    /// The leaders fetch from the source.
+    Mirroring,
+    /// A promotion has begun and can still be cancelled. The leaders fetch from the source.
+    Draining,
+    /// The leaders abort open transactions and report their cutover points. `Stopped` follows the last report.
+    Stopping,
+    /// The topic behaves like any other.
+    Stopped,
+    /// Mirroring cannot continue safely.
+    Failed { reason: Arc<str> },
+}
+
+impl MirrorState {
+    /// Returns whether the leaders append only batches of the source. It never changes within a leader epoch.
+    pub fn is_copying(&self) -> bool {
+        !matches!(self, Self::Stopping | Self::Stopped)
+    }
+
+    /// Returns whether the leaders fetch from the source, unless the mirror is paused.
+    pub fn is_fetching(&self) -> bool {
+        matches!(self, Self::Mirroring | Self::Draining)
+    }
+
+    /// Returns the name of the state in lowercase.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Truncating => "truncating",
+            Self::Mirroring => "mirroring",
+            Self::Draining => "draining",
+            Self::Stopping => "stopping",
+            Self::Stopped => "stopped",
+            Self::Failed { .. } => "failed",
+        }
+    }
+}
+
+/// A topic that is or was mirrored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorTopic {
+    pub mirror: Arc<str>,
+    /// [`Uuid::ZERO`] if the source has no topic IDs.
+    pub source_topic_id: Uuid,
+    /// The controller's time when the topic was created or last entered `Truncating`, like `state_since_ms`.
+    pub since_ms: i64,
+    pub state: MirrorState,
+    /// Increases with every change of `state`.
+    pub state_epoch: u64,
+    /// The controller's time at the last change of `state`, in milliseconds since the Unix epoch.
+    pub state_since_ms: i64,
+    /// Whether a failover, as opposed to a promotion, led to `Stopping` or `Stopped`.
+    pub is_forced: bool,
+}
+
+/// The progress of one partition through a cutover or a failback.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorPartition {
+    /// Set in `Stopping` and `Stopped`. Batches with this epoch or a higher one were written by this cluster.
+    pub first_local_epoch: Option<LeaderEpoch>,
+    /// Set once a leader has completed `Stopping`.
+    pub cutover: Option<Cutover>,
+    /// Set until a leader has completed `Truncating`.
+    pub truncate_to: Option<CutoverPoint>,
+}
+
+/// The end of the records that two clusters have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CutoverPoint {
+    /// The offset after the last mirrored record.
+    pub end_offset: Offset,
+    /// The leader epoch of the last mirrored batch. `None` if the log has no batch with an epoch.
+    pub last_epoch: Option<LeaderEpoch>,
+}
+
+/// The result of stopping one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cutover {
+    pub point: CutoverPoint,
+    /// The transactions that were open at `point`.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+impl Cutover {
+    /// The maximum number of aborted transactions that the metadata lists for one partition.
+    pub const ABORTED_MAX: usize = 1000;
+}
+
+/// A transaction that a failover aborted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AbortedTransaction {
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
+}
+
+/// A change to the [`MirrorsImage`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MirrorRecord {
+    /// Creates or replaces a mirror.
+    Mirror(Arc<Mirror>),
+    /// Removes a mirror and the mirror state of its topics.
+    RemoveMirror(Arc<str>),
+    /// Creates or replaces the state of a topic.
+    Topic(Uuid, MirrorTopic),
+    /// Replaces the state of a partition. The default value removes it.
+    Partition(PartitionId, MirrorPartition),
+    /// Sets [`MirrorsImage::shared_producer_ids_end`].
+    SharedProducerIdsEnd(i64),
+}
+
+/// The metadata of cluster mirroring. It is empty in a cluster that never had a mirror.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MirrorsImage {
+    pub by_name: OrdMap<Arc<str>, Arc<Mirror>>,
+    /// By local topic ID. An entry is removed with its topic or its mirror.
+    pub topics: OrdMap<Uuid, MirrorTopic>,
+    /// A partition has no entry in `Mirroring` and `Draining`, or if it was added after the cutover.
+    pub partitions: OrdMap<PartitionId, MirrorPartition>,
+    /// This cluster allocated the producer IDs below this one before it moved to a random range.
+    pub shared_producer_ids_end: i64,
+}
+
+impl MirrorsImage {
+    /// Returns the mirror with this name.
+    pub fn get(&self, name: &str) -> Option<&Arc<Mirror>> {
+        self.by_name.get(name)
+    }
+
+    /// Returns the state of a topic that is or was mirrored.
+    pub fn topic(&self, topic_id: &Uuid) -> Option<&MirrorTopic> {
+        self.topics.get(topic_id)
+    }
+
+    /// Returns the state of a topic if mirroring prevents writes to it.
+    pub fn read_only(&self, topic_id: &Uuid) -> Option<&MirrorTopic> {
+        self.topic(topic_id).filter(|topic| topic.state != MirrorState::Stopped)
+    }
+
+    /// Returns the topics of a mirror with their local IDs. Takes time linear in the topics of all mirrors.
+    pub fn topics_of<'a>(
+        &'a self,
+        mirror: &'a str,
+    ) -> impl Iterator<Item = (Uuid, &'a MirrorTopic)> {
+        let all = self.topics.iter().map(|(id, topic)| (*id, topic));
+        all.filter(move |(_, topic)| *topic.mirror == *mirror)
+    }
+
+    /// Returns the entry of a partition in [`MirrorsImage::partitions`].
+    pub fn partition(&self, partition: PartitionId) -> Option<&MirrorPartition> {
+        self.partitions.get(&partition)
+    }
+
+    /// Returns the entries of a topic in [`MirrorsImage::partitions`], in index order.
+    pub fn partitions_of(&self, topic_id: Uuid) -> impl Iterator<Item = (i32, &MirrorPartition)> {
+        let entries = self.partitions.range((topic_id, 0)..=(topic_id, i32::MAX));
+        entries.map(|((_, index), partition)| (*index, partition))
+    }
+
+    /// Returns whether this cluster may have issued the ID of a mirrored producer to another producer.
+    pub fn may_collide(&self, producer_id: ProducerId) -> bool {
+        (0..self.shared_producer_ids_end).contains(&producer_id.0)
+    }
+
+    /// Returns the records that rebuild this state.
+    pub fn records(&self) -> impl Iterator<Item = MirrorRecord> {
+        let end = Some(self.shared_producer_ids_end).filter(|end| *end != 0);
+        let end = end.map(MirrorRecord::SharedProducerIdsEnd);
+        let mirrors = self.by_name.values().cloned().map(MirrorRecord::Mirror);
+        let topics = self.topics.iter().map(|(id, it)| MirrorRecord::Topic(*id, it.clone()));
+        let partitions = self.partitions.iter();
+        let partitions = partitions.map(|(id, it)| MirrorRecord::Partition(*id, it.clone()));
+        end.into_iter().chain(mirrors).chain(topics).chain(partitions)
+    }
+
+    pub(super) fn replay(&mut self, record: &MirrorRecord) {
+        match record {
+            MirrorRecord::Mirror(mirror) => {
+                self.by_name.insert(mirror.name.clone(), mirror.clone());
+            }
+            MirrorRecord::RemoveMirror(name) => {
+                self.by_name.remove(name);
+                let topic_ids: Vec<Uuid> = self.topics_of(name).map(|(id, _)| id).collect();
+                for topic_id in topic_ids {
+                    self.remove_topic(topic_id);
+                }
+            }
+            MirrorRecord::Topic(id, topic) => {
+                self.topics.insert(*id, topic.clone());
+            }
+            MirrorRecord::Partition(id, partition) if *partition == MirrorPartition::default() => {
+                self.partitions.remove(id);
+            }
+            MirrorRecord::Partition(id, partition) => {
+                self.partitions.insert(*id, partition.clone());
+            }
+            MirrorRecord::SharedProducerIdsEnd(end) => self.shared_producer_ids_end = *end,
+        }
+    }
+
+    pub(super) fn remove_topic(&mut self, topic_id: Uuid) {
+        self.topics.remove(&topic_id);
+        let indexes: Vec<i32> = self.partitions_of(topic_id).map(|(index, _)| index).collect();
+        for index in indexes {
+            self.partitions.remove(&(topic_id, index));
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! Cluster mirroring: the definitions of mirrors, the creation of their topics, and the changes that clients must not
+//! make to those topics. [`lifecycle`] has the changes to existing mirror topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
+
+use super::create_topics::{check_configs, unused_topic_id};
+use super::limits::MetadataUsage;
+use super::random::{RESERVED_IDS, SeededRandom};
+use super::schedule::{self, DELIVER_TO};
+use super::{DecisionContext, producer_ids, restore, topic_name};
+use crate::command::{MirrorChange, NewMirrorTopic, RestoredPartition, RestoredTopic};
+use crate::error::ApiError;
+use crate::image::MetadataImage;
+use crate::image::brokers::BrokerRegistration;
+use crate::image::configs::ConfigResourceType;
+use crate::image::features::MIRROR_VERSION;
+use crate::image::mirrors::{Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config};
+use crate::image::record::MetadataRecord;
+use crate::image::topics::TopicImage;
+
+mod lifecycle;
+
+/// The level of [`MIRROR_VERSION`] that this release writes.
+pub(super) const MIRROR_LEVEL: i16 = 1;
+
+/// The highest leader epoch that a source may have. The remaining epochs are left for elections and restores.
+const SOURCE_EPOCH_MAX: i32 = 1 << 30;
+
+/// The inputs and the records of one change.
+struct Decision<'a> {
+    /// Includes the earlier changes of the command.
+    image: &'a MetadataImage,
+    context: &'a DecisionContext<'a>,
+    random: &'a mut SeededRandom,
+    out: Vec<MetadataRecord>,
+}
+
+/// Returns one result per change. A failed change writes no record.
+pub(super) fn decide(
+    image: &MetadataImage,
+    changes: &[MirrorChange],
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Vec<Result<(), ApiError>> {
+    let (mut image, mut random) = (image.clone(), SeededRandom::new(context.seed));
+    let mut results = Vec::with_capacity(changes.len());
+    for change in changes {
+        let decision = Decision { image: &image, context, random: &mut random, out: Vec::new() };
+        let records = decision.records(change);
+        results.push(records.and_then(|records| {
+            // A record that contradicts the image also fails the proposal, so no partial change is committed.
+            let replayed = records.iter().try_for_each(|record| image.replay(record));
+            out.extend(records);
+            replayed
+                .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))
+        }));
+    }
+    results
+}
+
+impl Decision<'_> {
+    fn records(mut self, change: &MirrorChange) -> Result<Vec<MetadataRecord>, ApiError> {
+        match change {
+            MirrorChange::SetMirror { expected, mirror } => {
+                self.set_mirror(expected.as_ref(), mirror)
+            }
+            MirrorChange::DeleteMirror(name) => self.delete_mirror(name),
+            MirrorChange::CreateTopic(topic) => self.create_topic(topic),
+            MirrorChange::Truncate(request) => self.truncate(request),
+            MirrorChange::Topic { topic_id, state_epoch, change } => {
+                self.change_topic(*topic_id, *state_epoch, change)
+            }
+            MirrorChange::RaiseEpoch { partition, source_epoch } => {
+                self.raise_epoch(*partition, *source_epoch)
+            }
+            MirrorChange::Report { partition, leader_epoch, report } => {
+                self.report(*partition, *leader_epoch, report)
+            }
+        }?;
+        Ok(self.out)
+    }
+
+    fn write(&mut self, record: MirrorRecord) {
+        self.out.push(MetadataRecord::Mirror(record));
+    }
+
+    fn set_mirror(
+        &mut self,
+        expected: Option<&Arc<Mirror>>,
+        mirror: &Arc<Mirror>,
+    ) -> Result<(), ApiError> {
+        let (name, source) = (&mirror.name, &mirror.source_cluster_id);
+        let current = self.image.mirrors.get(name);
+        if current == Some(mirror) {
+            return Ok(());
+        }
+        if current != expected {
+            return Err(match expected {
+                Some(_) => conflict(format_args!("Mirror {name}")),
+                None => ApiError::new(
+                    ErrorCode::DuplicateResource,
+                    format!(
+                        "Mirror {name} already exists. Change it with `barnabas mirror alter`."
+                    ),
+                ),
+            });
+        }
+        if let Some(current) = current.filter(|it| it.source_cluster_id != *source) {
+            return Err(ApiError::invalid(format!(
+                "Mirror {name} copies cluster {}, not {source}. Create another mirror for that cluster.",
+                current.source_cluster_id
+            )));
+        }
+        enable(self.image, self.random, &mut self.out)?;
+        self.write(MirrorRecord::Mirror(mirror.clone()));
+        Ok(())
+    }
+
+    fn delete_mirror(&mut self, name: &Arc<str>) -> Result<(), ApiError> {
+        let image = self.image;
+        let active = image.mirrors.topics_of(name).find(|(_, it)| it.state != MirrorState::Stopped);
+        if let Some(topic) = active.and_then(|(id, _)| image.topics.by_id(&id)) {
+            return Err(ApiError::invalid(format!(
+                "Topic {} of mirror {name} is not stopped. Promote the topics of the mirror or fail over first, or \
+                 pause the mirror and delete them.",
+                topic.name
+            )));
+        }
+        if image.mirrors.get(name).is_some() {
+            self.write(MirrorRecord::RemoveMirror(name.clone()));
+        }
+        Ok(())
+    }
+
+    fn create_topic(&mut self, request: &NewMirrorTopic) -> Result<(), ApiError> {
+        let NewMirrorTopic { mirror, name, source_topic_id, configs, .. } = request;
+        let image = self.image;
+        let state = self.initial_state(mirror, name, *source_topic_id)?;
+        let in_mirror = |name: &str| {
+            image.mirrors.topic(&image.topics.by_name(name)?.id).filter(|it| it.mirror == *mirror)
+        };
+        if in_mirror(name).is_some_and(|it| it.source_topic_id == *source_topic_id) {
+            return Ok(());
+        }
+        // The source could otherwise write to any topic of this cluster.
+        if let Some(target) = configs.get(DELIVER_TO)
+            && (in_mirror(target).is_none() || image.is_schedule(target))
+        {
+            return Err(ApiError::invalid(format!(
+                "The schedule topic {name} delivers to {target}, which is not an ordinary topic of mirror {mirror}. \
+                 Mirror both topics or neither."
+            )));
+        }
+        if request.source_epochs.is_empty() {
+            return Err(ApiError::invalid(format!("The source lists no partition of {name}.")));
+        }
+        check_configs(image, name, configs, self.context)?;
+        let partitions = request.source_epochs.iter().map(|epoch| {
+            raised(*epoch).map(|leader_epoch| RestoredPartition { leader_epoch, pointer: None })
+        });
+        let keeps_id = is_unused(image, source_topic_id);
+        let topic = RestoredTopic {
+            name: name.clone(),
+            id: if keeps_id { *source_topic_id } else { unused_topic_id(image, self.random) },
+            configs: configs.clone(),
+            replication_factor: request.replication_factor,
+            partitions: partitions.collect::<Result<_, _>>()?,
+            mirror: Some(state),
+        };
+        restore::create_topic(image, &topic, self.random, &mut self.out)?;
+        schedule::finalize_feature(image, &mut self.out);
+        self.check_limits()
+    }
+
+    /// Returns the state of a topic that joins a mirror, after checking that it may.
+    fn initial_state(
+        &self,
+        mirror: &Arc<str>,
+        topic: &str,
+        source_topic_id: Uuid,
+    ) -> Result<MirrorTopic, ApiError> {
+        if self.image.mirrors.get(mirror).is_none() {
+            let message = format!("Mirror {mirror} does not exist.");
+            return Err(ApiError::new(ErrorCode::ResourceNotFound, message));
+        }
+        if self.context.rules.internal_replication_factor(topic).is_some()
+            || topic == topic_name::CLUSTER_METADATA_TOPIC
+        {
+            return Err(ApiError::invalid(format!(
+                "The internal topic {topic} cannot be mirrored."
+            )));
+        }
+        Ok(MirrorTopic {
+            mirror: mirror.clone(),
+            source_topic_id,
+            since_ms: self.context.now_ms,
+            state: MirrorState::Mirroring,
+            state_epoch: 0,
+            state_since_ms: self.context.now_ms,
+            is_forced: false,
+        })
+    }
+
+    fn check_limits(&self) -> Result<(), ApiError> {
+        MetadataUsage::new(self.image, self.context).try_add(&self.out)
+    }
+}
+
+/// Writes the records that must precede the first mirror: the feature level, and a random range of producer IDs.
+fn enable(
+    image: &MetadataImage,
+    random: &mut SeededRandom,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    if image.features.level(MIRROR_VERSION) >= MIRROR_LEVEL {
+        return Ok(());
+    }
+    let is_supported = |broker: &BrokerRegistration| {
+        let mut features = broker.features.iter();
+        features.any(|it| *it.name == *MIRROR_VERSION && it.max_supported >= MIRROR_LEVEL)
+    };
+    if let Some(broker) = image.brokers.iter().find(|broker| !is_supported(broker)) {
+        return Err(ApiError::invalid(format!(
+            "Broker {} runs a release that does not support mirrors. Upgrade it, or unregister it if it was removed.",
+            broker.id
+        )));
+    }
+    out.push(MetadataRecord::FeatureLevel { name: MIRROR_VERSION.into(), level: MIRROR_LEVEL });
+    let end = image.producer_ids.next_producer_id.0;
+    if end < producer_ids::RANDOM_IDS.start {
+        let next_producer_id = producer_ids::random_start(random);
+        out.push(MetadataRecord::ProducerIds {
+            broker_id: None,
+            broker_epoch: -1,
+            next_producer_id,
+        });
+        out.push(MetadataRecord::Mirror(MirrorRecord::SharedProducerIdsEnd(end)));
+    }
+    Ok(())
+}
+
+/// Creates the mirrors of a backup that the cluster does not have. They are paused, because the topics may have been
+/// promoted after the backup.
+pub(super) fn restore_mirrors(
+    image: &MetadataImage,
+    mirrors: &[Arc<Mirror>],
+    shared_producer_ids_end: i64,
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    enable(image, &mut SeededRandom::new(context.seed), out)?;
+    if shared_producer_ids_end > image.mirrors.shared_producer_ids_end {
+        let record = MirrorRecord::SharedProducerIdsEnd(shared_producer_ids_end);
+        out.push(MetadataRecord::Mirror(record));
+    }
+    for mirror in mirrors.iter().filter(|it| image.mirrors.get(&it.name).is_none()) {
+        let paused = Mirror { is_paused: true, ..Mirror::clone(mirror) };
+        out.push(MetadataRecord::Mirror(MirrorRecord::Mirror(Arc::new(paused))));
+    }
+    Ok(())
+}
+
+/// Returns whether no log directory and no object of this cluster can have this topic ID.
+fn is_unused(image: &MetadataImage, id: &Uuid) -> bool {
+    u128::from_be_bytes(*id.as_bytes()) >= RESERVED_IDS
+        && image.topics.never_had(id)
+        && !image.tier.deleted_topics.contains(id)
+}
+
+/// Returns the local leader epoch for a partition whose source has the epoch `source`.
+fn raised(source: LeaderEpoch) -> Result<LeaderEpoch, ApiError> {
+    if source.0 > SOURCE_EPOCH_MAX {
+        return Err(ApiError::invalid(format!(
+            "The source has leader epoch {source}, but at most {SOURCE_EPOCH_MAX} can be mirrored. Exclude the topic."
+        )));
+    }
+    Ok(LeaderEpoch(source.0.max(0) + MirrorChange::EPOCH_MARGIN))
+}
+
+fn conflict(subject: std::fmt::Arguments<'_>) -> ApiError {
+    let message = format!("{subject} has changed in the meantime. Try again.");
+    ApiError::new(ErrorCode::InvalidUpdateVersion, message)
+}
+
+/// Excludes the stopped topics that `out` deletes from their mirrors, which would otherwise create them again.
+pub(super) fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
+    let mut changed: BTreeMap<&Arc<str>, Arc<Mirror>> = BTreeMap::new();
+    for record in out.iter() {
+        if let MetadataRecord::RemoveTopic { topic_id } = record
+            && let Some(mirrored) = image.mirrors.topic(topic_id)
+            && mirrored.state == MirrorState::Stopped
+            && let Some(mirror) = image.mirrors.get(&mirrored.mirror)
+            && let Some(topic) = image.topics.by_id(topic_id)
+        {
+            let mirror = changed.entry(&mirror.name).or_insert_with(|| mirror.clone());
+            Arc::make_mut(mirror).topics.exclude.push(topic.name.replace('.', r"\."));
+        }
+    }
+    out.extend(changed.into_values().map(MirrorRecord::Mirror).map(MetadataRecord::Mirror));
+}
+
+/// Rejects a client's request to add partitions to a mirror topic.
+pub(super) fn check_new_partitions(
+    image: &MetadataImage,
+    topic: &TopicImage,
+) -> Result<(), ApiError> {
+    let Some(state) = image.mirrors.read_only(&topic.id) else { return Ok(()) };
+    let message = format!(
+        "Topic {} belongs to mirror {}. Add the partitions on the source cluster.",
+        topic.name, state.mirror
+    );
+    Err(ApiError::new(ErrorCode::InvalidPartitions, message))
+}
+
+/// Rejects the config records of a client if a mirror would revert them. The topics of a paused mirror can be changed,
+/// so that an operator can free disk space without the source.
+pub(super) fn check_config_records(
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Result<(), ApiError> {
+    for record in records {
+        if let MetadataRecord::Config { resource, name, .. } = record
+            && resource.kind == ConfigResourceType::Topic
+            && let Some(topic) = image.topics.by_name(&resource.name)
+            && let Some(MirrorTopic { mirror, state, .. }) = image.mirrors.topic(&topic.id)
+            && state.is_fetching()
+            && image.mirrors.get(mirror).is_some_and(|it| !it.is_paused)
+            && !is_local_config(name)
+        {
+            let message = format!(
+                "Mirror {mirror} copies the configs of topic {}. Change {name} on the source cluster, or override it \
+                 with `barnabas mirror alter {mirror} --config {name}=VALUE`.",
+                topic.name
+            );
+            return Err(ApiError::new(ErrorCode::InvalidConfig, message));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,238 @@
+//! The changes to existing mirror topics: their states, leader epochs, partitions and configs.
+//!
+//! Invariant: an entry that changes [`MirrorState::is_copying`] also raises the leader epoch of every partition.
+
+use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
+
+use super::{Decision, conflict, raised};
+use crate::command::{
+    ConfigChange, ConfigOperations, MirrorChange, MirrorReport, MirrorTopicChange,
+    TruncatePartition, TruncateTopic,
+};
+use crate::config_rules::ConfigMap;
+use crate::error::ApiError;
+use crate::image::MetadataImage;
+use crate::image::configs::ConfigResource;
+use crate::image::mirrors::{
+    Cutover, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId, is_local_config,
+};
+use crate::image::record::MetadataRecord;
+use crate::image::topics::{PartitionRegistration, TopicImage};
+use crate::state::{alter_configs, create_partitions, elections, tier};
+
+impl Decision<'_> {
+    pub(super) fn change_topic(
+        &mut self,
+        topic_id: Uuid,
+        state_epoch: u64,
+        change: &MirrorTopicChange,
+    ) -> Result<(), ApiError> {
+        use MirrorState::{Draining, Failed, Mirroring, Stopped, Stopping};
+        use MirrorTopicChange as Change;
+
+        let (topic, current) = find(self.image, topic_id)?;
+        match (change, &current.state) {
+            (Change::Drain, Draining)
+            | (Change::CancelDrain, Mirroring)
+            | (Change::Promote | Change::Failover, Stopping | Stopped)
+            | (Change::Fail(_), Failed { .. }) => {}
+            _ if state_epoch != current.state_epoch => {
+                return Err(conflict(format_args!("The state of mirror topic {}", topic.name)));
+            }
+            (Change::AddPartitions(epochs), Mirroring | Draining) => {
+                self.add_partitions(topic, epochs)?;
+            }
+            (Change::SetConfigs(configs), state) if state.is_copying() => {
+                self.set_configs(topic, configs)?;
+            }
+            (Change::Drain, Mirroring) => self.enter(topic_id, current, Draining),
+            (Change::CancelDrain, Draining) => self.enter(topic_id, current, Mirroring),
+            (Change::Promote, Draining) => self.stop(topic, current),
+            (Change::Failover, _) => {
+                self.stop(topic, &MirrorTopic { is_forced: true, ..current.clone() });
+            }
+            (Change::Fail(reason), state) if state.is_copying() => {
+                self.enter(topic_id, current, Failed { reason: reason.clone() });
+            }
+            _ => return Err(wrong_state(topic, current)),
+        }
+        Ok(())
+    }
+
+    fn enter(&mut self, topic_id: Uuid, current: &MirrorTopic, state: MirrorState) {
+        let (state_epoch, state_since_ms) = (current.state_epoch + 1, self.context.now_ms);
+        let next = MirrorTopic { state, state_epoch, state_since_ms, ..current.clone() };
+        self.write(MirrorRecord::Topic(topic_id, next));
+    }
+
+    fn stop(&mut self, topic: &TopicImage, current: &MirrorTopic) {
+        for (index, partition) in topic.numbered_partitions() {
+            let epoch = partition.leader_epoch.next();
+            self.set_epoch((topic.id, index), partition, epoch);
+            let entry = MirrorPartition { first_local_epoch: Some(epoch), ..Default::default() };
+            self.write(MirrorRecord::Partition((topic.id, index), entry));
+        }
+        self.enter(topic.id, current, MirrorState::Stopping);
+    }
+
+    fn set_epoch(
+        &mut self,
+        (topic_id, partition_id): PartitionId,
+        current: &PartitionRegistration,
+        leader_epoch: LeaderEpoch,
+    ) {
+        let partition_epoch = current.partition_epoch + 1;
+        let registration =
+            PartitionRegistration { leader_epoch, partition_epoch, ..current.clone() };
+        self.out.push(MetadataRecord::Partition { topic_id, partition_id, registration });
+    }
+
+    fn add_partitions(
+        &mut self,
+        topic: &TopicImage,
+        source_epochs: &[LeaderEpoch],
+    ) -> Result<(), ApiError> {
+        let epochs = source_epochs.get(topic.partitions().len()..).unwrap_or_default();
+        let Some(first) = topic.partition(0).filter(|_| !epochs.is_empty()) else { return Ok(()) };
+        let replicas = first.replicas.len().saturating_sub(first.removing_replicas.len());
+        let added = create_partitions::auto_assigned_partitions(
+            self.image,
+            epochs.len(),
+            replicas,
+            self.random,
+        )?;
+        let (topic_id, indexes) = (topic.id, topic.partition_count()..);
+        for ((partition_id, mut registration), epoch) in indexes.zip(added).zip(epochs) {
+            registration.leader_epoch = raised(*epoch)?;
+            self.out.push(MetadataRecord::Partition { topic_id, partition_id, registration });
+        }
+        self.check_limits()
+    }
+
+    fn set_configs(&mut self, topic: &TopicImage, configs: &ConfigMap) -> Result<(), ApiError> {
+        let (image, resource) = (self.image, ConfigResource::topic(topic.name.clone()));
+        let existing = image.configs.get(&resource).into_iter().flatten();
+        let kept =
+            existing.filter(|(name, _)| is_local_config(name) && !configs.contains_key(*name));
+        let all = kept.chain(configs).map(|(name, value)| (name.clone(), Some(value.clone())));
+        let operations = ConfigOperations::Replace(all.collect());
+        let change = ConfigChange { resource, operations };
+        alter_configs::alter(image, &change, self.context, &mut self.out)?;
+        elections::apply_min_isr_change(image, self.context, &mut self.out);
+        tier::apply_disabling(image, &mut self.out);
+        self.check_limits()
+    }
+
+    pub(super) fn truncate(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
+        let image = self.image;
+        let topic = image.topics.by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
+        if let Some(current) = image.mirrors.read_only(&topic.id) {
+            let is_repeated = current.mirror == request.mirror
+                && matches!(current.state, MirrorState::Truncating | MirrorState::Mirroring);
+            return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
+        }
+        if image.mirrors.topic(&topic.id).map(|it| it.state_epoch) != request.state_epoch
+            || topic.partitions().len() != request.partitions.len()
+        {
+            return Err(conflict(format_args!("Topic {}", topic.name)));
+        }
+        for ((index, partition), requested) in topic.numbered_partitions().zip(&request.partitions)
+        {
+            let TruncatePartition { point, source_first_epoch } = *requested;
+            let (id, local) = ((topic.id, index), partition.leader_epoch);
+            let uploaded = image.tier.pointer(id).end_offset;
+            if uploaded > point.end_offset {
+                return Err(ApiError::invalid(format!(
+                    "Partition {}-{index} cannot be truncated to offset {}, because it is in tiered storage up to offset \
+                     {uploaded}. Delete the topic on this cluster to mirror it from the start.",
+                    topic.name, point.end_offset
+                )));
+            }
+            let source = source_first_epoch.max(point.last_epoch).unwrap_or(LeaderEpoch(0));
+            self.set_epoch(id, partition, raised(source)?.max(local.next()));
+            let entry = MirrorPartition { truncate_to: Some(point), ..Default::default() };
+            self.write(MirrorRecord::Partition(id, entry));
+        }
+        let previous = MirrorTopic { state_epoch: request.state_epoch.unwrap_or(0), ..initial };
+        self.enter(topic.id, &previous, MirrorState::Truncating);
+        Ok(())
+    }
+
+    pub(super) fn raise_epoch(
+        &mut self,
+        id: PartitionId,
+        source_epoch: LeaderEpoch,
+    ) -> Result<(), ApiError> {
+        let (topic, current) = find(self.image, id.0)?;
+        let partition = topic.partition(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        if !current.state.is_copying() {
+            return Err(wrong_state(topic, current));
+        }
+        if MirrorChange::needs_raise(partition.leader_epoch, source_epoch) {
+            self.set_epoch(id, partition, raised(source_epoch)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn report(
+        &mut self,
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
+        report: &MirrorReport,
+    ) -> Result<(), ApiError> {
+        let (topic, current) = find(self.image, id.0)?;
+        let partition = topic.partition(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let expected = partition.leader_epoch;
+        if leader_epoch != expected {
+            let message = format!("Expected leader epoch {expected}, but got {leader_epoch}.");
+            return Err(ApiError::new(ErrorCode::FencedLeaderEpoch, message));
+        }
+        let entry = self.image.mirrors.partition(id).cloned().unwrap_or_default();
+        let (entry, next) = match (report, &current.state) {
+            (MirrorReport::Failed(reason), _) => {
+                let change = MirrorTopicChange::Fail(reason.clone());
+                return self.change_topic(id.0, current.state_epoch, &change);
+            }
+            (MirrorReport::Stopped(_), _) if entry.cutover.is_some() => return Ok(()),
+            (MirrorReport::Truncated, _) if entry.truncate_to.is_none() => return Ok(()),
+            (MirrorReport::Stopped(Cutover { point, aborted }), MirrorState::Stopping) => {
+                let aborted = aborted.iter().take(Cutover::ABORTED_MAX).copied().collect();
+                let cutover = Some(Cutover { point: *point, aborted });
+                (MirrorPartition { cutover, ..entry }, MirrorState::Stopped)
+            }
+            (MirrorReport::Truncated, MirrorState::Truncating) => {
+                (MirrorPartition::default(), MirrorState::Mirroring)
+            }
+            _ => return Err(wrong_state(topic, current)),
+        };
+        self.write(MirrorRecord::Partition(id, entry));
+        if is_last_report(self.image, topic, id.1) {
+            self.enter(id.0, current, next);
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether all other partitions have reported. Reports mostly arrive in index order, so the search starts
+/// after `index`.
+fn is_last_report(image: &MetadataImage, topic: &TopicImage, index: i32) -> bool {
+    let mut others = (index + 1..topic.partition_count()).chain(0..index);
+    others.all(|other| {
+        image.mirrors.partition((topic.id, other)).is_none_or(|entry| entry.cutover.is_some())
+    })
+}
+
+fn find(image: &MetadataImage, topic_id: Uuid) -> Result<(&TopicImage, &MirrorTopic), ApiError> {
+    let topic = image.topics.by_id(&topic_id).map(|topic| &**topic);
+    topic.zip(image.mirrors.topic(&topic_id)).ok_or_else(|| {
+        ApiError::new(ErrorCode::UnknownTopicId, format!("No mirror topic has the ID {topic_id}."))
+    })
+}
+
+fn wrong_state(topic: &TopicImage, current: &MirrorTopic) -> ApiError {
+    let (name, mirror, state) = (&topic.name, &current.mirror, current.state.name());
+    ApiError::invalid(format!(
+        "Topic {name} is in the state `{state}`, which does not allow this change. See `barnabas mirror describe {mirror}`."
+    ))
+}

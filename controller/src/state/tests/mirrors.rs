@@ -1,0 +1,238 @@
+//! Tests of the mirror commands. Each decision also passes through the record encoding and a snapshot.
+
+use std::sync::Arc;
+
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, ProducerId, Uuid};
+
+use super::*;
+use crate::command::{
+    MirrorChange, MirrorReport, MirrorTopicChange as Change, NewMirrorTopic, TruncatePartition,
+    TruncateTopic,
+};
+use crate::delta::MetadataDelta;
+use crate::image::configs::{ConfigResource, DELIVER_TO};
+use crate::image::features::MIRROR_VERSION;
+use crate::image::mirrors::{Cutover, CutoverPoint, Mirror};
+use crate::image::tier::{ManifestPointer, TierRecord};
+
+const ID: Uuid = Uuid::from_bytes([7; 16]);
+const OK: ErrorCode = ErrorCode::None;
+const POINT: CutoverPoint =
+    CutoverPoint { end_offset: Offset(9), last_epoch: Some(LeaderEpoch(0)) };
+
+fn new_mirror() -> MirrorChange {
+    let mirror = Arc::new(Mirror { name: "m".into(), ..Mirror::default() });
+    MirrorChange::SetMirror { expected: None, mirror }
+}
+
+fn new_topic(name: &str) -> NewMirrorTopic {
+    NewMirrorTopic {
+        mirror: "m".into(),
+        name: name.into(),
+        source_topic_id: ID,
+        configs: [("retention.ms".into(), "-1".into())].into(),
+        replication_factor: 3,
+        source_epochs: vec![LeaderEpoch(50), LeaderEpoch(-1)],
+    }
+}
+
+fn stopped() -> MirrorReport {
+    MirrorReport::Stopped(Cutover { point: POINT, aborted: Vec::new() })
+}
+
+fn truncate(topic_id: Uuid, source_first_epoch: i32) -> MirrorChange {
+    let source_first_epoch = Some(LeaderEpoch(source_first_epoch));
+    MirrorChange::Truncate(TruncateTopic {
+        mirror: "m".into(),
+        topic_id,
+        state_epoch: None,
+        source_topic_id: topic_id,
+        partitions: vec![TruncatePartition { point: POINT, source_first_epoch }],
+    })
+}
+
+impl ScenarioCluster {
+    /// Returns three brokers with the mirror `m` and its topic `t`.
+    fn mirroring() -> Self {
+        let mut cluster = Self::default();
+        for id in 1..=3 {
+            cluster.run(&format!("register {id} {MIRROR_VERSION}=1"));
+            cluster.run(&format!("unfence {id}"));
+        }
+        assert_eq!(cluster.mirror(new_mirror()), OK);
+        assert_eq!(cluster.mirror(MirrorChange::CreateTopic(new_topic("t"))), OK);
+        cluster
+    }
+
+    /// Decides a change twice, and checks that the repetition has the same result and no effect.
+    fn mirror(&mut self, change: MirrorChange) -> ErrorCode {
+        let forwarded = serde_json::to_vec(&Command::Mirror(vec![change])).unwrap();
+        let command: Command = serde_json::from_slice(&forwarded).unwrap();
+        let outcome = self.decide(&command);
+        assert_eq!(self.decide(&command), outcome);
+        assert!(self.log.last().unwrap().is_empty());
+        let mut snapshot = Vec::new();
+        self.image.to_records(|record| snapshot.push(record));
+        let loaded = apply(&MetadataImage::default(), self.image.last_applied, &snapshot).unwrap();
+        assert_eq!(loaded, self.image);
+        let CommandOutcome::Mirror(mut results) = outcome else { panic!("{outcome:?}") };
+        results.pop().unwrap().map_or_else(|error| error.code, |()| OK)
+    }
+
+    fn change_mirrored(&mut self, state_epoch: u64, change: Change) -> ErrorCode {
+        self.mirror(MirrorChange::Topic { topic_id: ID, state_epoch, change })
+    }
+
+    fn report_mirrored(&mut self, id: (Uuid, i32), epoch: i32, report: MirrorReport) -> ErrorCode {
+        self.mirror(MirrorChange::Report {
+            partition: id,
+            leader_epoch: LeaderEpoch(epoch),
+            report,
+        })
+    }
+
+    /// Returns the state and the leader epochs of a topic.
+    fn mirrored(&self, topic_id: Uuid) -> (&'static str, Vec<i32>) {
+        let partitions = self.image.topics.by_id(&topic_id).unwrap().partitions();
+        let epochs = partitions.map(|it| it.leader_epoch.0).collect();
+        (self.image.mirrors.topic(&topic_id).unwrap().state.name(), epochs)
+    }
+}
+
+#[test]
+fn the_first_mirror_needs_upgraded_brokers_and_leaves_the_low_producer_ids() {
+    let mut cluster = ScenarioCluster::default();
+    cluster.image.producer_ids.next_producer_id = ProducerId(2000);
+    cluster.run("register 1");
+    assert_eq!(cluster.mirror(new_mirror()), ErrorCode::InvalidRequest);
+    cluster.run(&format!("register 1 {MIRROR_VERSION}=1"));
+    assert_eq!(cluster.mirror(new_mirror()), OK);
+    assert_eq!(cluster.image.features.level(MIRROR_VERSION), 1);
+    assert!(cluster.image.producer_ids.next_producer_id.0 >= 1 << 40);
+    let collides = [1999, 2000].map(|id| cluster.image.mirrors.may_collide(ProducerId(id)));
+    assert_eq!(collides, [true, false]);
+}
+
+#[test]
+fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
+    let mut cluster = ScenarioCluster::mirroring();
+    assert_eq!(cluster.change_mirrored(0, Change::Promote), ErrorCode::InvalidRequest);
+    for (epoch, change) in (0..).zip([Change::Drain, Change::CancelDrain, Change::Drain]) {
+        assert_eq!(cluster.change_mirrored(epoch, change), OK);
+    }
+    assert_eq!(cluster.change_mirrored(1, Change::Promote), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
+    assert_eq!(cluster.report_mirrored((ID, 1), 1000, stopped()), ErrorCode::FencedLeaderEpoch);
+    assert_eq!(cluster.report_mirrored((ID, 1), 1001, stopped()), OK);
+    assert_eq!(cluster.mirrored(ID), ("stopping", vec![1051, 1001]));
+    assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), ErrorCode::InvalidRequest);
+
+    let before = Arc::new(cluster.image.clone());
+    assert_eq!(cluster.report_mirrored((ID, 0), 1051, stopped()), OK);
+    assert_eq!(cluster.mirrored(ID), ("stopped", vec![1051, 1001]));
+    assert_eq!(MetadataDelta::between(&before, &cluster.image).partitions_changed[&ID].len(), 2);
+    assert_eq!(cluster.mirror(MirrorChange::DeleteMirror("m".into())), OK);
+    assert_eq!(cluster.image.mirrors.records().count(), 0);
+}
+
+#[test]
+fn a_failed_topic_can_only_fail_over() {
+    let mut cluster = ScenarioCluster::mirroring();
+    assert_eq!(cluster.report_mirrored((ID, 0), 1050, MirrorReport::Failed("gap".into())), OK);
+    assert_eq!(cluster.change_mirrored(1, Change::Drain), ErrorCode::InvalidRequest);
+    assert_eq!(cluster.change_mirrored(1, Change::Failover), OK);
+    assert_eq!(cluster.change_mirrored(2, Change::Fail("late".into())), ErrorCode::InvalidRequest);
+    assert!(cluster.image.mirrors.topic(&ID).unwrap().is_forced);
+}
+
+#[test]
+fn only_a_stopped_topic_is_excluded_when_it_is_deleted() {
+    let mut cluster = ScenarioCluster::mirroring();
+    assert_eq!(cluster.mirror(MirrorChange::CreateTopic(new_topic("u"))), OK);
+    assert_eq!(cluster.change_mirrored(0, Change::Failover), OK);
+    assert_eq!(cluster.report_mirrored((ID, 0), 1051, stopped()), OK);
+    assert_eq!(cluster.report_mirrored((ID, 1), 1001, stopped()), OK);
+    cluster.run("delete t");
+    cluster.run("delete u");
+    assert!(cluster.image.mirrors.topics.is_empty() && cluster.image.mirrors.partitions.is_empty());
+    assert_eq!(cluster.image.mirrors.get("m").unwrap().topics.exclude, ["t"]);
+}
+
+#[test]
+fn leader_epochs_stay_above_those_of_the_source() {
+    let mut cluster = ScenarioCluster::mirroring();
+    for (index, epoch, code) in
+        [(0, 550, OK), (1, 550, OK), (0, i32::MAX, ErrorCode::InvalidRequest)]
+    {
+        let (partition, source_epoch) = ((ID, index), LeaderEpoch(epoch));
+        assert_eq!(cluster.mirror(MirrorChange::RaiseEpoch { partition, source_epoch }), code);
+    }
+    let epochs = [0, 0, 7].map(LeaderEpoch).to_vec();
+    assert_eq!(cluster.change_mirrored(0, Change::AddPartitions(epochs)), OK);
+    assert_eq!(cluster.mirrored(ID), ("mirroring", vec![1050, 1550, 1007]));
+}
+
+#[test]
+fn a_deleted_topic_id_never_returns() {
+    for later_deletions in [0, 10_000] {
+        let mut cluster = ScenarioCluster::mirroring();
+        cluster.image.replay(&MetadataRecord::RemoveTopic { topic_id: ID }).unwrap();
+        for _ in 0..later_deletions {
+            cluster.image.replay(&MetadataRecord::DeletedTopic { topic_id: Uuid::ONE }).unwrap();
+        }
+        assert_eq!(cluster.mirror(MirrorChange::CreateTopic(new_topic("t"))), OK);
+        let topics: Vec<_> = cluster.image.mirrors.topics_of("m").collect();
+        assert!(matches!(topics[..], [(id, topic)] if id != ID && topic.source_topic_id == ID));
+    }
+}
+
+#[test]
+fn a_source_cannot_reach_local_topics() {
+    let mut cluster = ScenarioCluster::mirroring();
+    cluster.run("create local");
+    let configs = [(DELIVER_TO.into(), "local".into())].into();
+    for (topic, code) in [
+        (new_topic("local"), ErrorCode::TopicAlreadyExists),
+        (new_topic("__consumer_offsets"), ErrorCode::InvalidRequest),
+        (NewMirrorTopic { configs, ..new_topic("s") }, ErrorCode::InvalidRequest),
+    ] {
+        assert_eq!(cluster.mirror(MirrorChange::CreateTopic(topic)), code);
+    }
+}
+
+#[test]
+fn clients_change_only_local_configs_and_the_mirror_keeps_them() {
+    let mut cluster = ScenarioCluster::mirroring();
+    assert!(cluster.run("alter topic:t retention.ms=1").contains("Mirror m copies the configs"));
+    cluster.run("alter topic:t min.insync.replicas=2");
+    let configs = [("segment.ms".into(), "5".into())].into();
+    assert_eq!(cluster.change_mirrored(0, Change::SetConfigs(configs)), OK);
+    let configs = cluster.image.configs.get(&ConfigResource::topic("t")).unwrap();
+    let names: Vec<&str> = configs.keys().map(|name| &**name).collect();
+    assert_eq!(names, ["min.insync.replicas", "segment.ms"]);
+}
+
+#[test]
+fn a_failback_raises_the_epoch_and_mirrors_after_the_report() {
+    let mut cluster = ScenarioCluster::mirroring();
+    cluster.run("create old assign=0:1,2,3");
+    let id = cluster.image.topics.by_name("old").unwrap().id;
+    assert_eq!(cluster.mirror(truncate(id, 1001)), OK);
+    assert_eq!(cluster.mirrored(id), ("truncating", vec![2001]));
+    assert_eq!(cluster.report_mirrored((id, 0), 2001, MirrorReport::Truncated), OK);
+    // A delayed request must not truncate the records that were mirrored since.
+    assert_eq!(cluster.mirror(truncate(id, 1001)), OK);
+    assert_eq!(cluster.mirrored(id), ("mirroring", vec![2001]));
+    assert_eq!(cluster.image.mirrors.partition((id, 0)), None);
+}
+
+#[test]
+fn a_failback_cannot_truncate_uploaded_records() {
+    let mut cluster = ScenarioCluster::mirroring();
+    cluster.run("create old assign=0:1,2,3");
+    let id = cluster.image.topics.by_name("old").unwrap().id;
+    let pointer = ManifestPointer { end_offset: Offset(10), ..ManifestPointer::default() };
+    let record = TierRecord::Pointer { partition: (id, 0), pointer };
+    cluster.image.replay(&MetadataRecord::Tier(record)).unwrap();
+    assert_eq!(cluster.mirror(truncate(id, 1001)), ErrorCode::InvalidRequest);
+}
