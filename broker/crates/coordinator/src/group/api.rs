@@ -163,6 +163,28 @@ impl GroupCoordinator {
         }
     }
 
+    /// Writes the offsets that a group has committed in another cluster, unless it has used this one since `since_ms`
+    /// (milliseconds since the Unix epoch). Each topic must exist and have both its name and its ID set.
+    ///
+    /// Returns the first error code, or 0. It is `NON_EMPTY_GROUP` if the group has members, and `ILLEGAL_GENERATION`
+    /// if it has had members or has committed offsets.
+    pub async fn copy_offsets(&self, since_ms: i64, request: offset_commit::Request) -> i16 {
+        let group_id = request.group_id.clone();
+        let waiter =
+            self.submit(&group_id, |token| Event::CopyOffsets { token, since_ms, request });
+        let reply = timeout(self.config().offsets_commit_timeout, await_reply(waiter)).await;
+        match reply.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
+            Ok(GroupResponse::OffsetCommit(response)) => {
+                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                partitions
+                    .map(|partition| partition.error_code)
+                    .find(|code| *code != 0)
+                    .unwrap_or(0)
+            }
+            other => reply_error(other).into(),
+        }
+    }
+
     /// Handles TxnOffsetCommit. The offsets take effect when the transaction commits.
     ///
     /// # Errors

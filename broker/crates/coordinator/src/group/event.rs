@@ -61,6 +61,12 @@ pub enum Event {
     Leave(Token, leave_group::Request),
     /// Topics have both name and ID, and unknown topics are already rejected. The version selects the error codes.
     OffsetCommit(Token, i16, offset_commit::Request),
+    /// Offsets from another cluster. See [`super::GroupCoordinator::copy_offsets`].
+    CopyOffsets {
+        token: Token,
+        since_ms: i64,
+        request: offset_commit::Request,
+    },
     /// Topics have a name, and an ID if the client sent one.
     OffsetFetch(Token, OffsetFetch),
     OffsetDelete(Token, offset_delete::Request),
@@ -123,6 +129,7 @@ impl Event {
             | Event::Sync(..)
             | Event::Heartbeat(..)
             | Event::OffsetCommit(..)
+            | Event::CopyOffsets { .. }
             | Event::OffsetFetch(..)
             | Event::OffsetDelete(..)
             | Event::DescribeGroups(..)

@@ -4,6 +4,7 @@
 //! is empty and has no protocol type. A [`pending`] offset also keeps its group alive until the transaction ends.
 
 pub(super) mod commit;
+pub(super) mod copy;
 pub(super) mod delete;
 pub(super) mod expire;
 pub(super) mod fetch;
@@ -40,6 +41,8 @@ pub(crate) struct CommittedOffset {
     pub(crate) expire_timestamp_ms: i64,
     /// Zero if the commit had no topic ID.
     pub(crate) topic_id: Uuid,
+    /// Whether the offset was [copied](copy) from another cluster, and not committed by a client of this one.
+    is_copied: bool,
     /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
     /// it.
     sequence: u64,
@@ -54,6 +57,7 @@ impl CommittedOffset {
             commit_timestamp_ms: record.commit_timestamp,
             expire_timestamp_ms: record.expire_timestamp,
             topic_id: record.topic_id,
+            is_copied: record.barnabas_copied,
             sequence,
         }
     }

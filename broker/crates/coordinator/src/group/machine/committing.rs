@@ -10,7 +10,7 @@ use crate::group::describe;
 use crate::group::event::{GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCommit};
 use crate::group::kind::Group;
 use crate::group::offsets;
-use crate::group::record::STRING_BYTES_MAX;
+use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::EntryKind;
 
@@ -38,6 +38,30 @@ impl GroupMachine {
             }
         };
         let response = self.write_offsets(now, out, admitted, request);
+        out.reply(token, GroupResponse::OffsetCommit(response));
+    }
+
+    pub(super) fn copy_offsets(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        token: Token,
+        since_ms: i64,
+        mut request: offset_commit::Request,
+    ) {
+        let group = self.groups.get(&request.group_id);
+        let admitted = offsets::copy::admit(group, &self.offsets, since_ms, &request);
+        if admitted.is_ok() {
+            // Rewriting old offsets keeps them from expiring while the other cluster has them.
+            let fresh_ms = now.wall_ms.saturating_sub(self.config.offsets_retention_ms / 10);
+            offsets::copy::remove_unchanged(&self.offsets, fresh_ms.max(since_ms), &mut request);
+        }
+        let response = self.write_offsets(now, out, admitted, &request);
+        for record in &mut out.records {
+            if let GroupRecord::Offset { value: Some(value), .. } = record {
+                value.barnabas_copied = true;
+            }
+        }
         out.reply(token, GroupResponse::OffsetCommit(response));
     }
 

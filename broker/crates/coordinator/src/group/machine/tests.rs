@@ -5,6 +5,7 @@
 
 mod consumer;
 mod consumers;
+mod copying;
 mod lost_records;
 mod migrations;
 mod property;

@@ -201,6 +201,7 @@ fn offset_value(
         commit_timestamp: now.wall_ms,
         expire_timestamp: expire_timestamp_ms,
         topic_id: topic.topic_id,
+        barnabas_copied: false,
     }
 }
 

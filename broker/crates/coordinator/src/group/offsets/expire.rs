@@ -41,6 +41,10 @@ fn is_expired(ctx: &Context<'_>, group: &Group, offset: &CommittedOffset) -> boo
     if offset.expire_timestamp_ms != NO_EXPIRY {
         return now_ms >= offset.expire_timestamp_ms;
     }
-    let retention_start_ms = group.empty_since_ms().unwrap_or(offset.commit_timestamp_ms);
+    // After a failback, a group may be empty here for a long time while it is active in the other cluster.
+    let empty_since_ms = group
+        .empty_since_ms()
+        .filter(|since_ms| !offset.is_copied || *since_ms > offset.commit_timestamp_ms);
+    let retention_start_ms = empty_since_ms.unwrap_or(offset.commit_timestamp_ms);
     now_ms.saturating_sub(retention_start_ms) >= ctx.config.offsets_retention_ms
 }

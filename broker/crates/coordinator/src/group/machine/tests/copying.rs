@@ -1,0 +1,92 @@
+//! Offsets that are copied from another cluster.
+
+use std::sync::Arc;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
+use protocol_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
+};
+
+use crate::group::GroupConfig;
+use crate::group::event::{Event, GroupResponse, Now, Token};
+use crate::group::machine::GroupMachine;
+use crate::group::record::GroupRecord;
+use crate::runtime::StateMachine;
+
+const SINCE_MS: i64 = 100;
+const MOVED: Result<usize, ErrorCode> = Err(ErrorCode::IllegalGeneration);
+
+fn machine() -> GroupMachine {
+    GroupMachine::new(Arc::new(GroupConfig::default()))
+}
+
+fn request(committed_offset: i64) -> Request {
+    let partitions = vec![OffsetCommitRequestPartition {
+        committed_offset,
+        committed_metadata: Some("".into()),
+        ..Default::default()
+    }];
+    let topic = OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() };
+    Request { group_id: "g".into(), topics: vec![topic], ..Default::default() }
+}
+
+/// Returns the number of records that were written.
+fn copy(machine: &mut GroupMachine, ms: i64, offset: i64) -> Result<usize, ErrorCode> {
+    let event =
+        Event::CopyOffsets { token: Token(1), since_ms: SINCE_MS, request: request(offset) };
+    let out = machine.handle(Now::exact(ms, ms), event);
+    let GroupResponse::OffsetCommit(response) = &out.replies[0].1 else { panic!("not a commit") };
+    match response.topics[0].partitions.first().map_or(0, |partition| partition.error_code) {
+        0 => Ok(out.records.len()),
+        code => Err(ErrorCode::from_code(code).unwrap()),
+    }
+}
+
+fn commit(machine: &mut GroupMachine, ms: i64, offset: i64) {
+    machine.handle(Now::exact(ms, ms), Event::OffsetCommit(Token(1), 9, request(offset)));
+}
+
+fn last_member_leaves(machine: &mut GroupMachine, ms: i64) {
+    let value = GroupMetadataValue {
+        protocol_type: "consumer".into(),
+        generation: 2,
+        protocol: None,
+        leader: None,
+        current_state_timestamp: ms,
+        members: Vec::new(),
+    };
+    machine.replay(&GroupRecord::group(&"g".into(), Some(value)));
+    machine.on_loaded(Now::exact(ms, ms));
+}
+
+#[test]
+fn changes_are_copied_until_a_client_commits() {
+    let mut machine = machine();
+    assert_eq!(copy(&mut machine, 200, 5), Ok(1));
+    assert_eq!(copy(&mut machine, 201, 5), Ok(0));
+    assert_eq!(copy(&mut machine, 202, 3), Ok(1));
+    commit(&mut machine, 203, 3);
+    assert_eq!(copy(&mut machine, 204, 9), MOVED);
+}
+
+#[test]
+fn a_member_that_committed_nothing_ends_the_copying() {
+    let mut machine = machine();
+    assert_eq!(copy(&mut machine, 200, 5), Ok(1));
+    last_member_leaves(&mut machine, 300);
+    assert_eq!(copy(&mut machine, 400, 9), MOVED);
+}
+
+#[test]
+fn a_failback_replaces_old_offsets_and_keeps_them_from_expiring() {
+    for empty_ms in [SINCE_MS - 1, SINCE_MS + 1] {
+        let mut machine = machine();
+        commit(&mut machine, 50, 9);
+        last_member_leaves(&mut machine, empty_ms);
+        assert_eq!(copy(&mut machine, 200, 5), Ok(1));
+        let later_ms = 2 * machine.config.offsets_retention_ms;
+        assert_eq!(copy(&mut machine, later_ms, 5), Ok(1));
+        assert!(machine.on_time(Now::exact(later_ms, later_ms)).records.is_empty());
+    }
+}
