@@ -1,6 +1,6 @@
 //! Record batches: the unit that producers send, logs store and consumers fetch.
 //!
-//! Only message format v2 (magic 2, KIP-98) is supported. Kafka 4.0 removed the older formats.
+//! Only message format v2 (magic 2, KIP-98) is stored. Kafka 4.0 removed the older formats.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | [`builder`] | building a batch |
 //! | [`compression`] | compression, and decompression in bounded memory |
 //! | [`control`] | control batches, including transaction markers |
+//! | [`legacy`] | converting the formats 0 and 1 that older brokers serve |
 //! | [`stream`] | iterating over records of any size in bounded memory |
 //! | [`validate`] | validation of produced batches |
 //! | [`validated`] | a batch that may be appended |
@@ -24,6 +25,7 @@ pub mod builder;
 pub mod compression;
 pub mod control;
 pub mod header;
+pub mod legacy;
 pub mod lookup;
 pub mod record;
 pub mod stream;

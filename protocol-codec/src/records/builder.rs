@@ -41,6 +41,7 @@ pub struct BatchBuilder {
     base_timestamp: Option<i64>,
     max_timestamp: i64,
     count: i32,
+    next_offset_delta: i32,
     compression: (Compression, Option<i32>),
     // Space for the header, followed by the records.
     bytes: Vec<u8>,
@@ -66,6 +67,7 @@ impl BatchBuilder {
             base_timestamp: None,
             max_timestamp: NO_TIMESTAMP,
             count: 0,
+            next_offset_delta: 0,
             compression: (Compression::None, None),
             bytes: vec![0; BATCH_OVERHEAD],
         }
@@ -136,6 +138,13 @@ impl BatchBuilder {
         self.bytes.len()
     }
 
+    /// Sets the offset of the next record. Returns `None` if it is already used or too far from the base offset.
+    pub(super) fn skip_to(&mut self, offset: i64) -> Option<()> {
+        let delta = i32::try_from(offset.checked_sub(self.base_offset)?).ok();
+        self.next_offset_delta = delta.filter(|delta| *delta >= self.next_offset_delta)?;
+        Some(())
+    }
+
     /// Appends a record with the next offset.
     ///
     /// # Errors
@@ -150,8 +159,8 @@ impl BatchBuilder {
         let base = self.base_timestamp.unwrap_or(timestamp_ms);
         let timestamp_delta =
             timestamp_ms.checked_sub(base).ok_or(BuildError::Timestamp(timestamp_ms))?;
-        let offset_delta = self.count;
-        let count = offset_delta.checked_add(1).ok_or(BuildError::TooLarge)?;
+        let offset_delta = self.next_offset_delta;
+        let next_offset_delta = offset_delta.checked_add(1).ok_or(BuildError::TooLarge)?;
         let headers_count = i32::try_from(headers.len()).map_err(|_| BuildError::TooLarge)?;
 
         let size = 1
@@ -189,7 +198,8 @@ impl BatchBuilder {
         if self.attributes.timestamp_type() == TimestampType::CreateTime {
             self.max_timestamp = self.max_timestamp.max(timestamp_ms);
         }
-        self.count = count;
+        self.count += 1;
+        self.next_offset_delta = next_offset_delta;
         Ok(())
     }
 
@@ -214,7 +224,7 @@ impl BatchBuilder {
             magic: MAGIC_V2,
             crc: 0,
             attributes: self.attributes,
-            last_offset_delta: self.count - 1,
+            last_offset_delta: self.next_offset_delta - 1,
             base_timestamp: self.base_timestamp.unwrap_or(NO_TIMESTAMP),
             max_timestamp: self.max_timestamp,
             producer_id: self.producer_id,

@@ -23,6 +23,7 @@
 use thiserror::Error;
 
 use super::header::Compression;
+pub(super) use lz4::repair_descriptor_checksum as repair_lz4_descriptor;
 use scratch::Scratch;
 
 mod gzip;

@@ -152,6 +152,15 @@ impl<'a> Stream<'a> {
     }
 }
 
+/// Recomputes HC, which message format 0 wrongly computed over the magic too (KIP-57). A truncated frame is unchanged.
+pub(in crate::records) fn repair_descriptor_checksum(frame: &mut [u8]) {
+    let has_content_size = frame.get(4).is_some_and(|flags| flags & 0x08 != 0);
+    let position = if has_content_size { 14 } else { 6 };
+    if let Some([descriptor @ .., checksum]) = frame.get_mut(4..=position) {
+        *checksum = (XxHash32::oneshot(0, descriptor) >> 8) as u8;
+    }
+}
+
 fn corrupt(reason: &'static str) -> DecompressError {
     DecompressError::Corrupt { kind: Compression::Lz4, reason }
 }

@@ -8,6 +8,8 @@ use broker_client::list_offsets::Isolation;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::records::compression::{DecompressError, Decompressor};
+use protocol_codec::records::header::NO_PARTITION_LEADER_EPOCH;
+use protocol_codec::records::legacy::{self, LegacyError};
 use protocol_codec::records::varint::{MAX_VARINT_LEN, read_varint, read_varlong};
 use protocol_codec::records::{
     Batch, BatchError, BatchHeader, Compression, Headers, MalformedRecord, RecordView, SplitError,
@@ -67,6 +69,8 @@ pub enum UnreadableRecords {
     Decompress(#[from] DecompressError),
     #[error(transparent)]
     Record(#[from] MalformedRecord),
+    #[error(transparent)]
+    Legacy(#[from] LegacyError),
 }
 
 impl Fetched {
@@ -81,7 +85,7 @@ impl Fetched {
     ) -> Result<Self, UnreadableRecords> {
         let partition = data.partition_index;
         let bytes = match data.records {
-            Some(Records::Memory(bytes)) => bytes,
+            Some(Records::Memory(bytes)) => legacy::convert(bytes, NO_PARTITION_LEADER_EPOCH)?,
             _ => Bytes::new(),
         };
         let aborted = data.aborted_transactions.unwrap_or_default();
