@@ -43,6 +43,12 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         ClusterError::Unsupported { api: ApiKey::Metadata, .. } => {
             "that is a controller listener; use the port of a broker listener"
         }
+        ClusterError::Unsupported { api: ApiKey::Mirror, .. } => {
+            "use -b with a broker of the destination, which must run a Barnabas release with mirroring"
+        }
+        ClusterError::Unsupported { api: ApiKey::DescribeQuorum, .. } => {
+            "a cluster with ZooKeeper has no quorum; barnabas cluster status shows its controller"
+        }
         ClusterError::Unsupported { .. } => "the broker is too old for this command",
         // The producer state limit uses this error code too, and the broker's message already states the fix.
         ClusterError::Rejected { code: ErrorCode::NotEnoughReplicas, message: Some(message) }

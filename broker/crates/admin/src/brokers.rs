@@ -5,13 +5,19 @@ use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
 use protocol_codec::wire::EncodeError;
 
-/// Describes the cluster, including the fenced brokers that a Metadata response omits. Makes a single attempt.
+/// Describes the cluster, including the fenced brokers that a Metadata response omits. Kafka reports them only since
+/// 4.0. Makes a single attempt.
 ///
 /// # Errors
-/// The request fails, or the broker cannot report fenced brokers.
+/// The request fails.
 pub async fn describe(cluster: &Cluster) -> Result<Response, ClusterError> {
     let request = Request { include_fenced_brokers: true, ..Default::default() };
-    let response = cluster.send(SendTo::Any, &request).await?;
+    let response = match cluster.send(SendTo::Any, &request).await {
+        Err(ClusterError::Call(ClientError::Encode(EncodeError::NotInVersion { .. }))) => {
+            cluster.send(SendTo::Any, &Request::default()).await?
+        }
+        response => response?,
+    };
     check(response.error_code, response.error_message.as_deref())?;
     Ok(response)
 }
@@ -23,10 +29,7 @@ pub async fn describe(cluster: &Cluster) -> Result<Response, ClusterError> {
 pub async fn fenced(cluster: &Cluster) -> Result<Vec<DescribeClusterBroker>, ClusterError> {
     match cluster.retry(|| describe(cluster)).await {
         Ok(response) => Ok(response.brokers.into_iter().filter(|entry| entry.is_fenced).collect()),
-        Err(
-            ClusterError::Unsupported { .. }
-            | ClusterError::Call(ClientError::Encode(EncodeError::NotInVersion { .. })),
-        ) => Ok(Vec::new()),
+        Err(ClusterError::Unsupported { .. }) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }

@@ -82,6 +82,8 @@ fn nodes(view: &ClusterView) -> Vec<Row> {
     let mut rows = vec![heading(&headings)];
     let mut members: BTreeMap<i32, Option<String>> =
         view.brokers.iter().map(|broker| (broker.id, None)).collect_btree();
+    // The controller of a cluster with ZooKeeper is not a voter.
+    members.extend(view.quorum.leader.map(|id| (id, Some("active".to_owned()))));
     for voter in &view.quorum.voters {
         members.insert(voter.id, Some(voter_state(view.quorum.leader, voter)));
     }

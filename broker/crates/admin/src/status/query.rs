@@ -34,7 +34,14 @@ pub fn describe(cluster: &Cluster) -> ClusterFuture<'_, ClusterView> {
         let response = brokers::describe(cluster).await?;
         let mut partitions = partitions(cluster).await?;
         // Query the quorum last, so that a node that has lost the active controller cannot report a healthy cluster.
-        let quorum = quorum::read(cluster.send(SendTo::Any, &quorum::request()).await?)?;
+        let quorum = match cluster.send(SendTo::Any, &quorum::request()).await {
+            // With ZooKeeper, one of the brokers is the controller, and there are no voters.
+            Err(ClusterError::Unsupported { .. }) => quorum::Quorum {
+                leader: (response.controller_id >= 0).then_some(response.controller_id),
+                ..Default::default()
+            },
+            described => quorum::read(described?)?,
+        };
         let ahead_ms = quorum.clock_ms.map(|clock_ms| clock_ms - Clock::new().wall_ms());
         measure_lag(cluster, &mut partitions).await;
         let brokers = response.brokers.into_iter().map(broker).collect();

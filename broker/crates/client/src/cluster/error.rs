@@ -110,6 +110,9 @@ fn default_message(code: &ErrorCode) -> &'static str {
         ErrorCode::OffsetOutOfRange => "the offset is out of range",
         ErrorCode::CorruptMessage => "a record batch is corrupt; see the broker's log",
         ErrorCode::MessageTooLarge => "the record exceeds the topic's maximum size",
+        ErrorCode::UnsupportedForMessageFormat => {
+            "the topic's message format is too old; raise message.format.version to at least 0.11.0"
+        }
         ErrorCode::NotEnoughReplicas => "too few replicas are in sync",
         ErrorCode::PolicyViolation => "the request violates a cluster policy",
         ErrorCode::PreferredLeaderNotAvailable => "the preferred leader is not in sync",
