@@ -29,7 +29,7 @@ use tokio::time::Instant;
 use self::cache::ClusterCache;
 pub use self::error::{ClusterError, check};
 pub use self::fan_out::BrokerErrors;
-use super::{AnyRequest, Client, ClientConfig, ClientError, Security, decode};
+use super::{AnyRequest, Client, ClientConfig, ClientError, ConnectionState, Security, decode};
 
 /// The backoff between the attempts of [`Cluster::retry`].
 const RETRY_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
@@ -178,6 +178,18 @@ impl Cluster {
         }))
     }
 
+    /// Returns whether both handles share their connections.
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// Returns whether all brokers that this handle has contacted are unreachable.
+    pub fn is_lost(&self) -> bool {
+        let is_lost =
+            |broker: &Broker| matches!(*broker.client.link().borrow(), ConnectionState::Lost(_));
+        self.0.brokers.lock().values().all(is_lost)
+    }
+
     /// Returns the bootstrap address that responded first.
     pub fn seed(&self) -> &Address {
         &self.0.seed
@@ -257,6 +269,18 @@ impl Cluster {
         &'a self,
         topics: Option<&'a [&'a str]>,
     ) -> ClusterFuture<'a, metadata::Response> {
+        self.metadata_from(SendTo::Any, topics)
+    }
+
+    /// Like [`Self::metadata`], but sends the request to `to`.
+    ///
+    /// # Errors
+    /// See [`Self::send`].
+    pub fn metadata_from<'a>(
+        &'a self,
+        to: SendTo<'a>,
+        topics: Option<&'a [&'a str]>,
+    ) -> ClusterFuture<'a, metadata::Response> {
         Box::pin(async move {
             let named = |name: &&str| metadata::MetadataRequestTopic {
                 name: Some(StrBytes::from(*name)),
@@ -267,7 +291,7 @@ impl Cluster {
                 allow_auto_topic_creation: false,
                 ..Default::default()
             };
-            let response = self.send(SendTo::Any, &request).await?;
+            let response = self.send(to, &request).await?;
             self.0.cache.lock().update(&response);
             Ok(response)
         })
@@ -287,6 +311,13 @@ impl Cluster {
             }
         };
         Ok(self.broker_at(self.route(address)))
+    }
+
+    /// Opens a separate connection to a broker, for long polls. Returns `None` if the latest Metadata response does not
+    /// list the broker.
+    pub fn dedicated_broker(&self, id: i32) -> Option<Broker> {
+        let address = self.0.cache.lock().address(id)?;
+        Some(Broker::new(Client::connect(self.route(address), self.0.config.clone())))
     }
 
     /// Returns the IDs of the brokers in the latest Metadata response.

@@ -308,6 +308,18 @@ impl ClientConfigs {
         Ok(self.flag(VERIFIES_CERTIFICATE)?.unwrap_or(true))
     }
 
+    /// Replaces the references to the providers that `config.providers` lists, such as `${env:NAME}`.
+    pub fn resolve_references(self) -> Result<Self, String> {
+        broker_config::resolve_client_references(self.0).map(Self)
+    }
+
+    /// Returns the paths of the configured keys and certificates.
+    pub fn tls_files(&self) -> impl Iterator<Item = &str> {
+        [CA_FILE, CERTIFICATE_FILE, KEY_FILE, KEYSTORE_FILE]
+            .into_iter()
+            .filter_map(|key| self.get(key))
+    }
+
     /// Makes file paths absolute, so that a profile works in any directory.
     pub fn resolve_paths(&mut self) -> Result<(), String> {
         for (key, value) in &mut self.0 {

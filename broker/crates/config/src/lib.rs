@@ -72,6 +72,7 @@ pub use live::{LiveConfig, Subscriber};
 pub use load::Sources;
 pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig};
 pub use peers::{ConnectTimeout, PeerConfig};
+pub use providers::resolve_client_references;
 use reader::Reader;
 pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
@@ -116,6 +117,8 @@ pub struct BrokerConfig {
     pub peers: PeerConfig,
     pub balancer: BalancerConfig,
     pub deliver: DeliverConfig,
+    /// `barnabas.mirror.config.dir`.
+    pub mirror_config_dir: PathBuf,
     /// `None` if tiered storage is disabled on this node.
     pub tier: Option<TierConfig>,
     pub durability: Durability,
@@ -534,6 +537,7 @@ impl BrokerConfig {
             peers: PeerConfig::read(&read),
             balancer: BalancerConfig::read(&read),
             deliver: DeliverConfig::read(&read),
+            mirror_config_dir: read.text("barnabas.mirror.config.dir").unwrap_or_default().into(),
             tier: TierConfig::read(&read, roles)?,
             durability: read.durability(),
             validate_compressed: read.validate_compressed(),

@@ -15,7 +15,7 @@ use allowed::{AllowedNames, AllowedPaths, RestrictionError};
 
 use super::error::ConfigError;
 use super::properties;
-use super::settings::{Settings, broker_key};
+use super::settings::{Origin, Setting, Settings, broker_key};
 use super::table::ConfigKey;
 use super::value::split_list;
 
@@ -77,6 +77,27 @@ pub(super) fn resolve(
         }
     }
     Ok(())
+}
+
+/// Replaces every reference in the configs of a client, which declare their own providers. They must come from a local
+/// file.
+///
+/// # Errors
+/// A provider is invalid, or a reference cannot be resolved. The message contains no secret.
+pub fn resolve_client_references(
+    configs: BTreeMap<String, String>,
+) -> Result<BTreeMap<String, String>, String> {
+    let setting = |(key, value)| (key, Setting { value, origin: Origin::BuiltIn });
+    let mut settings: Settings = configs.into_iter().map(setting).collect();
+    let environment: Vec<(String, String)> = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .collect();
+    resolve(&mut settings, &environment).map_err(|error| match error {
+        // The origin is a placeholder, so the caller names the file.
+        ConfigError::Rejected { message, .. } => message,
+        other => other.to_string(),
+    })?;
+    Ok(settings.into_iter().map(|(key, setting)| (key, setting.value)).collect())
 }
 
 /// Returns an error for the first dynamic config that contains a reference.

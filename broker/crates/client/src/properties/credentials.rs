@@ -11,6 +11,7 @@ use broker_security::oauth::source::TokenSource;
 use broker_security::tls::ClientTls;
 
 use super::{ClientConfigs, JAAS, MECHANISM, kerberos};
+use crate::Security;
 
 /// A placeholder listener name, used to parse a client's `ssl.*` configs with the broker's config loader.
 const LISTENER: &str = "CLIENT";
@@ -20,6 +21,26 @@ const OAUTH_JAAS: &str =
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
 
 impl ClientConfigs {
+    /// Returns the settings of an unattended client, which can neither prompt for a password nor try several mechanisms.
+    pub fn security(&self) -> Result<Security, String> {
+        let protocol = self.protocol()?;
+        let mut security = Security::default();
+        if protocol.has_tls() {
+            security.tls = Some(open_tls(&self.tls_config()?, self.verifies_certificate()?)?);
+        }
+        if protocol.has_sasl() {
+            if self.get(MECHANISM).is_none() && !self.uses_kerberos() {
+                return Err(format!("SASL requires a mechanism; set {MECHANISM}"));
+            }
+            let missing = |name: &str| format!("SASL requires a {name}; set sasl.{name} or {JAAS}");
+            let identity = self.identity(&|_| Err(missing("password")))?;
+            let identity = identity.ok_or_else(|| missing("username"))?;
+            security.tokens = token_source(&identity)?;
+            security.sasl.store(Some(Arc::new(identity)));
+        }
+        Ok(security)
+    }
+
     /// Parses the `ssl.*` configs.
     pub fn tls_config(&self) -> Result<TlsConfig, String> {
         java_tls_config(&self.java_tls_configs()?)

@@ -82,6 +82,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.metadata.max.partitions.per.broker").default("50000").min(1).implemented(
         "Limits the partitions of the cluster, not counting replicas, to this number times the number of \
          registered brokers. Internal topics are always created. Set it on the controllers."),
+    string("barnabas.mirror.config.dir").default("/etc/barnabas/mirrors").implemented(
+        "The directory with one NAME.properties file per mirror, which holds bootstrap.servers and the \
+         client configs for the source cluster. Every broker needs the file. Changes to it need no restart."),
     long("barnabas.reassignment.max.bytes.per.second").default("104857600").min(1).cluster_wide().implemented(
         "The maximum bytes per second at which a broker sends, and separately receives, existing records \
          for replicas that reassignments are adding. Newly produced records do not count. Kafka's \

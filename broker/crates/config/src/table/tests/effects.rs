@@ -73,6 +73,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("controller.quorum.request.timeout.ms controller.socket.timeout.ms",
      "broker/crates/quorum/src/peers.rs",
      "commands_and_raft_messages_time_out_as_configured"),
+    ("barnabas.mirror.config.dir",
+     "broker/crates/mirror/src/source/tests.rs", "a_changed_file_is_applied_and_another_cluster_is_rejected"),
     ("request.timeout.ms",
      "broker/crates/client/src/tests.rs",
      "request_timeout_closes_the_connection"),
