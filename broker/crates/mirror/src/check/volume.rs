@@ -1,0 +1,200 @@
+//! Measures the size of the selected topics, and estimates the time to copy them from a sample.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::json_api::mirror::check::{CheckReport, CheckedTopic, FindingKind};
+use broker_client::list_offsets::{self, Isolation, OffsetQueries};
+use broker_common::sort::OrderBy as _;
+use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
+use protocol_codec::messages::describe_log_dirs;
+use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic};
+use protocol_codec::messages::metadata::MetadataResponseTopic;
+use protocol_codec::records::legacy::contains_legacy;
+use protocol_codec::wire::Records;
+use protocol_codec::{ErrorCode, TopicPartition};
+use tokio::time::Instant;
+
+use super::findings::Findings;
+use super::name_of;
+
+/// The sample consists of one fetch from the start of each of the largest partitions.
+const SAMPLE_PARTITIONS: usize = 8;
+const SAMPLE_FETCH_BYTES: i32 = 8 << 20;
+
+/// No further fetch of the sample starts after this time.
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
+
+/// The last Fetch version that identifies topics by name.
+const FETCH_BY_NAME: i16 = 12;
+
+#[derive(Debug, Default)]
+struct SourceLog {
+    /// It is -1 for an offline partition.
+    leader: i32,
+    start_offset: i64,
+    records: u64,
+    bytes: Option<u64>,
+}
+
+type Logs = BTreeMap<TopicPartition, SourceLog>;
+
+/// Returns a report with the topics, their size and the estimate. `rate_limit` is in bytes per second.
+pub(super) async fn measure(
+    source: &Cluster,
+    topics: &[MetadataResponseTopic],
+    rate_limit: Option<u64>,
+    findings: &mut Findings,
+) -> CheckReport {
+    let mut logs = Logs::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            let log = SourceLog { leader: partition.leader_id, ..SourceLog::default() };
+            logs.insert(TopicPartition::new(name_of(topic), partition.partition_index), log);
+        }
+    }
+    findings.or_incomplete("the number of records", read_offsets(source, &mut logs).await);
+    findings.or_incomplete("the size of the topics", read_sizes(source, &mut logs).await);
+    let rate = sample(source, &logs, findings).await;
+    let rate = findings.or_incomplete("the throughput", rate);
+    summarize(&logs, rate.map(|rate| rate.min(rate_limit.unwrap_or(u64::MAX))))
+}
+
+fn summarize(logs: &Logs, bytes_per_second: Option<u64>) -> CheckReport {
+    let add = |a: Option<u64>, b: Option<u64>| Some(a?.saturating_add(b?));
+    let mut topics: BTreeMap<&str, CheckedTopic> = BTreeMap::new();
+    let mut bytes = Some(0);
+    for (partition, log) in logs {
+        let name: &str = &partition.topic;
+        let empty = || CheckedTopic { name: name.to_owned(), bytes: Some(0), ..Default::default() };
+        let topic = topics.entry(name).or_insert_with(empty);
+        topic.partitions += 1;
+        topic.records = topic.records.saturating_add(log.records);
+        topic.bytes = add(topic.bytes, log.bytes);
+        bytes = add(bytes, log.bytes);
+    }
+    let estimated_seconds =
+        bytes.zip(bytes_per_second).map(|(bytes, rate)| bytes.div_ceil(rate.max(1)));
+    let topics = topics.into_values().collect();
+    CheckReport { topics, bytes, bytes_per_second, estimated_seconds, ..CheckReport::default() }
+}
+
+fn queries(logs: &Logs, timestamp: i64) -> OffsetQueries {
+    let mut queries = OffsetQueries::new();
+    for (partition, log) in logs.iter().filter(|(_, log)| log.leader >= 0) {
+        queries.entry(log.leader).or_default().push((partition.clone(), timestamp));
+    }
+    queries
+}
+
+async fn read_offsets(source: &Cluster, logs: &mut Logs) -> Result<(), ClusterError> {
+    let isolation = Isolation::ReadUncommitted;
+    let starts = list_offsets::list(source, &queries(logs, EARLIEST), isolation).await?;
+    let ends = list_offsets::list(source, &queries(logs, LATEST), isolation).await?;
+    for (partition, log) in logs {
+        if let Some((start, end)) = starts.get(partition).zip(ends.get(partition)) {
+            (log.start_offset, log.records) = (*start, end.abs_diff(*start));
+        }
+    }
+    Ok(())
+}
+
+async fn read_sizes(source: &Cluster, logs: &mut Logs) -> Result<(), ClusterError> {
+    for broker in source.brokers() {
+        let request = describe_log_dirs::Request { topics: None };
+        let response = source.send(SendTo::Broker(broker), &request).await?;
+        check(response.error_code, None)?;
+        if response.results.is_empty() {
+            // Before version 3, the response has no error code (KIP-784).
+            return check(ErrorCode::ClusterAuthorizationFailed.code(), None);
+        }
+        for topic in response.results.iter().flat_map(|directory| &directory.topics) {
+            for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
+                let partition = TopicPartition::new(&*topic.name, replica.partition_index);
+                if let Some(log) = logs.get_mut(&partition).filter(|log| log.leader == broker) {
+                    log.bytes = u64::try_from(replica.partition_size).ok();
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the rate of the sample in bytes per second, or `None` if no record was read.
+async fn sample(
+    source: &Cluster,
+    logs: &Logs,
+    findings: &mut Findings,
+) -> Result<Option<u64>, ClusterError> {
+    let mut largest: Vec<_> = logs.iter().filter(|(_, log)| log.records > 0).collect();
+    largest.order_by_key(|(_, log)| std::cmp::Reverse((log.bytes, log.records)));
+    largest.truncate(SAMPLE_PARTITIONS);
+    let (started_at, mut bytes) = (Instant::now(), 0);
+    for (partition, log) in largest {
+        let request = sample_request(partition, log.start_offset);
+        let response =
+            source.send_up_to(FETCH_BY_NAME, SendTo::Broker(log.leader), &request).await?;
+        check(response.error_code, None)?;
+        if response.throttle_time_ms > 0 {
+            let advice = "the source throttles the mirror's user, so copying takes longer than estimated; raise its quota";
+            findings.warning(FindingKind::Source, advice, "");
+            break;
+        }
+        for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            check(data.error_code, None).map_err(|error| error.with_context(partition))?;
+            let Some(Records::Memory(records)) = &data.records else { continue };
+            bytes += records.len();
+            if contains_legacy(records) {
+                let text = "message formats 0 and 1 are converted to format 2; the sample found them in these topics";
+                findings.note(FindingKind::Feature, text, &partition.topic);
+            }
+        }
+        if started_at.elapsed() > SAMPLE_TIME {
+            break;
+        }
+    }
+    Ok((bytes > 0).then(|| (bytes as f64 / started_at.elapsed().as_secs_f64()) as u64))
+}
+
+fn sample_request(partition: &TopicPartition, fetch_offset: i64) -> fetch::Request {
+    let partitions = vec![FetchPartition {
+        partition: partition.partition,
+        fetch_offset,
+        partition_max_bytes: SAMPLE_FETCH_BYTES,
+        ..Default::default()
+    }];
+    fetch::Request {
+        replica_id: protocol_codec::codes::replica::CONSUMER,
+        max_wait_ms: 500,
+        min_bytes: 1,
+        max_bytes: SAMPLE_FETCH_BYTES,
+        topics: vec![FetchTopic {
+            topic: (&*partition.topic).into(),
+            partitions,
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_size_prevents_the_estimate() {
+        let log = |bytes| SourceLog { records: 5, bytes, ..SourceLog::default() };
+        let mut logs =
+            Logs::from([0, 1].map(|index| (TopicPartition::new("a", index), log(Some(125)))));
+        assert_eq!(summarize(&logs, Some(100)).estimated_seconds, Some(3));
+
+        logs.insert(TopicPartition::new("b", 0), log(None));
+        let report = summarize(&logs, Some(100));
+        let known = CheckedTopic { name: "a".into(), partitions: 2, records: 10, bytes: Some(250) };
+        assert_eq!(
+            (&report.topics[0], report.bytes, report.estimated_seconds),
+            (&known, None, None)
+        );
+    }
+}
