@@ -60,6 +60,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
+mod mirror;
 mod monitored_groups;
 mod offset_commit;
 mod offset_delete;

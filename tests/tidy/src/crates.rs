@@ -35,7 +35,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker/crates/schedule", "component"),
     ("broker/crates/tier", "bucket component"),
     ("broker/crates/restore", "coordinator schedule tier"),
-    ("broker/crates/server", "balancer import quorum quota restore telemetry"),
+    ("broker/crates/mirror", "component coordinator"),
+    ("broker/crates/server", "balancer import mirror quorum quota restore telemetry"),
     ("broker/crates/admin", "client schedule schema"),
     ("broker/crates/console", "admin server"),
     ("broker", "console"),
@@ -56,7 +57,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ),
     (
         "storage metrics replication component coordinator",
-        "balancer bucket import restore schedule schema telemetry tier",
+        "balancer bucket import mirror restore schedule schema telemetry tier",
         "optional features plug into extension points",
     ),
     ("server", "admin", "an edit to the admin client must not rebuild the server"),

@@ -1,7 +1,8 @@
-//! The shared format of the Balancer, Tier and Schedule APIs, for both the client and the broker. A request is a JSON
-//! body, and a response is a JSON body or an error.
+//! The shared format of the Balancer, Mirror, Schedule and Tier APIs, for both the client and the broker. A request is a
+//! JSON body, and a response is a JSON body or an error.
 
 pub mod balancer;
+pub mod mirror;
 pub mod schedule;
 pub mod tier;
 
@@ -61,7 +62,7 @@ macro_rules! json_responses {
     )*};
 }
 
-json_responses!(balancer, schedule, tier);
+json_responses!(balancer, mirror, schedule, tier);
 
 /// Sends a request once and returns the body of its response.
 ///

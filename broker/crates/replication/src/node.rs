@@ -69,6 +69,8 @@ pub enum Link {
     /// Backups that the other broker uploads, which wait for the object store.
     Backups,
     Coordinators,
+    /// The progress of mirrors, and the committed offsets that they copy.
+    Mirrors,
     /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.
     Produce,
 }

@@ -295,6 +295,8 @@ macro_rules! api_table {
         => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
     Schedule                     0..=0   schedule                     Clients   Long [LISTING]
         => handler [Describe Topic, Read Topic];
+    Mirror                       0..=0   mirror                       Clients   Long
+        => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
     } };
 }
 pub(crate) use api_table;

@@ -13,6 +13,7 @@ use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_metrics::Metrics;
+use broker_mirror::Mirroring;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
 use broker_replication::ReplicaManager;
@@ -34,6 +35,7 @@ use controller::config_rules::AclExceptions;
 use controller::{ControllerHandle, MetadataImage};
 use protocol_codec::{BrokerId, StrBytes};
 use storage::LogManager;
+use storage::fs::Fs;
 
 use crate::api::check::declares;
 use crate::auto_topics::AutoTopicCreator;
@@ -57,6 +59,7 @@ pub struct Broker {
     node: Arc<NodeContext>,
     share_context: Arc<ShareContext>,
     transaction_context: Arc<TransactionContext>,
+    mirroring: Arc<Mirroring>,
     telemetry: Telemetry,
     readiness: Arc<Readiness>,
     restore_gate: Option<Arc<RestoreGate>>,
@@ -126,7 +129,7 @@ pub struct NodeAddress {
 
 impl Broker {
     /// Assembles a broker from its components.
-    pub fn new(parts: BrokerParts) -> Self {
+    pub fn new(parts: BrokerParts, fs: Arc<dyn Fs>) -> Self {
         let fetch_sessions = FetchSessionCache::new(&parts.config.load().fetch);
         let node = Arc::new(NodeContext {
             node_id: parts.node_id,
@@ -159,6 +162,14 @@ impl Broker {
             held_back: BlockedReaders::default(),
         });
         let controller_authorizer = ControllerAuthorizer::new(&parts.config.load());
+        let auto_topics = parts.auto_topics.clone();
+        let mirroring = Mirroring::new(
+            node.clone(),
+            parts.replicas.clone(),
+            parts.groups.clone(),
+            fs,
+            Arc::new(move |name: &str| auto_topics.create([name], None)),
+        );
         let telemetry = Telemetry::default();
         Self {
             restore_gate: parts.tier.clone().map(RestoreGate::new),
@@ -168,6 +179,7 @@ impl Broker {
             node,
             share_context,
             transaction_context,
+            mirroring,
             telemetry,
             readiness: Arc::default(),
         }
@@ -196,6 +208,11 @@ impl Broker {
     /// Returns the delayed delivery of the schedule partitions that this broker leads.
     pub fn scheduler(&self) -> &Arc<Scheduler> {
         &self.parts.scheduler
+    }
+
+    /// Returns this broker's part of cluster mirroring.
+    pub(crate) fn mirroring(&self) -> &Arc<Mirroring> {
+        &self.mirroring
     }
 
     /// Returns the progress of this broker in rejoining its ISRs.

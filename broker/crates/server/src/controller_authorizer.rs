@@ -74,7 +74,8 @@ impl CachedAuthorizer {
 pub(crate) fn applies_to(api: ApiKey, operation: Operation) -> bool {
     // `Create` covers the automatic creation of topics.
     operation == Operation::Create
-        || (operation == Operation::Alter && matches!(api, ApiKey::Balancer | ApiKey::Tier))
+        || (operation == Operation::Alter
+            && matches!(api, ApiKey::Balancer | ApiKey::Mirror | ApiKey::Tier))
         || matches!(
             api,
             ApiKey::CreateTopics

@@ -43,6 +43,7 @@ pub(super) fn list(broker: &Arc<Broker>) -> Vec<Arc<dyn Component>> {
             gate: gate.clone(),
         }));
     }
+    list.extend(broker.mirroring().components());
     list
 }
 

@@ -260,7 +260,7 @@ pub(super) async fn start(
     let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
     let controller =
         quorum.start_controller(&*host, &metadata_dir, &config, format.features, follow)?;
-    let broker = Arc::new(Broker::new(BrokerParts {
+    let parts = BrokerParts {
         node_id,
         epoch: epoch.clone(),
         identity: quorum.identity.clone(),
@@ -284,7 +284,8 @@ pub(super) async fn start(
         to_peers,
         quotas,
         guards,
-    }));
+    };
+    let broker = Arc::new(Broker::new(parts, host.fs()));
     background::watch_certificates(&broker);
     components.register(components::list(&broker));
     let gauges = BrokerGauges::new(&broker, &components, quorum.peers().as_deref());
@@ -485,8 +486,8 @@ fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
         min_supported: feature.min,
         max_supported: feature.max,
     };
-    let own =
-        has_bucket.then(features::tier_feature).into_iter().chain([features::deliver_feature()]);
+    let always = [features::deliver_feature(), features::mirror_feature()];
+    let own = has_bucket.then(features::tier_feature).into_iter().chain(always);
     let factor = |topic: &str| {
         config
             .internal_replication_factor(topic)

@@ -1,0 +1,247 @@
+//! The JSON bodies of the Mirror API. Any broker accepts an operator's request, and responds for the whole cluster.
+
+pub mod check;
+pub mod groups;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use protocol_codec::messages::mirror;
+use serde::{Deserialize, Serialize};
+
+use self::groups::{AclsStatus, GroupCommit, OffsetsStatus};
+use super::JsonRequest;
+
+/// The body of a Mirror request. `Describe` and `Cutovers` need Describe on the cluster, `Peer` needs ClusterAction, and
+/// the others need Alter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MirrorRequest {
+    /// Reads the source and returns a `CheckReport`. It changes nothing.
+    Check { mirror: String, settings: Settings },
+    /// Creates a mirror and returns `null`. Topics that cannot be created at once are retried in the background.
+    Create { mirror: String, settings: Settings },
+    /// Replaces the settings of a mirror and returns `null`. Existing mirror topics continue to be mirrored.
+    Alter { mirror: String, settings: Settings },
+    /// Pauses or resumes a mirror and returns `null`.
+    SetPaused { mirror: String, is_paused: bool },
+    /// Deletes a mirror whose topics are all stopped or deleted, and returns `null`.
+    Delete { mirror: String },
+    /// Returns a [`MirrorStatus`] for each mirror, or only for `mirror`.
+    Describe { mirror: Option<String> },
+    /// Begins a promotion, or a failover if `force` is set, and returns the names of the topics. They are writable once
+    /// `Describe` reports [`TopicState::Stopped`]. A promotion waits until it succeeds or is cancelled.
+    Stop { mirror: String, topics: Selection, force: bool },
+    /// Cancels the promotion of the topics that are still draining, and returns their names.
+    CancelStop { mirror: String, topics: Selection },
+    /// Mirrors existing topics again: stopped ones, and those that the source has taken over from this cluster
+    /// (failback). Unless `dry_run` is set, it discards their records after the cutover point. Returns a
+    /// [`StartedTopic`] for each.
+    Start { mirror: String, topics: Selection, dry_run: bool },
+    /// Returns a [`TopicCutover`] for each stopped topic that was mirrored from the given cluster.
+    Cutovers { source_cluster_id: String },
+    /// A request of another broker.
+    Peer(PeerRequest),
+}
+
+/// A request between the brokers of the destination cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PeerRequest {
+    /// Returns a [`TopicProgress`] for each topic of which the broker leads partitions.
+    Progress { mirror: String },
+    /// Returns the [`SyncStatus`], or `null` if the broker does not sync the mirror.
+    SyncStatus { mirror: String },
+    /// Returns the topic, index and log end offset of each partition of these topics that the broker leads.
+    EndOffsets { topics: Vec<String> },
+    /// Writes mirrored offsets of groups that the broker coordinates, and returns an error code for each group.
+    CommitOffsets(Vec<GroupCommit>),
+}
+
+impl JsonRequest for MirrorRequest {
+    type Message = mirror::Request;
+
+    fn message(body: Bytes) -> Self::Message {
+        mirror::Request { body }
+    }
+}
+
+/// A set of names, given by regular expressions that must match a whole name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Selection {
+    /// An empty list selects all names.
+    pub include: Vec<String>,
+    pub exclude: Vec<String>,
+}
+
+/// The settings of a mirror. The default mirrors all topics and groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    pub topics: Selection,
+    pub groups: Selection,
+    pub sync_acls: bool,
+    /// The rate limit of the whole mirror, or `None` for no limit.
+    pub bytes_per_second: Option<u64>,
+    /// Topic configs that replace those of the source.
+    pub configs: BTreeMap<String, String>,
+    /// `None` selects the source's replication factor, limited to the number of brokers.
+    pub replication_factor: Option<i16>,
+}
+
+/// A mirror with the progress of all brokers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorStatus {
+    pub mirror: String,
+    pub source_cluster_id: String,
+    pub settings: Settings,
+    pub is_paused: bool,
+    /// `None` if the broker that syncs the mirror did not respond.
+    pub sync: Option<SyncStatus>,
+    /// Ordered by name.
+    pub topics: Vec<TopicStatus>,
+}
+
+/// The status of the tasks that sync a mirror's metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SyncStatus {
+    /// The broker that runs the tasks.
+    pub broker: i32,
+    /// The time since the topics were last synced, or `None` before the first sync.
+    pub topics_age_ms: Option<u64>,
+    /// The reason why the last sync of the topics failed.
+    pub error: Option<String>,
+    /// The reason for each selected topic that cannot be created or updated.
+    pub topic_errors: BTreeMap<String, String>,
+    /// The reason for each topic config of the source that is not copied, by config name.
+    pub skipped_configs: BTreeMap<String, String>,
+    /// What the promotion of each draining topic waits for.
+    pub waiting_for: BTreeMap<String, String>,
+    /// The number of offsets that the source has beyond the cutover point, for each stopped topic that has any.
+    pub written_after_cutover: BTreeMap<String, i64>,
+    pub offsets: OffsetsStatus,
+    /// `None` if ACLs are not being synced.
+    pub acls: Option<AclsStatus>,
+}
+
+/// The state of a mirror topic. Only a stopped topic is writable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TopicState {
+    #[default]
+    Mirroring,
+    Draining,
+    Stopping,
+    Stopped,
+    Failed,
+    Truncating,
+}
+
+/// A mirror topic with the partitions of all brokers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicStatus {
+    pub topic: String,
+    pub state: TopicState,
+    /// The reason for [`TopicState::Failed`].
+    pub failure: Option<String>,
+    pub partition_count: i32,
+    /// Ordered by index. It lacks partitions whose leader is unavailable, and is empty for a stopped topic.
+    pub partitions: Vec<PartitionProgress>,
+    /// The partitions that have stopped, ordered by index.
+    pub cutover: Vec<PartitionCutover>,
+}
+
+/// The partitions of a mirror topic that one broker leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicProgress {
+    pub topic: String,
+    pub partitions: Vec<PartitionProgress>,
+}
+
+/// The progress of a partition, as its leader reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PartitionProgress {
+    pub partition: i32,
+    pub leader_epoch: i32,
+    pub log_start_offset: i64,
+    pub high_watermark: i64,
+    /// It is below `high_watermark` while a transaction is open.
+    pub last_stable_offset: i64,
+    /// The source's log start offset, or `None` before this leader's first successful fetch.
+    pub source_start_offset: Option<i64>,
+    /// The source's high watermark, or `None` before this leader's first successful fetch.
+    pub source_end_offset: Option<i64>,
+    /// An estimate of the bytes that remain to be copied.
+    pub lag_bytes: u64,
+    /// The recent rate of copying.
+    pub bytes_per_second: u64,
+    /// The number of offsets that the source deleted before this leader could copy them.
+    pub missed_offsets: u64,
+    /// Whether the source's retention is about to delete records that have not been copied.
+    pub is_near_retention: bool,
+    /// The reason why the partition makes no progress.
+    pub error: Option<String>,
+}
+
+/// The point up to which a partition is a copy of its source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionCutover {
+    pub partition: i32,
+    /// The offset after the last mirrored record.
+    pub offset: i64,
+    /// The leader epoch of the last mirrored record, or -1.
+    pub epoch: i32,
+    /// The first leader epoch in which the destination wrote its own records.
+    pub first_local_epoch: i32,
+    /// The producers whose open transactions a failover has aborted.
+    pub aborted_producer_ids: Vec<i64>,
+}
+
+/// The cutover points of a stopped topic, from which its former source can fail back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicCutover {
+    pub topic: String,
+    pub topic_id: String,
+    pub source_topic_id: String,
+    pub partitions: Vec<PartitionCutover>,
+}
+
+/// An existing topic that is mirrored again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartedTopic {
+    pub topic: String,
+    /// The partitions that lose records.
+    pub truncations: Vec<Truncation>,
+}
+
+/// The records from `offset` to `end_offset` (exclusive), which the source does not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Truncation {
+    pub partition: i32,
+    pub offset: i64,
+    pub end_offset: i64,
+}
+
+impl PartitionProgress {
+    /// Returns the number of offsets that remain to be copied, or `None` if the source's end offset is unknown.
+    pub fn lag(&self) -> Option<i64> {
+        Some(self.source_end_offset?.saturating_sub(self.high_watermark).max(0))
+    }
+}
+
+impl TopicState {
+    /// Returns the name that JSON and metrics use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Mirroring => "mirroring",
+            Self::Draining => "draining",
+            Self::Stopping => "stopping",
+            Self::Stopped => "stopped",
+            Self::Failed => "failed",
+            Self::Truncating => "truncating",
+        }
+    }
+}

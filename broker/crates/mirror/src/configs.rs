@@ -1,0 +1,168 @@
+//! Derives the configs of a mirror topic from those of its source.
+
+use std::collections::BTreeMap;
+
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_config::describe::{ConfigSource, Overrides, topic_subset};
+use broker_config::table::{self, Scope};
+use broker_config::{BrokerConfig, value};
+use controller::config_rules::ConfigMap;
+use controller::image::configs::{ConfigResourceType, DELIVER_TO};
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::describe_configs::{
+    DescribeConfigsResource, DescribeConfigsResult, Request,
+};
+
+/// These configs delete records. They are always set on the topic, so that no default of this cluster applies.
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
+/// Applications rely on these configs, so the source's default is copied if it differs from this cluster's.
+const INHERITED_KEYS: [&str; 6] = [
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    MIN_ISR,
+];
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// Limits a response to about 500 KB.
+const TOPICS_PER_REQUEST: usize = 200;
+
+/// The effective value of a topic config on the source.
+#[derive(Clone, Debug)]
+pub(crate) struct SourceConfig {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    /// Whether the value is set on the topic, as opposed to being a default.
+    pub(crate) is_explicit: bool,
+}
+
+/// The configs of each topic, or the reason why they cannot be read.
+pub(crate) type Described = BTreeMap<String, Result<Vec<SourceConfig>, ClusterError>>;
+
+/// The configs of a mirror topic.
+#[derive(Debug, Default)]
+pub(crate) struct Translated {
+    pub(crate) configs: ConfigMap,
+    /// The reason for each config that is not copied.
+    pub(crate) skipped: BTreeMap<String, String>,
+}
+
+/// Reads the configs that [`translate`] needs.
+pub(crate) async fn describe(source: &Cluster, topics: &[&str]) -> Result<Described, ClusterError> {
+    let mut described = Described::new();
+    for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+        let mut request = Request::default();
+        request.resources.extend(chunk.iter().map(|name| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic.code(),
+            resource_name: (*name).into(),
+            configuration_keys: None,
+        }));
+        for result in source.send(SendTo::Any, &request).await?.results {
+            described.insert(result.resource_name.to_string(), read(&result));
+        }
+    }
+    Ok(described)
+}
+
+fn read(result: &DescribeConfigsResult) -> Result<Vec<SourceConfig>, ClusterError> {
+    check(result.error_code, result.error_message.as_deref())?;
+    let mut configs = Vec::new();
+    for config in &result.configs {
+        let name: &str = &config.name;
+        let is_explicit = config.config_source == ConfigSource::Topic.wire_id();
+        if let Some(value) = &config.value
+            && (is_explicit || RETENTION_KEYS.contains(&name) || INHERITED_KEYS.contains(&name))
+        {
+            let (name, value) = (name.to_owned(), value.to_string());
+            configs.push(SourceConfig { name, value, is_explicit });
+        }
+    }
+    if configs.iter().all(|config| config.name != "retention.ms") {
+        let message = Some("the source did not report retention.ms".to_owned());
+        return Err(ClusterError::Rejected { code: ErrorCode::InvalidConfig, message });
+    }
+    Ok(configs)
+}
+
+/// Combines the configs of a source topic with the `overrides` of its mirror.
+pub(crate) fn translate(
+    source: &[SourceConfig],
+    overrides: &ConfigMap,
+    broker: &BrokerConfig,
+) -> Translated {
+    let defaults = topic_subset(broker, &Overrides::new(), &|name| INHERITED_KEYS.contains(&name));
+    let mut translated = Translated::default();
+    for config in source.iter().filter(|config| !overrides.contains_key(config.name.as_str())) {
+        let default = defaults.iter().find(|entry| entry.name == config.name);
+        if default.and_then(|it| it.value.as_deref()).is_some_and(|it| keeps_default(config, it)) {
+            continue;
+        }
+        if let Some(reason) = skip_reason(&config.name, &config.value) {
+            translated.skipped.insert(config.name.clone(), reason);
+        } else {
+            translated.configs.insert(config.name.as_str().into(), config.value.as_str().into());
+        }
+    }
+    // A schedule topic cannot be tiered.
+    let is_schedule = translated.configs.contains_key(DELIVER_TO);
+    for (name, value) in overrides.iter().filter(|(name, _)| !(is_schedule && is_tiering(name))) {
+        translated.configs.insert(name.clone(), value.clone());
+    }
+    translated
+}
+
+/// Returns whether this cluster's `default` applies. A default of the source never lowers the minimum ISR.
+fn keeps_default(config: &SourceConfig, default: &str) -> bool {
+    let is_lower = || config.value.parse::<i32>().ok() < default.parse::<i32>().ok();
+    !config.is_explicit && (config.value == default || (config.name == MIN_ISR && is_lower()))
+}
+
+fn skip_reason(name: &str, text: &str) -> Option<String> {
+    let reason = match table::find(Scope::Topic, name) {
+        // An invalid value must fail the topic, because the default could delete its records.
+        _ if RETENTION_KEYS.contains(&name) => return None,
+        None => "Barnabas has no such config",
+        Some(_) if is_tiering(name) => {
+            "each cluster has its own tiered storage; set it with the mirror's --config option"
+        }
+        Some(_) if name.ends_with(".throttled.replicas") => "it refers to the source's brokers",
+        Some(key) => return value::parse(key, name, text).err().map(|invalid| invalid.message),
+    };
+    Some(reason.to_owned())
+}
+
+fn is_tiering(name: &str) -> bool {
+    name.starts_with("remote.") || name.starts_with("local.retention.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configs_that_cannot_apply_are_skipped_except_for_the_retention() {
+        for (name, value, is_skipped) in [
+            ("confluent.tier.enable", "true", true),
+            ("remote.storage.enable", "true", true),
+            ("leader.replication.throttled.replicas", "*", true),
+            ("segment.ms", "never", true),
+            ("segment.ms", "60000", false),
+            ("retention.ms", "never", false),
+        ] {
+            assert_eq!(skip_reason(name, value).is_some(), is_skipped, "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn only_an_explicit_config_lowers_the_minimum_isr() {
+        let keeps = |value: &str, is_explicit| {
+            let config = SourceConfig { name: MIN_ISR.into(), value: value.into(), is_explicit };
+            keeps_default(&config, "2")
+        };
+        assert_eq!([keeps("1", false), keeps("3", false), keeps("1", true)], [true, false, false]);
+    }
+}

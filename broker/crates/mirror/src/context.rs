@@ -1,0 +1,172 @@
+//! The parts of a broker that mirroring uses, and its requests to the controller and to other brokers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::cluster::ClusterError;
+use broker_client::json_api::mirror::{
+    MirrorRequest, PartitionProgress, PeerRequest, TopicProgress,
+};
+use broker_client::json_api::{JsonResponse as _, encode_request};
+use broker_common::sort::OrderBy as _;
+use broker_coordinator::group::GroupCoordinator;
+use broker_replication::ReplicaManager;
+use broker_replication::error_mapping::ToErrorCode as _;
+use broker_replication::inter_broker::client_on;
+use broker_replication::node::{Link, NodeContext};
+use bytes::Bytes;
+use controller::command::{MirrorChange, MirrorTopicChange};
+use controller::image::mirrors::MirrorTopic;
+use controller::image::topics::TopicImage;
+use controller::{ApiError, BoxFuture, MetadataImage};
+use futures_util::future::join_all;
+use protocol_codec::{BrokerId, ErrorCode};
+use serde::de::DeserializeOwned;
+
+use crate::source::Sources;
+
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Starts creating the internal topic with the given name.
+pub type CreateTopic = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// Handles a request that a broker addresses to itself, because it has no connection to its own listener.
+pub(crate) type LocalPeer =
+    Box<dyn Fn(PeerRequest) -> BoxFuture<Result<Bytes, ApiError>> + Send + Sync>;
+
+/// The state that all mirrors of a broker share.
+pub(crate) struct Context {
+    pub(crate) node: Arc<NodeContext>,
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) groups: GroupCoordinator,
+    pub(crate) sources: Sources,
+    pub(crate) create_topic: CreateTopic,
+    pub(crate) local: LocalPeer,
+}
+
+impl Context {
+    /// Sends a request to a broker of this cluster, which may be this one.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        broker: BrokerId,
+        request: PeerRequest,
+    ) -> Result<T, ApiError> {
+        let body = self.exchange(broker, request).await?;
+        serde_json::from_slice(&body)
+            .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))
+    }
+
+    async fn exchange(&self, broker: BrokerId, request: PeerRequest) -> Result<Bytes, ApiError> {
+        if broker == self.node.node_id {
+            return (self.local)(request).await;
+        }
+        let unreachable = || {
+            ApiError::new(ErrorCode::NetworkException, format!("broker {broker} does not respond"))
+        };
+        let client = client_on(&self.node, broker, Link::Mirrors).ok_or_else(unreachable)?;
+        let request = encode_request(&MirrorRequest::Peer(request)).map_err(api_error)?;
+        let response = tokio::select! {
+            response = client.call(0, &request) => response.map_err(|error| api_error(error.into()))?,
+            () = self.node.connectivity.until_unreachable(broker) => return Err(unreachable()),
+            () = tokio::time::sleep(PEER_TIMEOUT) => return Err(unreachable()),
+        };
+        response.checked_body().map_err(api_error)?;
+        Ok(response.body)
+    }
+
+    /// Sends a request to every unfenced broker, and concatenates the lists of those that respond.
+    pub(crate) async fn gather<T: DeserializeOwned>(&self, request: PeerRequest) -> Vec<T> {
+        let image = self.node.image();
+        let mut calls = Vec::new();
+        for broker in image.brokers.unfenced() {
+            calls.push(self.call::<Vec<T>>(broker.id, request.clone()));
+        }
+        join_all(calls).await.into_iter().flatten().flatten().collect()
+    }
+
+    /// Returns the progress of a mirror's partitions by topic, in index order. It omits each partition whose current
+    /// leader did not report it.
+    pub(crate) async fn progress(&self, mirror: &str) -> BTreeMap<String, Vec<PartitionProgress>> {
+        let request = PeerRequest::Progress { mirror: mirror.to_owned() };
+        let reports = self.gather::<TopicProgress>(request).await;
+        let image = self.node.image();
+        let mut topics: BTreeMap<String, Vec<PartitionProgress>> = BTreeMap::new();
+        for TopicProgress { topic, mut partitions } in reports {
+            let Some(local) = image.topics.by_name(&topic) else { continue };
+            partitions.retain(|report| {
+                let partition = local.partition(report.partition);
+                partition.is_some_and(|it| it.leader_epoch.0 == report.leader_epoch)
+            });
+            topics.entry(topic).or_default().append(&mut partitions);
+        }
+        for partitions in topics.values_mut() {
+            partitions.order_by_key(|report| report.partition);
+        }
+        topics
+    }
+
+    /// Submits changes to the controller, and returns the result of each.
+    pub(crate) async fn submit(
+        &self,
+        changes: Vec<MirrorChange>,
+    ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
+        let results = self.node.controller.submit_mirror(changes).await;
+        results.map_err(|error| ApiError::new(error.error_code(), error.to_string()))
+    }
+
+    /// Like [`Self::submit`], but returns only the first error. The other changes take effect regardless.
+    pub(crate) async fn submit_all(&self, changes: Vec<MirrorChange>) -> Result<(), ApiError> {
+        self.submit(changes).await?.into_iter().collect()
+    }
+}
+
+impl fmt::Debug for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Context").field("node_id", &self.node.node_id).finish_non_exhaustive()
+    }
+}
+
+/// A topic of this cluster with its mirror state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LocalTopic<'a> {
+    pub(crate) topic: &'a TopicImage,
+    pub(crate) mirrored: &'a MirrorTopic,
+}
+
+impl<'a> LocalTopic<'a> {
+    /// Returns the topics of a mirror, ordered by name.
+    pub(crate) fn all(image: &'a MetadataImage, mirror: &'a str) -> Vec<Self> {
+        let mut topics: Vec<Self> = Vec::new();
+        for (id, mirrored) in image.mirrors.topics_of(mirror) {
+            topics.extend(image.topics.by_id(&id).map(|topic| Self { topic, mirrored }));
+        }
+        topics.order_by_key(|local| local.topic.name.clone());
+        topics
+    }
+
+    pub(crate) fn name(self) -> &'a str {
+        &self.topic.name
+    }
+
+    /// Returns a command that applies `change` only if the state has not changed in the meantime.
+    pub(crate) fn change(self, change: MirrorTopicChange) -> MirrorChange {
+        let (topic_id, state_epoch) = (self.topic.id, self.mirrored.state_epoch);
+        MirrorChange::Topic { topic_id, state_epoch, change }
+    }
+}
+
+fn api_error(error: ClusterError) -> ApiError {
+    ApiError::new(error.code().unwrap_or(ErrorCode::NetworkException), error.to_string())
+}
+
+/// Converts an error of the source. Its error code is dropped, because a client would attribute it to this cluster.
+pub(crate) fn source_error(error: ClusterError) -> ApiError {
+    ApiError::invalid(format!("a request to the source cluster failed: {error}"))
+}
+
+/// Returns the text of an error for a status.
+pub(crate) fn message(error: ApiError) -> String {
+    error.message.unwrap_or_else(|| error.code.name().to_owned())
+}

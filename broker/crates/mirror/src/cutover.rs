@@ -1,0 +1,334 @@
+//! Begins promotions, failovers and failbacks. The partition leaders and the sync task complete them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_client::ClientConfig;
+use broker_client::cluster::{ClusterError, SendTo};
+use broker_client::json_api::call;
+use broker_client::json_api::mirror::{
+    MirrorRequest, PartitionCutover, PeerRequest, Selection, StartedTopic, TopicCutover, Truncation,
+};
+use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
+use controller::image::configs::{ConfigResource, DELIVER_TO};
+use controller::image::mirrors::{CutoverPoint, Mirror, MirrorState};
+use controller::image::topics::TopicImage;
+use controller::{ApiError, MetadataImage};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
+
+use crate::context::{Context, LocalTopic, source_error};
+use crate::selection::Matcher;
+use crate::source::client_config;
+use crate::topics::SourceTopics;
+
+/// An attempt fails if a topic changes its state at the same time.
+const STOP_ATTEMPTS: usize = 3;
+
+/// A topic name, a partition index and its log end offset.
+type EndOffset = (String, i32, i64);
+
+/// Begins a promotion, or a failover if `force` is set, and returns the selected topics.
+pub(crate) async fn stop(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+    force: bool,
+) -> Result<Vec<String>, ApiError> {
+    for _ in 1..STOP_ATTEMPTS {
+        match try_stop(context, mirror, selection, force).await {
+            Err(error) if error.code == ErrorCode::InvalidUpdateVersion => {}
+            result => return result,
+        }
+    }
+    try_stop(context, mirror, selection, force).await
+}
+
+async fn try_stop(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+    force: bool,
+) -> Result<Vec<String>, ApiError> {
+    let (image, name) = (context.node.image(), &mirror.name);
+    let selected = select(&image, name, selection, MirrorState::is_copying)?;
+    let mut changes = Vec::new();
+    for local in &selected {
+        match &local.mirrored.state {
+            MirrorState::Stopping | MirrorState::Stopped => {}
+            _ if force => changes.push(local.change(MirrorTopicChange::Failover)),
+            _ if mirror.is_paused => {
+                return Err(ApiError::invalid(format!(
+                    "mirror {name} is paused, so it cannot catch up; run `barnabas mirror resume {name}`"
+                )));
+            }
+            MirrorState::Mirroring => changes.push(local.change(MirrorTopicChange::Drain)),
+            MirrorState::Draining => {}
+            state @ (MirrorState::Truncating | MirrorState::Failed { .. }) => {
+                return Err(ApiError::invalid(format!(
+                    "topic {} has the state {}, but a promotion needs the state mirroring; see `barnabas mirror \
+                     describe {name}`, or select other topics",
+                    local.name(),
+                    state.name()
+                )));
+            }
+        }
+    }
+    context.submit_all(changes).await?;
+    Ok(selected.iter().map(|local| local.name().to_owned()).collect())
+}
+
+/// Cancels the promotion of the selected topics that are still draining, and returns them.
+pub(crate) async fn cancel(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+) -> Result<Vec<String>, ApiError> {
+    let image = context.node.image();
+    let mut selected = select(&image, &mirror.name, selection, |it| *it == MirrorState::Draining)?;
+    selected.retain(|local| local.mirrored.state == MirrorState::Draining);
+    let changes = selected.iter().map(|it| it.change(MirrorTopicChange::CancelDrain)).collect();
+    context.submit_all(changes).await?;
+    Ok(selected.iter().map(|local| local.name().to_owned()).collect())
+}
+
+/// Returns the selected topics of a mirror. `is_affected` accepts the states that the operation changes.
+fn select<'a>(
+    image: &'a MetadataImage,
+    mirror: &'a str,
+    selection: &Selection,
+    is_affected: fn(&MirrorState) -> bool,
+) -> Result<Vec<LocalTopic<'a>>, ApiError> {
+    let matcher = Matcher::new(&selection.include, &selection.exclude)?;
+    let mut topics = LocalTopic::all(image, mirror);
+    let affected = topics.iter().filter(|local| is_affected(&local.mirrored.state));
+    check_schedules(image, &affected.map(|local| local.name()).collect(), &matcher)?;
+    topics.retain(|local| matcher.matches(local.name()));
+    if topics.is_empty() {
+        return Err(ApiError::invalid(format!(
+            "no topic of mirror {mirror} matches; `barnabas mirror describe {mirror}` lists its topics"
+        )));
+    }
+    Ok(topics)
+}
+
+/// Rejects a selection from `topics` that separates a schedule topic from its target, which would lose deliveries.
+fn check_schedules(
+    image: &MetadataImage,
+    topics: &BTreeSet<&str>,
+    matcher: &Matcher,
+) -> Result<(), ApiError> {
+    for topic in topics {
+        if let Some(target) = image.configs.value(&ConfigResource::topic(*topic), DELIVER_TO)
+            && topics.contains(&**target)
+            && matcher.matches(topic) != matcher.matches(target)
+        {
+            return Err(ApiError::invalid(format!(
+                "the schedule topic {topic} and its target {target} must move together; select both"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the recorded cutover points of a topic, in index order.
+pub(crate) fn points(image: &MetadataImage, topic_id: Uuid) -> Vec<PartitionCutover> {
+    let entries = image.mirrors.partitions_of(topic_id).filter_map(|(partition, entry)| {
+        let cutover = entry.cutover.as_ref()?;
+        Some(PartitionCutover {
+            partition,
+            offset: cutover.point.end_offset.0,
+            epoch: cutover.point.last_epoch.map_or(-1, |epoch| epoch.0),
+            first_local_epoch: entry.first_local_epoch?.0,
+            aborted_producer_ids: cutover.aborted.iter().map(|it| it.producer_id.0).collect(),
+        })
+    });
+    entries.collect()
+}
+
+/// Returns the stopped topics that were mirrored from a cluster.
+pub(crate) fn taken_over_from(image: &MetadataImage, cluster_id: &str) -> Vec<TopicCutover> {
+    let mirrors = image.mirrors.by_name.values().filter(|it| *it.source_cluster_id == *cluster_id);
+    let topics = mirrors.flat_map(|mirror| LocalTopic::all(image, &mirror.name));
+    let stopped = topics.filter(|local| local.mirrored.state == MirrorState::Stopped);
+    let describe = |local: LocalTopic<'_>| TopicCutover {
+        topic: local.name().to_owned(),
+        topic_id: local.topic.id.to_string(),
+        source_topic_id: local.mirrored.source_topic_id.to_string(),
+        partitions: points(image, local.topic.id),
+    };
+    stopped.map(describe).collect()
+}
+
+/// Returns the log end offsets of the partitions of `topics` that this broker leads.
+pub(crate) fn end_offsets(context: &Context, topics: &[String]) -> Vec<EndOffset> {
+    let (image, mut ends) = (context.node.image(), Vec::new());
+    for topic in image.topics.iter().filter(|topic| topics.iter().any(|it| **it == *topic.name)) {
+        for index in 0..topic.partition_count() {
+            if let Some(partition) = context.replicas.partition(&topic.name, index)
+                && let Some(log) = partition.log().filter(|_| partition.is_leader())
+            {
+                ends.push((topic.name.to_string(), index, log.log_end_offset().0));
+            }
+        }
+    }
+    ends
+}
+
+/// The latest cutover between a writable topic and the source's topic of the same name.
+struct CommonPrefix<'a> {
+    topic: &'a TopicImage,
+    source_topic_id: Uuid,
+    points: Vec<PartitionCutover>,
+    /// Whether the source took the topic over from this cluster, as opposed to the reverse.
+    is_failback: bool,
+}
+
+/// Truncates writable topics to their latest cutover and mirrors them again. Returns the records that this discards.
+pub(crate) async fn restart(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+    dry_run: bool,
+) -> Result<Vec<StartedTopic>, ApiError> {
+    // A source advertises the Mirror API only to the client IDs of Barnabas's tools.
+    let config = ClientConfig { client_id: "barnabas".into(), ..client_config(&mirror.name) };
+    let source = context.sources.open_with(&mirror.name, Some(&*mirror.source_cluster_id), config);
+    let source = &source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let image = context.node.image();
+    let source_cluster_id = image.cluster_id.as_deref().unwrap_or_default().to_owned();
+    let request = MirrorRequest::Cutovers { source_cluster_id };
+    let remote: Vec<TopicCutover> = match call(source, SendTo::Any, &request).await {
+        Err(ClusterError::Unsupported { .. }) => Vec::new(),
+        result => result.map_err(source_error)?,
+    };
+    let prefixes = select_prefixes(&image, mirror, selection, &remote)?;
+    let listed = SourceTopics::read(source, None).await?;
+    let topics = prefixes.iter().map(|prefix| prefix.topic.name.to_string()).collect();
+    let ends = context.gather::<EndOffset>(PeerRequest::EndOffsets { topics }).await;
+    let ends: BTreeMap<_, _> = ends.iter().map(|it| ((it.0.as_str(), it.1), it.2)).collect();
+    let (mut started, mut changes) = (Vec::new(), Vec::new());
+    for prefix in &prefixes {
+        let (topic, name) = (prefix.topic, &*prefix.topic.name);
+        let reject = |reason: String| ApiError::invalid(format!("topic {name}: {reason}"));
+        let available = listed.get(name, prefix.source_topic_id).map_err(reject)?.partitions.len();
+        if available < topic.partitions().len() {
+            return Err(reject(format!(
+                "it has {} partitions, but only {available} on the source; add the others there",
+                topic.partition_count()
+            )));
+        }
+        let (mut truncations, mut partitions) = (Vec::new(), Vec::new());
+        for partition in 0..topic.partition_count() {
+            let end_offset = *ends.get(&(name, partition)).ok_or_else(|| {
+                reject(format!("partition {partition} has no available leader; retry when it has"))
+            })?;
+            let target = truncation_target(&prefix.points, partition, prefix.is_failback);
+            let offset = target.point.end_offset.0;
+            truncations.extend((offset < end_offset).then_some(Truncation {
+                partition,
+                offset,
+                end_offset,
+            }));
+            partitions.push(target);
+        }
+        started.push(StartedTopic { topic: name.to_owned(), truncations });
+        changes.push(MirrorChange::Truncate(TruncateTopic {
+            mirror: mirror.name.clone(),
+            topic_id: topic.id,
+            state_epoch: image.mirrors.topic(&topic.id).map(|it| it.state_epoch),
+            source_topic_id: prefix.source_topic_id,
+            partitions,
+        }));
+    }
+    if !dry_run {
+        context.submit_all(changes).await?;
+    }
+    Ok(started)
+}
+
+fn select_prefixes<'a>(
+    image: &'a MetadataImage,
+    mirror: &Mirror,
+    selection: &Selection,
+    remote: &[TopicCutover],
+) -> Result<Vec<CommonPrefix<'a>>, ApiError> {
+    let mut prefixes: BTreeMap<&str, CommonPrefix<'a>> = BTreeMap::new();
+    for (topic_id, mirrored) in image.mirrors.topics_of(&mirror.name) {
+        let Some(topic) = image.topics.by_id(&topic_id) else { continue };
+        let (source_topic_id, points) = (mirrored.source_topic_id, points(image, topic_id));
+        prefixes.insert(
+            &topic.name,
+            CommonPrefix { topic, source_topic_id, points, is_failback: false },
+        );
+    }
+    let in_mirror = Matcher::new(&mirror.topics.include, &mirror.topics.exclude)?;
+    for cutover in remote.iter().filter(|cutover| in_mirror.matches_topic(&cutover.topic)) {
+        if let Some(topic) = image.topics.by_name(&cutover.topic)
+            && topic.id.to_string() == cutover.source_topic_id
+            && let Ok(source_topic_id) = cutover.topic_id.parse()
+            && is_later(&cutover.partitions, &points(image, topic.id))
+        {
+            let points = cutover.partitions.clone();
+            prefixes.insert(
+                &topic.name,
+                CommonPrefix { topic, source_topic_id, points, is_failback: true },
+            );
+        }
+    }
+    prefixes.retain(|_, prefix| image.mirrors.read_only(&prefix.topic.id).is_none());
+    let matcher = Matcher::new(&selection.include, &selection.exclude)?;
+    check_schedules(image, &prefixes.keys().copied().collect(), &matcher)?;
+    prefixes.retain(|name, _| matcher.matches(name));
+    if prefixes.is_empty() {
+        return Err(ApiError::invalid(
+            "no selected topic is writable and has a cutover point in this cluster or in the source; complete the \
+             promotion or failover first, or delete the topics in this cluster to mirror them from the beginning",
+        ));
+    }
+    Ok(prefixes.into_values().collect())
+}
+
+/// Compares two cutovers of a topic. Each one has higher epochs than the cluster that it was mirrored from.
+fn is_later(a: &[PartitionCutover], b: &[PartitionCutover]) -> bool {
+    a.first().map(|it| it.first_local_epoch) > b.first().map(|it| it.first_local_epoch)
+}
+
+fn truncation_target(
+    points: &[PartitionCutover],
+    index: i32,
+    is_failback: bool,
+) -> TruncatePartition {
+    let position = points.binary_search_by_key(&index, |point| point.partition).ok();
+    // A partition that was added after the cutover has nothing in common with the source's.
+    let (offset, epoch, first_epoch) = position
+        .and_then(|position| points.get(position))
+        .map_or((0, -1, 0), |point| (point.offset, point.epoch, point.first_local_epoch));
+    let last_epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));
+    TruncatePartition {
+        point: CutoverPoint { end_offset: Offset(offset), last_epoch },
+        source_first_epoch: is_failback.then_some(LeaderEpoch(first_epoch)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cutover(first_local_epoch: i32) -> [PartitionCutover; 1] {
+        [PartitionCutover { offset: 7, epoch: 3, first_local_epoch, ..Default::default() }]
+    }
+
+    #[test]
+    fn the_cutover_with_the_higher_epoch_is_the_later_one() {
+        assert!(is_later(&cutover(1001), &[]));
+        assert!(is_later(&cutover(2002), &cutover(1001)));
+        assert!(!is_later(&cutover(1001), &cutover(2002)));
+        assert!(!is_later(&[], &[]));
+    }
+
+    #[test]
+    fn a_partition_that_was_added_after_the_cutover_is_emptied() {
+        let [old, added] = [0, 1].map(|index| truncation_target(&cutover(1001), index, true).point);
+        assert_eq!((old.end_offset, old.last_epoch), (Offset(7), Some(LeaderEpoch(3))));
+        assert_eq!((added.end_offset, added.last_epoch), (Offset(0), None));
+    }
+}

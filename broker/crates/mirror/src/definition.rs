@@ -1,0 +1,61 @@
+//! Converts between the settings of the Mirror API and a mirror in the metadata.
+
+use broker_client::json_api::mirror::{Selection, Settings};
+use broker_config::BrokerConfig;
+use broker_config::alter::Configs;
+use controller::ApiError;
+use controller::image::mirrors::{Mirror, NameFilter};
+use protocol_codec::ErrorCode;
+
+use crate::selection::Matcher;
+
+/// Validates `settings`, and returns `base` with them.
+pub(crate) fn apply(
+    base: Mirror,
+    settings: Settings,
+    broker: &BrokerConfig,
+) -> Result<Mirror, ApiError> {
+    if settings.bytes_per_second == Some(0) {
+        return Err(ApiError::invalid(
+            "the rate limit must be above 0; to stop copying, pause the mirror",
+        ));
+    }
+    if let Some(factor @ ..1) = settings.replication_factor {
+        let message = format!("the replication factor is {factor}, but it must be at least 1");
+        return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
+    }
+    let filter = |Selection { include, exclude }| {
+        Matcher::new(&include, &exclude).map(|_| NameFilter { include, exclude })
+    };
+    let configs = settings.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let mut validated: Configs<'_> = configs.clone().collect();
+    // The local retention is checked against the total one, which each topic gets from the source.
+    for name in ["retention.bytes", "retention.ms"] {
+        validated.entry(name).or_insert("-1");
+    }
+    broker
+        .validate_topic_configs(&base.name, &validated, false)
+        .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
+    Ok(Mirror {
+        config_overrides: configs.map(|(name, value)| (name.into(), value.into())).collect(),
+        topics: filter(settings.topics)?,
+        groups: filter(settings.groups)?,
+        syncs_acls: settings.sync_acls,
+        rate_limit: settings.bytes_per_second,
+        replication_factor: settings.replication_factor,
+        ..base
+    })
+}
+
+pub(crate) fn settings(mirror: &Mirror) -> Settings {
+    let selection = |NameFilter { include, exclude }| Selection { include, exclude };
+    let configs = mirror.config_overrides.iter();
+    Settings {
+        topics: selection(mirror.topics.clone()),
+        groups: selection(mirror.groups.clone()),
+        sync_acls: mirror.syncs_acls,
+        bytes_per_second: mirror.rate_limit,
+        configs: configs.map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+        replication_factor: mirror.replication_factor,
+    }
+}

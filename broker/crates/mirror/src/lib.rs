@@ -1,0 +1,37 @@
+//! Cluster mirroring: copies topics with their offsets from a source cluster, and makes them writable at the cutover.
+//!
+//! docs/internals/mirroring.md explains the protocol.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `source.rs` | the connections to the source clusters |
+//! | `context.rs` | access to this broker and to the other brokers |
+//! | `selection.rs` | the patterns for topics and groups |
+//! | `definition.rs` | the settings of a mirror |
+//! | `configs.rs` | the topic configs that are copied |
+//! | `fetcher.rs` | copying the partitions that this broker leads |
+//! | `topics.rs`, `offsets.rs`, `acls.rs` | the sync of topics, committed offsets and ACLs |
+//! | `promotion.rs` | deciding when a draining topic can stop |
+//! | `cutover.rs` | beginning a promotion, a failover or a failback |
+//! | `check.rs` | the dry run |
+//! | `sync.rs` | the tasks that one broker runs for each mirror |
+//! | `service.rs` | the component, and the requests of the Mirror API |
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+mod acls;
+mod check;
+mod configs;
+mod context;
+mod cutover;
+mod definition;
+mod fetcher;
+mod offsets;
+mod promotion;
+mod selection;
+mod service;
+mod source;
+mod sync;
+mod topics;
+
+pub use context::CreateTopic;
+pub use service::Mirroring;

@@ -1,0 +1,73 @@
+//! Selects topics and groups by name.
+
+use broker_common::pattern::Pattern;
+use controller::ApiError;
+
+/// The prefixes of topics that hold the state of the source's own brokers.
+const INTERNAL_PREFIXES: [&str; 11] = [
+    "__amazon_msk",
+    "__cluster_metadata",
+    "__consumer_offsets",
+    "__redpanda",
+    "__remote_log_metadata",
+    "__share_group_state",
+    "__transaction_state",
+    "_confluent-link-metadata",
+    "_confluent-tier-state",
+    "_confluent_balancer",
+    "_redpanda",
+];
+
+/// The compiled patterns of a selection.
+#[derive(Debug)]
+pub(crate) struct Matcher {
+    include: Vec<Pattern>,
+    exclude: Vec<Pattern>,
+}
+
+impl Matcher {
+    /// Compiles the patterns. An empty `include` selects all names.
+    pub(crate) fn new(include: &[String], exclude: &[String]) -> Result<Self, ApiError> {
+        Ok(Self { include: compile(include)?, exclude: compile(exclude)? })
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches(name));
+        (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
+    }
+
+    /// Like [`Self::matches`], but never selects an internal topic.
+    pub(crate) fn matches_topic(&self, name: &str) -> bool {
+        !INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && self.matches(name)
+    }
+}
+
+fn compile(patterns: &[String]) -> Result<Vec<Pattern>, ApiError> {
+    let one = |text: &String| {
+        Pattern::new(text).map_err(|error| {
+            ApiError::invalid(format!("'{text}' is not a valid regular expression: {error}"))
+        })
+    };
+    patterns.iter().map(one).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_whole_names_and_exclusions_win() {
+        let matcher = Matcher::new(&["a.*".into(), "b".into()], &["ax".into()]).unwrap();
+        let selected = ["axe", "ax", "b", "bb"].map(|name| matcher.matches(name));
+        assert_eq!(selected, [true, false, true, false]);
+    }
+
+    #[test]
+    fn the_default_selects_the_topics_of_applications() {
+        let matcher = Matcher::new(&[], &[]).unwrap();
+        for name in ["_schemas", "__debezium-heartbeat.db", "_confluent-ksql-a_command_topic"] {
+            assert!(matcher.matches_topic(name), "{name}");
+        }
+        assert!(!matcher.matches_topic("__consumer_offsets"));
+    }
+}

@@ -1,0 +1,285 @@
+//! The task that one broker runs for each mirror. It syncs topics, committed offsets and ACLs, and completes promotions.
+//!
+//! The task stores nothing, so any broker can take it over. Two brokers may run it for a short time, which is safe
+//! because the controller rejects a change that is based on an old state.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::cluster::Cluster;
+use broker_client::json_api::mirror::SyncStatus;
+use broker_common::prometheus::exposition::Exposition;
+use controller::MetadataImage;
+use controller::command::MirrorTopicChange;
+use controller::image::mirrors::{Mirror, MirrorState};
+use parking_lot::Mutex;
+use protocol_codec::{BrokerId, Uuid};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::context::{Context, LocalTopic, message};
+use crate::offsets::{self, OffsetSync};
+use crate::promotion::SourceEnds;
+use crate::source::Source;
+use crate::{acls, topics};
+
+/// The interval for committed offsets and end offsets.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval for end offsets during a promotion.
+const DRAINING_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The shortest interval for topics and ACLs.
+const METADATA_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Lengthens [`METADATA_INTERVAL`], because each round reads the configs of every topic.
+const METADATA_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(2);
+
+/// Returns the broker that syncs the mirrors, which is the active one with the lowest ID.
+pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
+    image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id).min()
+}
+
+/// Returns whether the cutover of all topics has begun. The source may then be gone, which is no error.
+pub(crate) fn is_cut_over(image: &MetadataImage, mirror: &str) -> bool {
+    let mut topics = image.mirrors.topics_of(mirror).peekable();
+    topics.peek().is_some() && topics.all(|(_, topic)| !topic.state.is_copying())
+}
+
+/// The state of one mirror's task.
+pub(crate) struct MirrorSync {
+    context: Arc<Context>,
+    name: Arc<str>,
+    source_cluster_id: Arc<str>,
+    offsets: tokio::sync::Mutex<OffsetSync>,
+    status: Mutex<SyncStatus>,
+    topics_synced: Mutex<Option<Instant>>,
+}
+
+impl MirrorSync {
+    pub(crate) fn new(context: Arc<Context>, mirror: &Mirror) -> Self {
+        Self {
+            status: Mutex::new(SyncStatus { broker: context.node.node_id.0, ..Default::default() }),
+            context,
+            name: mirror.name.clone(),
+            source_cluster_id: mirror.source_cluster_id.clone(),
+            offsets: Default::default(),
+            topics_synced: Mutex::new(None),
+        }
+    }
+
+    /// Returns the mirror, unless it was deleted or now has another source.
+    pub(crate) fn mirror<'a>(&self, image: &'a MetadataImage) -> Option<&'a Arc<Mirror>> {
+        image.mirrors.get(&self.name).filter(|it| it.source_cluster_id == self.source_cluster_id)
+    }
+
+    pub(crate) fn status(&self) -> SyncStatus {
+        let age = self.topics_synced.lock().map(|at| at.elapsed());
+        let topics_age_ms = age.and_then(|age| u64::try_from(age.as_millis()).ok());
+        SyncStatus { topics_age_ms, ..self.status.lock().clone() }
+    }
+
+    /// Runs until it is aborted, starting when the metadata entry `index` is published.
+    pub(crate) async fn run(self: Arc<Self>, index: u64) {
+        if self.context.node.controller.wait_for_applied(index).await.is_ok() {
+            tokio::join!(self.sync_metadata(), self.sync_offsets(), self.watch_source());
+        }
+    }
+
+    /// Each loop has its own connections, because a broker handles the requests of a connection in order.
+    fn open(&self) -> Source {
+        self.context.sources.open(&self.name, Some(&*self.source_cluster_id))
+    }
+
+    async fn sync_metadata(&self) {
+        let source = self.open();
+        loop {
+            let image = self.context.node.image();
+            let mut error = None;
+            if let Some(mirror) = self.mirror(&image).filter(|mirror| !mirror.is_paused) {
+                error = match source.cluster().await {
+                    Ok(cluster) => self.metadata_round(mirror, &cluster).await.err(),
+                    Err(error) => Some(error.to_string()),
+                };
+            }
+            self.set_error(error.filter(|_| !is_cut_over(&image, &self.name)));
+            let count = u32::try_from(image.mirrors.topics.len()).unwrap_or(u32::MAX);
+            sleep(METADATA_INTERVAL + METADATA_INTERVAL_PER_TOPIC * count).await;
+        }
+    }
+
+    fn set_error(&self, error: Option<String>) {
+        let mut status = self.status.lock();
+        if let (None, Some(error)) = (&status.error, &error) {
+            tracing::warn!(mirror = %self.name, "Failed to sync the topics of a mirror: {error}");
+        }
+        status.error = error;
+    }
+
+    async fn metadata_round(&self, mirror: &Mirror, source: &Cluster) -> Result<(), String> {
+        // The ACLs come first, so that they protect a new topic from its creation.
+        let mut acls = None;
+        if mirror.syncs_acls && !is_cut_over(&self.context.node.image(), &self.name) {
+            acls = Some(acls::sync(&self.context, source).await);
+        }
+        self.status.lock().acls = acls;
+        let report = topics::sync(&self.context, mirror, source).await.map_err(message)?;
+        *self.topics_synced.lock() = Some(Instant::now());
+        let mut status = self.status.lock();
+        for (topic, reason) in &report.errors {
+            if !status.topic_errors.contains_key(topic) {
+                tracing::warn!(mirror = %self.name, %topic, "Failed to sync a topic: {reason}");
+            }
+        }
+        for (config, reason) in &report.skipped_configs {
+            if !status.skipped_configs.contains_key(config) {
+                tracing::info!(mirror = %self.name, %config, "A topic config is not mirrored: {reason}");
+            }
+        }
+        status.topic_errors = report.errors;
+        status.skipped_configs = report.skipped_configs;
+        Ok(())
+    }
+
+    async fn sync_offsets(&self) {
+        let source = self.open();
+        loop {
+            let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
+            // `sync_metadata` reports connection errors.
+            if is_cut_over(&image, &self.name) {
+                self.status.lock().offsets = Default::default();
+            } else if self.mirror(&image).is_some_and(|mirror| !mirror.is_paused)
+                && let Ok(cluster) = source.cluster().await
+            {
+                let mut offsets = self.offsets.lock().await;
+                let _in_status = offsets.sync(&self.context, &self.name, &cluster, &[]).await;
+                self.status.lock().offsets = offsets.status();
+            }
+            sleep_until(next).await;
+        }
+    }
+
+    async fn watch_source(&self) {
+        let (source, mut ends) = (self.open(), SourceEnds::default());
+        loop {
+            let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
+            let waiting_for = match self.watch_round(&source, &mut ends, &image).await {
+                Ok(waiting_for) => waiting_for,
+                Err(reason) => {
+                    let topics = self.draining(&image).into_iter();
+                    topics.map(|local| (local.name().to_owned(), reason.clone())).collect()
+                }
+            };
+            self.status.lock().waiting_for = waiting_for;
+            self.report_late_writes(&ends, &image);
+            sleep(DRAINING_INTERVAL).await;
+            while Instant::now() < next && !self.is_draining() {
+                sleep(DRAINING_INTERVAL).await;
+            }
+        }
+    }
+
+    fn is_draining(&self) -> bool {
+        let image = self.context.node.image();
+        image.mirrors.topics_of(&self.name).any(|(_, topic)| topic.state == MirrorState::Draining)
+    }
+
+    fn draining<'a>(&'a self, image: &'a MetadataImage) -> Vec<LocalTopic<'a>> {
+        let mut topics = LocalTopic::all(image, &self.name);
+        topics.retain(|local| local.mirrored.state == MirrorState::Draining);
+        topics
+    }
+
+    /// Observes the source, and promotes the draining topics if that is safe. Otherwise returns what they wait for.
+    async fn watch_round(
+        &self,
+        source: &Source,
+        ends: &mut SourceEnds,
+        image: &MetadataImage,
+    ) -> Result<BTreeMap<String, String>, String> {
+        let mirror = self.mirror(image).filter(|mirror| !mirror.is_paused);
+        let mirror = mirror.ok_or("the mirror is paused; resume it")?;
+        let cluster = source.cluster().await.map_err(|error| error.to_string())?;
+        let (all, draining) = (LocalTopic::all(image, &self.name), self.draining(image));
+        ends.observe(&cluster, &all).await.map_err(message)?;
+        if draining.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let progress = self.context.progress(&self.name).await;
+        let mut blockers = ends.blockers(&draining, &progress);
+        if blockers.is_empty() {
+            self.final_sync(mirror, &cluster, &draining).await?;
+            // A producer may have written during the final sync.
+            ends.observe(&cluster, &all).await.map_err(message)?;
+            let progress = self.context.progress(&self.name).await;
+            blockers = ends.blockers(&draining, &progress);
+        }
+        if blockers.is_empty() {
+            let changes = draining.iter().map(|it| it.change(MirrorTopicChange::Promote)).collect();
+            self.context.submit_all(changes).await.map_err(message)?;
+            tracing::info!(mirror = %self.name, topics = draining.len(), "Promoting mirror topics");
+        }
+        Ok(blockers)
+    }
+
+    async fn final_sync(
+        &self,
+        mirror: &Mirror,
+        source: &Cluster,
+        draining: &[LocalTopic<'_>],
+    ) -> Result<(), String> {
+        self.metadata_round(mirror, source).await?;
+        let status = self.status();
+        for local in draining {
+            if let Some(reason) = status.topic_errors.get(local.name()) {
+                return Err(format!("topic {} cannot be synced: {reason}", local.name()));
+            }
+        }
+        if let Some(reason) = status.acls.and_then(|acls| acls.error) {
+            return Err(format!("the ACLs cannot be synced: {reason}"));
+        }
+        let ids: Vec<Uuid> = draining.iter().map(|local| local.topic.id).collect();
+        self.offsets.lock().await.sync(&self.context, &self.name, source, &ids).await
+    }
+
+    /// A finding outlasts an outage of the source.
+    fn report_late_writes(&self, ends: &SourceEnds, image: &MetadataImage) {
+        let mut status = self.status.lock();
+        let previous = std::mem::take(&mut status.written_after_cutover);
+        for local in LocalTopic::all(image, &self.name) {
+            let (topic, known) = (local.name(), previous.get(local.name()).copied());
+            if local.mirrored.state == MirrorState::Stopped
+                && let Some(offsets @ 1..) = ends.after_cutover(image, local.topic.id).or(known)
+            {
+                if known.is_none() {
+                    tracing::warn!(
+                        mirror = %self.name, topic, offsets,
+                        "The source has records after the cutover point, which this cluster lacks. Move the \
+                         remaining producers, and copy these records"
+                    );
+                }
+                status.written_after_cutover.insert(topic.to_owned(), offsets);
+            }
+        }
+    }
+
+    pub(crate) fn collect(&self, out: &mut Exposition) {
+        let (image, status) = (self.context.node.image(), self.status.lock());
+        let label = ("mirror", &*self.name);
+        for state in ["mirroring", "draining", "stopping", "stopped", "failed", "truncating"] {
+            let topics = image.mirrors.topics_of(&self.name);
+            let count = topics.filter(|(_, topic)| topic.state.name() == state).count();
+            let help = "Topics of the mirror in each state.";
+            out.gauge("barnabas_mirror_topics", help, &[label, ("state", state)], count as f64);
+        }
+        let acl_error = status.acls.as_ref().and_then(|acls| acls.error.as_ref());
+        let errors = [status.error.as_ref(), status.offsets.error.as_ref(), acl_error];
+        let errors = errors.iter().flatten().count() + status.topic_errors.len();
+        let help = "Errors in the last sync of topics, committed offsets and ACLs.";
+        out.gauge("barnabas_mirror_sync_errors", help, &[label], errors as f64);
+        let late: f64 = status.written_after_cutover.values().map(|count| *count as f64).sum();
+        let help = "Offsets that the source has beyond the cutover points of stopped topics.";
+        out.gauge("barnabas_mirror_offsets_after_cutover", help, &[label], late);
+        offsets::collect(&self.name, &status.offsets, self.context.node.clock.wall_ms(), out);
+    }
+}

@@ -1,0 +1,236 @@
+//! Creates mirror topics, and copies new partitions and changed configs. It never deletes a topic.
+
+use std::collections::BTreeMap;
+
+use broker_client::cluster::{Cluster, check};
+use broker_common::sort::OrderBy as _;
+use controller::command::{MirrorChange, MirrorTopicChange, NewMirrorTopic};
+use controller::config_rules::ConfigMap;
+use controller::image::configs::{ConfigResource, DELIVER_TO, ResourceConfigs};
+use controller::image::mirrors::{Mirror, is_local_config};
+use controller::{ApiError, MetadataImage};
+use protocol_codec::messages::metadata::MetadataResponseTopic;
+use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
+
+use crate::configs::{self, Described};
+use crate::context::{Context, LocalTopic, message, source_error};
+use crate::selection::Matcher;
+
+/// The source's topics by name, with their partitions in index order.
+#[derive(Debug)]
+pub(crate) struct SourceTopics(BTreeMap<String, MetadataResponseTopic>);
+
+impl SourceTopics {
+    /// Reads the metadata of the named topics, or of all topics.
+    pub(crate) async fn read(source: &Cluster, names: Option<&[&str]>) -> Result<Self, ApiError> {
+        let mut topics = BTreeMap::new();
+        for mut topic in source.metadata(names).await.map_err(source_error)?.topics {
+            topic.partitions.order_by_key(|partition| partition.partition_index);
+            if let Some(name) = topic.name.as_deref().map(str::to_owned) {
+                topics.insert(name, topic);
+            }
+        }
+        Ok(Self(topics))
+    }
+
+    /// Returns a topic if it still has the ID `id`. [`Uuid::ZERO`] matches any ID.
+    pub(crate) fn get(&self, name: &str, id: Uuid) -> Result<&MetadataResponseTopic, String> {
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        let Some(topic) = self.0.get(name).filter(|topic| topic.error_code != unknown) else {
+            return Err(
+                "the source does not list the topic; grant Describe on it, or if it was deleted, \
+                        fail over or delete the mirror topic"
+                    .to_owned(),
+            );
+        };
+        check(topic.error_code, None).map_err(|error| format!("the source reports: {error}"))?;
+        if topic.topic_id != id && ![topic.topic_id, id].contains(&Uuid::ZERO) {
+            return Err(format!(
+                "the source topic was recreated, so its ID is {} instead of {id}; delete the topic in this \
+                 cluster to mirror the new one",
+                topic.topic_id
+            ));
+        }
+        Ok(topic)
+    }
+}
+
+/// The problems that one sync has found.
+#[derive(Debug, Default)]
+pub(crate) struct Report {
+    /// By topic name.
+    pub(crate) errors: BTreeMap<String, String>,
+    /// By config name.
+    pub(crate) skipped_configs: BTreeMap<String, String>,
+}
+
+/// A source topic to create or update.
+struct Candidate<'a> {
+    name: &'a str,
+    source: &'a MetadataResponseTopic,
+    local: Option<LocalTopic<'a>>,
+}
+
+/// Syncs the topics of a mirror once. It submits nothing if nothing has changed.
+pub(crate) async fn sync(
+    context: &Context,
+    mirror: &Mirror,
+    source: &Cluster,
+) -> Result<Report, ApiError> {
+    let listed = SourceTopics::read(source, None).await?;
+    let image = context.node.image();
+    let mut report = Report::default();
+    let candidates = candidates(&image, mirror, &listed, &mut report)?;
+    let names: Vec<&str> = candidates.iter().map(|candidate| candidate.name).collect();
+    let described = configs::describe(source, &names).await.map_err(source_error)?;
+    let mut planned = Vec::new();
+    for candidate in &candidates {
+        match wanted_configs(context, mirror, candidate.name, &described, &mut report) {
+            Ok(configs) => {
+                let is_schedule = configs.contains_key(DELIVER_TO);
+                for change in changes(&image, mirror, candidate, configs) {
+                    planned.push((is_schedule, candidate, change));
+                }
+            }
+            Err(reason) => drop(report.errors.insert(candidate.name.to_owned(), reason)),
+        }
+    }
+    if planned.is_empty() {
+        return Ok(report);
+    }
+    // Configs are read by name. The retention of a topic that was just recreated must not delete the old records.
+    let current = SourceTopics::read(source, None).await?;
+    planned.retain(|(_, topic, _)| current.get(topic.name, topic.source.topic_id).is_ok());
+    if context.node.image().mirrors.get(&mirror.name).is_none_or(|it| **it != *mirror) {
+        return Ok(report);
+    }
+    // A schedule topic needs the partitions of its target.
+    planned.order_by_key(|(is_schedule, ..)| *is_schedule);
+    let (names, changes): (Vec<&str>, Vec<MirrorChange>) =
+        planned.into_iter().map(|(_, topic, change)| (topic.name, change)).unzip();
+    let results = context.submit(changes).await?;
+    for (name, result) in names.into_iter().zip(results) {
+        if let Err(error) = result {
+            report.errors.insert(name.to_owned(), message(error));
+        }
+    }
+    Ok(report)
+}
+
+fn candidates<'a>(
+    image: &'a MetadataImage,
+    mirror: &'a Mirror,
+    listed: &'a SourceTopics,
+    report: &mut Report,
+) -> Result<Vec<Candidate<'a>>, ApiError> {
+    let mut candidates = Vec::new();
+    let mut add = |name: &'a str, source, local| match source {
+        Ok(source) => candidates.push(Candidate { name, source, local }),
+        Err(reason) => drop(report.errors.insert(name.to_owned(), reason)),
+    };
+    for local in LocalTopic::all(image, &mirror.name) {
+        if local.mirrored.state.is_fetching() {
+            let source = listed.get(local.name(), local.mirrored.source_topic_id);
+            add(local.name(), source, Some(local));
+        }
+    }
+    let matcher = Matcher::new(&mirror.topics.include, &mirror.topics.exclude)?;
+    for (name, topic) in &listed.0 {
+        if topic.is_internal || !matcher.matches_topic(name) {
+            continue;
+        }
+        let source = match image.topics.by_name(name).map(|it| image.mirrors.topic(&it.id)) {
+            None => listed.get(name, Uuid::ZERO),
+            Some(Some(mirrored)) if mirrored.mirror == mirror.name => continue,
+            Some(_) => Err(format!(
+                "a topic with this name already exists in this cluster; delete it, exclude it from the mirror, \
+                 or run `barnabas mirror failback {}` if the source took it over from this cluster",
+                mirror.name
+            )),
+        };
+        add(name, source, None);
+    }
+    Ok(candidates)
+}
+
+fn wanted_configs(
+    context: &Context,
+    mirror: &Mirror,
+    topic: &str,
+    described: &Described,
+    report: &mut Report,
+) -> Result<ConfigMap, String> {
+    let source = described.get(topic).ok_or("the source did not return the topic's configs")?;
+    let source = source.as_ref().map_err(|error| {
+        format!("cannot read the configs on the source, which needs DescribeConfigs on the topic: {error}")
+    })?;
+    let translated = configs::translate(source, &mirror.config_overrides, &context.node.config());
+    report.skipped_configs.extend(translated.skipped);
+    Ok(translated.configs)
+}
+
+fn changes(
+    image: &MetadataImage,
+    mirror: &Mirror,
+    candidate: &Candidate<'_>,
+    configs: ConfigMap,
+) -> Vec<MirrorChange> {
+    let partitions = &candidate.source.partitions;
+    let source_epochs = partitions.iter().map(|it| LeaderEpoch(it.leader_epoch)).collect();
+    let Some(local) = candidate.local else {
+        // Fenced brokers count, because an outage must not lower the replication factor.
+        let brokers = image.brokers.iter().filter(|it| image.brokers.accepts_replicas(it.id));
+        // A partition has additional replicas during a reassignment.
+        let replicas = partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
+        let inherited = i16::try_from(replicas.min(brokers.count()).max(1)).unwrap_or(i16::MAX);
+        return vec![MirrorChange::CreateTopic(NewMirrorTopic {
+            mirror: mirror.name.clone(),
+            name: candidate.name.into(),
+            source_topic_id: candidate.source.topic_id,
+            configs,
+            replication_factor: mirror.replication_factor.unwrap_or(inherited),
+            source_epochs,
+        })];
+    };
+    let mut changes = Vec::new();
+    if partitions.len() > local.topic.partitions().len() {
+        changes.push(local.change(MirrorTopicChange::AddPartitions(source_epochs)));
+    }
+    let current = image.configs.get(&ConfigResource::topic(candidate.name)).cloned();
+    let update = config_update(&current.unwrap_or_default(), configs, &mirror.config_overrides);
+    changes.extend(update.map(|configs| local.change(MirrorTopicChange::SetConfigs(configs))));
+    changes
+}
+
+/// Returns the new configs of a topic if they differ. The source never replaces a config that operators may set here.
+fn config_update(
+    current: &ResourceConfigs,
+    mut wanted: ConfigMap,
+    overrides: &ConfigMap,
+) -> Option<ConfigMap> {
+    let is_kept = |name: &str| is_local_config(name) && !overrides.contains_key(name);
+    wanted.retain(|name, _| !(is_kept(name) && current.contains_key(name)));
+    let is_changed = wanted.iter().any(|(name, value)| current.get(name) != Some(value));
+    let is_removed =
+        current.keys().any(|name| !is_local_config(name) && !wanted.contains_key(name));
+    (is_changed || is_removed).then_some(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_override_replaces_a_local_config() {
+        let map = |entries: &[(&str, &str)]| -> ConfigMap {
+            entries.iter().map(|&(name, value)| (name.into(), value.into())).collect()
+        };
+        let (segment, min_isr) = (("segment.ms", "5"), "min.insync.replicas");
+        let current: ResourceConfigs = map(&[segment, (min_isr, "2")]).into_iter().collect();
+        let (wanted, none) = (map(&[segment, (min_isr, "1")]), map(&[]));
+        assert_eq!(config_update(&current, wanted.clone(), &none), None);
+        assert_eq!(config_update(&current, map(&[segment]), &none), None);
+        assert_eq!(config_update(&current, map(&[]), &none), Some(map(&[])));
+        assert_eq!(config_update(&current, wanted.clone(), &map(&[(min_isr, "1")])), Some(wanted));
+    }
+}
