@@ -100,6 +100,8 @@ pub struct MirrorTopic {
     pub state_since_ms: i64,
     /// Whether a failover, as opposed to a promotion, led to `Stopping` or `Stopped`.
     pub is_forced: bool,
+    /// Whether the topic has been in `Truncating`, and can therefore have records from before `since_ms`.
+    pub is_restarted: bool,
 }
 
 /// The progress of one partition through a cutover or a failback.

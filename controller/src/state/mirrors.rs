@@ -201,6 +201,7 @@ impl Decision<'_> {
             state_epoch: 0,
             state_since_ms: self.context.now_ms,
             is_forced: false,
+            is_restarted: false,
         })
     }
 

@@ -117,6 +117,7 @@ fn encode_topic(topic: &MirrorTopic, w: &mut FieldWriter<'_>) {
     w.u64(topic.state_epoch);
     w.i64(topic.state_since_ms);
     w.bool(topic.is_forced);
+    w.bool(topic.is_restarted);
 }
 
 fn decode_topic(r: &mut FieldReader<'_>) -> Result<MirrorTopic, WireError> {
@@ -136,6 +137,7 @@ fn decode_topic(r: &mut FieldReader<'_>) -> Result<MirrorTopic, WireError> {
         state_epoch: r.u64()?,
         state_since_ms: r.i64()?,
         is_forced: r.bool()?,
+        is_restarted: r.bool()?,
     })
 }
 

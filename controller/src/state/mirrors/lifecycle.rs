@@ -154,7 +154,8 @@ impl Decision<'_> {
             let entry = MirrorPartition { truncate_to: Some(point), ..Default::default() };
             self.write(MirrorRecord::Partition(id, entry));
         }
-        let previous = MirrorTopic { state_epoch: request.state_epoch.unwrap_or(0), ..initial };
+        let state_epoch = request.state_epoch.unwrap_or(0);
+        let previous = MirrorTopic { state_epoch, is_restarted: true, ..initial };
         self.enter(topic.id, &previous, MirrorState::Truncating);
         Ok(())
     }

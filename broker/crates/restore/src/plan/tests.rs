@@ -94,6 +94,7 @@ fn a_mirror_topic_stays_read_only_but_does_not_resume() {
             state_epoch: 0,
             state_since_ms: 0,
             is_forced: false,
+            is_restarted: false,
         };
         let record = MetadataRecord::Mirror(MirrorRecord::Topic(ORDERS, mirrored));
         let mut backup = backup(Vec::new());
