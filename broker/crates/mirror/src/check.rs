@@ -36,7 +36,7 @@ const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// A name that only an ACL for all topics covers.
 const PROBE_TOPIC: &str = "barnabas-mirror-check";
 
-/// Reports what the mirror `name` would copy with `settings`.
+/// Reports the data volume and the problems of the mirror `name` with `settings`.
 ///
 /// # Errors
 /// The settings are invalid, or the source's topics cannot be listed.
@@ -138,7 +138,8 @@ fn check_topic(
         None => image.topics.colliding(name).is_some(),
     };
     if conflicts {
-        let advice = "a topic with the same name already exists in this cluster; delete, exclude or fail back these topics";
+        let advice = "a topic with the same name already exists in this cluster; \
+                      delete, exclude or fail back these topics";
         findings.blocker(Conflict, advice, name);
     }
 }

@@ -21,7 +21,7 @@ const OAUTH_JAAS: &str =
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
 
 impl ClientConfigs {
-    /// Returns the settings of an unattended client, which can neither prompt for a password nor try several mechanisms.
+    /// Returns the settings of an unattended client, which can neither prompt for a password nor select a mechanism.
     pub fn security(&self) -> Result<Security, String> {
         let protocol = self.protocol()?;
         let mut security = Security::default();

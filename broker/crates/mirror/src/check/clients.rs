@@ -46,7 +46,8 @@ async fn check_groups_of(
     let mut groups = Vec::new();
     for group in listed.groups {
         if &*group.protocol_type == "share" {
-            let advice = "the state of share groups is not copied; set the start offsets of these groups after the cutover";
+            let advice = "the state of share groups is not copied; \
+                          set the start offsets of these groups after the cutover";
             findings.warning(Feature, advice, &group.group_id);
         } else {
             groups.push(group.group_id);
@@ -157,7 +158,8 @@ async fn check_broker_configs(
             match broker_key(&config.name).map(|key| key.support) {
                 Some(Support::Implemented) => {}
                 Some(Support::Rejected) => {
-                    let advice = "Barnabas cannot load Java plugins; run barnabas config check on a file with these broker configs";
+                    let advice = "Barnabas cannot load Java plugins; \
+                                  run barnabas config check on a file with these broker configs";
                     findings.warning(Config, advice, &config.name);
                 }
                 Some(Support::NotApplicable) | None => {

@@ -137,7 +137,8 @@ async fn sample(
             source.send_up_to(FETCH_BY_NAME, SendTo::Broker(log.leader), &request).await?;
         check(response.error_code, None)?;
         if response.throttle_time_ms > 0 {
-            let advice = "the source throttles the mirror's user, so copying takes longer than estimated; raise its quota";
+            let advice = "the source throttles the mirror's user, so copying takes longer \
+                          than estimated; raise its quota";
             findings.warning(FindingKind::Source, advice, "");
             break;
         }
