@@ -14,7 +14,7 @@
 //! own, at the latest when the old leader rejects the fetch.
 
 pub(crate) mod follow;
-pub(crate) mod session;
+pub mod session;
 pub mod suspected_leaders;
 mod task;
 

@@ -21,7 +21,7 @@ pub(crate) struct FollowerPosition {
 
 /// The session state as it was sent to the leader.
 #[derive(Debug, Default)]
-pub(super) struct FetchSessionHandler {
+pub struct FetchSessionHandler {
     /// 0 if there is no session. With the initial epoch, this is the old session that the leader should close.
     id: i32,
     epoch: i32,
@@ -33,12 +33,17 @@ pub(super) struct FetchSessionHandler {
 
 impl FetchSessionHandler {
     /// Marks a partition as possibly changed.
-    pub(super) fn touch(&mut self, key: PartitionKey) {
+    pub fn touch(&mut self, key: PartitionKey) {
         self.touched.insert(key);
     }
 
+    /// Returns whether the leader has this partition in the session.
+    pub fn contains(&self, key: &PartitionKey) -> bool {
+        self.partitions.contains(key)
+    }
+
     /// Starts a new session, so that the next fetch lists all of these partitions.
-    pub(super) fn reset(&mut self, all: impl IntoIterator<Item = PartitionKey>) {
+    pub fn reset(&mut self, all: impl IntoIterator<Item = PartitionKey>) {
         self.epoch = INITIAL_EPOCH;
         self.partitions.clear();
         self.touched.extend(all);
@@ -46,9 +51,9 @@ impl FetchSessionHandler {
 
     /// Builds the next request, or returns `None` if there is nothing to fetch. `position` returns `None` for a
     /// partition that should not be fetched.
-    pub(super) fn next_request(
+    pub fn next_request(
         &mut self,
-        position: impl Fn(&PartitionKey) -> Option<FollowerPosition>,
+        position: impl Fn(&PartitionKey) -> Option<FetchPartition>,
     ) -> Option<Request> {
         let mut named: HashMap<Uuid, Vec<FetchPartition>> = HashMap::new();
         let mut forgotten: HashMap<Uuid, Vec<i32>> = HashMap::new();
@@ -56,7 +61,7 @@ impl FetchSessionHandler {
             let (topic_id, partition) = key;
             if let Some(position) = position(&key) {
                 self.partitions.insert(key);
-                named.entry(topic_id).or_default().push(position.to_fetch_partition(partition));
+                named.entry(topic_id).or_default().push(FetchPartition { partition, ..position });
             } else if self.partitions.remove(&key) {
                 forgotten.entry(topic_id).or_default().push(partition);
             }
@@ -90,7 +95,7 @@ impl FetchSessionHandler {
     }
 
     /// Handles the session id of a response, which is 0 if the leader keeps no session.
-    pub(super) fn on_response(&mut self, id: i32) {
+    pub fn on_response(&mut self, id: i32) {
         if id == 0 {
             let all = std::mem::take(&mut self.partitions);
             self.reset(all);
@@ -102,9 +107,8 @@ impl FetchSessionHandler {
 }
 
 impl FollowerPosition {
-    fn to_fetch_partition(self, partition: i32) -> FetchPartition {
+    pub(super) fn encode(self) -> FetchPartition {
         FetchPartition {
-            partition,
             current_leader_epoch: self.leader_epoch.0,
             fetch_offset: self.offset.0,
             last_fetched_epoch: LeaderEpoch::to_wire(self.last_fetched_epoch),
@@ -136,12 +140,12 @@ mod tests {
         let (old, new) = ((Uuid::from_bytes([1; 16]), 0), (Uuid::from_bytes([2; 16]), 0));
         let mut session = FetchSessionHandler::default();
         session.touch(old);
-        assert!(session.next_request(|_| Some(POSITION)).is_some());
+        assert!(session.next_request(|_| Some(POSITION.encode())).is_some());
         session.on_response(5);
         session.touch(old);
         assert_eq!(session.next_request(|_| None), None);
         session.touch(new);
-        let next = session.next_request(|key| (*key == new).then_some(POSITION)).unwrap();
+        let next = session.next_request(|key| (*key == new).then(|| POSITION.encode())).unwrap();
         assert_eq!((next.session_id, next.session_epoch), (5, INITIAL_EPOCH));
         assert_eq!((next.topics.len(), next.topics[0].topic_id), (1, new.0));
     }

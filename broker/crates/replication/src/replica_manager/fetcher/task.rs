@@ -237,7 +237,7 @@ impl ReplicaFetcher {
         let (followed, paused) = (&self.followed, &self.paused);
         let mut request = self.session.next_request(|key| {
             let followed = followed.get(key).filter(|_| !paused.contains_key(key))?;
-            position(&followed.partition)
+            Some(position(&followed.partition)?.encode())
         })?;
         apply_fetch_limits(&mut request, &config);
         for topic in &mut request.topics {
