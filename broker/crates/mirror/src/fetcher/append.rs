@@ -1,0 +1,145 @@
+//! Reads the position of a local log, and appends the responses that continue it.
+
+use std::fmt::Display;
+use std::sync::atomic::Ordering::Relaxed;
+
+use broker_replication::partition::copying::CopyError;
+use protocol_codec::Offset;
+use protocol_codec::records::BatchHeader;
+use storage::ReadError;
+use storage::log::follow::FollowerAppendError;
+use tokio::time::Instant;
+
+use super::leader::{Assignment, Leader, Problem};
+use super::position::{Accepted, Position};
+
+/// Returns the position at which the local log ends. It reads the last batch.
+pub(super) fn position(assignment: &Assignment) -> Result<Position, Problem> {
+    let leader = &assignment.leader;
+    let (log, _) = leader.partition.leader_log(Some(leader.epoch)).map_err(local_error)?;
+    let end = log.log_end_offset();
+    if log.log_start_offset() >= end {
+        return Ok(Position::new(end, None, None));
+    }
+    let epoch = log.epoch_for_offset(end - 1);
+    if let Some((ours, theirs)) = epoch.zip(assignment.source_epoch)
+        && theirs < ours
+    {
+        let error = format!(
+            "the source's leader epoch {} is below the epoch {} of the local log at offset {end}, so the source has stale metadata, or was restored or recreated",
+            theirs.0, ours.0
+        );
+        let may_be_recreated = leader.source_topic_id.is_zero();
+        return Err(if may_be_recreated {
+            Problem::Diverged(error)
+        } else {
+            Problem::Retriable(error)
+        });
+    }
+    let last = match log.read(end - 1, 1, Offset::MAX, true) {
+        Ok(slices) if slices.is_empty() => None,
+        Ok(slices) => {
+            Some(BatchHeader::read(&slices.to_bytes().map_err(local_error)?).map_err(local_error)?)
+        }
+        Err(ReadError::Remote { .. }) => None,
+        Err(error) => return Err(local_error(error)),
+    };
+    Ok(Position::new(end, last, epoch))
+}
+
+/// Appends the response to a request that was sent at `sent_at`, and updates the progress.
+pub(super) fn append(
+    assignment: &Assignment,
+    accepted: &Accepted,
+    sent_at: Instant,
+) -> Result<(), Problem> {
+    let (leader, offsets) = (&assignment.leader, &accepted.offsets);
+    let was_empty = leader.log.log_start_offset() >= offsets.start;
+    if !offsets.is_empty() {
+        let appending = leader.appending.try_lock();
+        if appending.is_none()
+            || !assignment.is_current()
+            || leader.log.log_end_offset() != offsets.start
+        {
+            return Err(local_error("it has changed during the fetch"));
+        }
+        if !was_empty {
+            check_tombstones(leader, accepted)?;
+        }
+        write(leader, accepted)?;
+    }
+    // The source's log may start anywhere when the mirror begins.
+    let missed = if offsets.start > Offset::ZERO { accepted.skipped.unsigned_abs() } else { 0 };
+    if missed > 0 {
+        leader.shared.missed_offsets.fetch_add(missed, Relaxed);
+        tracing::warn!(
+            mirror = %leader.shared.name, partition = %leader.partition.topic_partition(),
+            "The source deleted {missed} offsets from offset {} on before they were mirrored. Raise its retention or the mirror's rate limit",
+            offsets.start
+        );
+    }
+    let Some(mut status) = assignment.status() else { return Ok(()) };
+    status.missed_offsets += missed;
+    status.source = Some(accepted.source.clone());
+    status.note_fetch(sent_at, offsets.end);
+    if was_empty {
+        status.complete_at = Some(sent_at);
+    }
+    if !accepted.records.is_empty() {
+        let copied = offsets.end - offsets.start - accepted.skipped;
+        status.throughput.record(accepted.records.len(), copied, sent_at);
+    }
+    Ok(())
+}
+
+fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
+    let (partition, offsets) = (&leader.partition, &accepted.offsets);
+    if accepted.skipped > 0 && leader.log.has_open_transaction() {
+        return Err(Problem::Fatal(format!(
+            "the source deleted {} offsets from offset {} on before they were mirrored, so the outcome of an open transaction is unknown",
+            accepted.skipped, offsets.start
+        )));
+    }
+    let now_ms = leader.shared.node.clock.wall_ms();
+    if accepted.records.is_empty() {
+        return partition.skip_to(leader.epoch, offsets.end, None, now_ms).map_err(local_error);
+    }
+    match partition.append_copied(leader.epoch, &accepted.records, now_ms) {
+        Ok(appended) => {
+            leader.shared.bytes.fetch_add(appended.bytes as u64, Relaxed);
+            leader.shared.records.fetch_add(appended.records, Relaxed);
+            Ok(())
+        }
+        Err(CopyError::Append(FollowerAppendError::EpochTooHigh { epoch, .. })) => {
+            Err(Problem::EpochTooLow(epoch))
+        }
+        Err(CopyError::Append(error @ FollowerAppendError::EpochDecreased { .. })) => {
+            Err(Problem::Diverged(format!("the source has diverged from the local log: {error}")))
+        }
+        Err(error) => Err(Problem::Retriable(format!("cannot append to the local log: {error}"))),
+    }
+}
+
+/// Fails if the records that the source has compacted may include the tombstone or the marker of a local record.
+///
+/// The source keeps those for `delete.retention.ms` after it has first cleaned them. That happened after the local
+/// record was copied, after the log was last complete, and after the preceding batch was written.
+fn check_tombstones(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
+    let Some(written_ms) = accepted.compacted_after_ms else { return Ok(()) };
+    let (config, now_ms) = (leader.log.config(), leader.shared.node.clock.estimate_ms());
+    let complete_at = leader.status.lock().complete_at;
+    let incomplete_ms = complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
+    let behind_ms =
+        now_ms.saturating_sub(written_ms.max(leader.copied_since_ms)).min(incomplete_ms);
+    if !config.cleanup_policy.compact || behind_ms <= config.delete_retention_ms {
+        return Ok(());
+    }
+    Err(Problem::Fatal(format!(
+        "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={}, and the source has compacted its log after offset {}, so tombstones or transaction markers may be missing",
+        config.delete_retention_ms, accepted.offsets.start
+    )))
+}
+
+fn local_error(error: impl Display) -> Problem {
+    Problem::Retriable(format!("the local log is unavailable: {error}"))
+}

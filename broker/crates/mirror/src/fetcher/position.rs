@@ -1,0 +1,226 @@
+//! Decides, without I/O, whether a response of the source continues the local log.
+//!
+//! Every assignment first fetches the last local batch again and compares it. Unlike leader epochs, this also detects a
+//! recreated topic without an ID, and records that were replaced within one epoch. If either log no longer has that
+//! batch, the source validates its epoch instead (KIP-595). Later fetches need no check, because they use the same
+//! connection and name the same leader epoch.
+
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
+use protocol_codec::records::{BatchHeader, SplitError, split_batches};
+use protocol_codec::{LeaderEpoch, Offset};
+
+use super::leader::Problem;
+
+/// The first Fetch version with `last_fetched_epoch`.
+const EPOCH_CHECK_VERSION: i16 = 12;
+
+/// The check that must pass before records are appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    Batch(BatchHeader),
+    Epoch(LeaderEpoch),
+    Passed,
+}
+
+/// The position of a partition in the source's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    /// The local log end offset once all accepted responses have been appended.
+    end: Offset,
+    /// The next offset to copy. It is above `end` if the source's log starts later.
+    next: Offset,
+    /// The largest timestamp of the last batch, or -1.
+    timestamp_ms: i64,
+    check: Check,
+}
+
+/// The records of a response in format 2.
+#[derive(Debug, Default)]
+pub(super) struct Fetched {
+    pub(super) records: Bytes,
+    /// Whether the source stores some of them in an older format, which has no epochs.
+    pub(super) is_converted: bool,
+    pub(super) is_compacted: bool,
+}
+
+/// A response that continues the local log.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Accepted {
+    /// Complete batches. It can be empty even if the log end offset advances.
+    pub(super) records: Bytes,
+    /// The log end offset before and after the append.
+    pub(super) offsets: Range<Offset>,
+    /// The number of leading offsets that the source has deleted.
+    pub(super) skipped: i64,
+    /// If compaction has removed records, the timestamp of the batch before the first of them.
+    pub(super) compacted_after_ms: Option<i64>,
+    /// The source's log start offset and high watermark.
+    pub(super) source: Range<Offset>,
+}
+
+impl Position {
+    /// Creates the position of a log that ends at `end`, with its last batch and epoch as far as they are available.
+    pub(super) fn new(end: Offset, last: Option<BatchHeader>, epoch: Option<LeaderEpoch>) -> Self {
+        let check = match last {
+            // The mirror writes such a batch itself to skip offsets.
+            Some(last) if last.records_count == 0 && !last.has_producer_id() => Check::Passed,
+            Some(last) => Check::Batch(last),
+            None => epoch.map_or(Check::Passed, Check::Epoch),
+        };
+        Self { end, next: end, timestamp_ms: last.map_or(-1, |last| last.max_timestamp), check }
+    }
+
+    pub(super) fn end(&self) -> Offset {
+        self.end
+    }
+
+    /// Returns whether the source validates the epoch. A fetch session would not report a success.
+    pub(super) fn checks_epoch(&self) -> bool {
+        matches!(self.check, Check::Epoch(_))
+    }
+
+    /// Returns the partition of the next request, without its index and the current leader epoch.
+    pub(super) fn request(&self, version: i16, max_bytes: i32) -> FetchPartition {
+        let (offset, last_fetched_epoch, partition_max_bytes) = match self.check {
+            // The batch may be larger in an older format.
+            Check::Batch(last) => (self.end - 1, -1, last.batch_length.saturating_mul(2)),
+            Check::Epoch(epoch) if version >= EPOCH_CHECK_VERSION => {
+                (self.next, epoch.0, max_bytes)
+            }
+            Check::Epoch(_) | Check::Passed => (self.next, -1, max_bytes),
+        };
+        let fetch_offset = offset.0;
+        FetchPartition {
+            fetch_offset,
+            last_fetched_epoch,
+            partition_max_bytes,
+            ..Default::default()
+        }
+    }
+
+    /// Handles a response without an error code. Returns `None` while the logs have not been compared.
+    pub(super) fn advance(
+        &mut self,
+        data: &PartitionData,
+        fetched: Fetched,
+    ) -> Result<Option<Accepted>, Problem> {
+        if data.diverging_epoch.end_offset >= 0 {
+            return Err(self.diverged(data.diverging_epoch.end_offset.min(self.end.0 - 1)));
+        }
+        let source = Offset(data.log_start_offset.max(0))..Offset(data.high_watermark);
+        if source.end < self.end {
+            // The high watermark of a new leader can be behind for a moment.
+            return Err(Problem::Retriable(format!(
+                "the source's high watermark {} is below the local log end offset {}",
+                source.end, self.end
+            )));
+        }
+        let Check::Batch(ours) = self.check else {
+            self.check = Check::Passed;
+            return self.accept(fetched.records, source).map(Some);
+        };
+        let check_epoch = Check::Epoch(LeaderEpoch(ours.partition_leader_epoch));
+        self.check = match headers(&fetched.records).next().transpose()? {
+            Some(theirs) if is_same_batch(&ours, &theirs, fetched.is_converted) => Check::Passed,
+            Some(theirs) if theirs.base_offset >= self.end.0 => check_epoch,
+            // In the older formats, compaction also changes the offset range of a batch.
+            Some(_) if fetched.is_converted && fetched.is_compacted => check_epoch,
+            Some(_) => return Err(self.diverged(ours.base_offset)),
+            None if fetched.is_compacted && source.end == self.end => check_epoch,
+            None => self.check,
+        };
+        // With more to copy, only the next append shows whether the partition makes progress.
+        let is_complete = self.check == Check::Passed && source.end == self.end;
+        is_complete.then(|| self.accept(Bytes::new(), source)).transpose()
+    }
+
+    fn accept(&mut self, mut records: Bytes, source: Range<Offset>) -> Result<Accepted, Problem> {
+        let (from, mut first) = (self.end, self.next);
+        let (mut bytes, mut compacted_after_ms) = (0, None);
+        for header in headers(&records) {
+            let header = header?;
+            let base = Offset(header.base_offset);
+            if header.next_offset() <= base.0 {
+                return Err(Problem::Retriable(format!(
+                    "the source's batch at offset {base} has invalid offsets"
+                )));
+            }
+            if base < self.end {
+                return Err(self.diverged(base.0));
+            }
+            if base > self.next || lacks_records(&header) {
+                compacted_after_ms.get_or_insert(self.timestamp_ms);
+            }
+            first = first.min(base);
+            bytes += header.size();
+            self.end = Offset(header.next_offset());
+            (self.next, self.timestamp_ms) = (self.end, header.max_timestamp);
+        }
+        if source.end == self.next {
+            // No batch will arrive for an empty log.
+            self.end = self.next;
+        }
+        records.truncate(bytes);
+        let skipped = first.min(self.end) - from;
+        Ok(Accepted { records, offsets: from..self.end, skipped, compacted_after_ms, source })
+    }
+
+    /// Handles `OFFSET_OUT_OF_RANGE` from a source whose log has the offsets `source`.
+    pub(super) fn out_of_range(&mut self, source: Range<Offset>) -> Result<(), Problem> {
+        self.check = match self.check {
+            _ if source.end < self.end => return Err(self.diverged(source.end.0)),
+            _ if source.start > self.next => Check::Passed,
+            Check::Batch(last) if source.start == self.end => {
+                Check::Epoch(LeaderEpoch(last.partition_leader_epoch))
+            }
+            // A log in an older format knows no epoch.
+            Check::Epoch(_) => Check::Passed,
+            Check::Batch(_) | Check::Passed => {
+                return Err(Problem::Retriable(format!(
+                    "the source cannot read offset {}, although its log has the offsets {} to {}",
+                    self.next, source.start, source.end
+                )));
+            }
+        };
+        self.next = self.next.max(source.start);
+        Ok(())
+    }
+
+    fn diverged(&self, offset: i64) -> Problem {
+        Problem::Diverged(format!(
+            "the source was truncated or recreated: it has diverged at or before offset {offset} from the local log, which ends at offset {}",
+            self.end
+        ))
+    }
+}
+
+/// Returns the headers of the complete batches. A response may end in a partial one.
+fn headers(records: &Bytes) -> impl Iterator<Item = Result<BatchHeader, Problem>> {
+    split_batches(records.clone()).map_while(|batch| match batch {
+        Ok(batch) => Some(Ok(*batch.header())),
+        Err(SplitError::Torn { .. }) => None,
+        Err(error) => {
+            Some(Err(Problem::Retriable(format!("the source's response is corrupt: {error}"))))
+        }
+    })
+}
+
+fn lacks_records(batch: &BatchHeader) -> bool {
+    batch.records_count <= batch.last_offset_delta
+}
+
+/// Returns whether two batches are equal, apart from the changes that compaction makes.
+fn is_same_batch(ours: &BatchHeader, theirs: &BatchHeader, is_converted: bool) -> bool {
+    let identity = |it: &BatchHeader| (it.last_offset(), it.producer_id, it.base_sequence);
+    let is_cleaned = |it: &BatchHeader| lacks_records(it) || it.attributes.has_delete_horizon();
+    let has_epoch = !is_converted && theirs.partition_leader_epoch >= 0;
+    identity(ours) == identity(theirs)
+        && (!has_epoch || ours.partition_leader_epoch == theirs.partition_leader_epoch)
+        && (ours.crc == theirs.crc || is_cleaned(ours) || is_cleaned(theirs))
+}

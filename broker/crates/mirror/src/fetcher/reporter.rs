@@ -1,0 +1,84 @@
+//! The work that one mirror does for all its partitions together: controller commands, log start offsets and warnings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::blocking;
+use controller::command::StartAdvance;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::leader::{Leader, Leaders, Phase, Shared};
+use super::progress;
+
+/// How often log start offsets are advanced and rejected changes are sent again.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time for which changes are collected into one command.
+const LINGER: Duration = Duration::from_millis(10);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Runs until the task is aborted.
+pub(super) async fn run(shared: Arc<Shared>, leaders: watch::Receiver<Leaders>) {
+    let mut warned_at = Instant::now();
+    loop {
+        let _timed_out = timeout(INTERVAL, shared.needs_report.notified()).await;
+        sleep(LINGER).await;
+        let current = leaders.borrow().clone();
+        submit_changes(&shared, &current).await;
+        let advances: Vec<_> = current.values().filter_map(|it| advance_start(it)).collect();
+        if !advances.is_empty() {
+            // The next round repeats those that have failed.
+            let results = shared.node.controller.advance_start_offsets(advances).await;
+            tracing::debug!(mirror = %shared.name, ?results, "Requested new start offsets for tiered logs");
+        }
+        if warned_at.elapsed() >= WARNING_INTERVAL {
+            warned_at = Instant::now();
+            progress::warn(&shared.name, &current);
+        }
+    }
+}
+
+async fn submit_changes(shared: &Shared, leaders: &Leaders) {
+    let (mut senders, mut changes) = (Vec::new(), Vec::new());
+    for leader in leaders.values() {
+        if let Some(change) = leader.status.lock().change.as_deref() {
+            senders.push(leader);
+            changes.push(change.clone());
+        }
+    }
+    if changes.is_empty() {
+        return;
+    }
+    let errors: Vec<Option<String>> =
+        match shared.node.controller.submit_mirror(changes.clone()).await {
+            Ok(results) => results.into_iter().map(|it| Some(it.err()?.to_string())).collect(),
+            Err(error) => vec![Some(error.to_string()); changes.len()],
+        };
+    for ((leader, change), error) in senders.into_iter().zip(&changes).zip(errors) {
+        let mut status = leader.status.lock();
+        match error {
+            _ if status.change.as_deref() != Some(change) => {}
+            Some(error) => status.error = Some(format!("cannot update the metadata: {error}")),
+            None => status.change = None,
+        }
+    }
+    shared.needs_routing.notify_one();
+}
+
+/// Follows the source's log start offset. Returns the change that a tiered log needs from the controller.
+fn advance_start(leader: &Leader) -> Option<StartAdvance> {
+    let status = leader.status.lock();
+    let start = status.source.as_ref().filter(|_| status.phase == Phase::Fetch)?.start;
+    drop(status);
+    if start <= leader.log.confirmed_start_offset() || leader.partition.is_hung() {
+        return None;
+    }
+    blocking::allow(|| leader.partition.advance_start(leader.epoch, start)).unwrap_or_else(
+        |error| {
+            leader.status.lock().error = Some(error.to_string());
+            None
+        },
+    )
+}

@@ -1,0 +1,421 @@
+//! One fetch task: a connection to a broker of the source, and the partitions of one log directory.
+//!
+//! The next request is sent before a response is appended, so the task holds at most two responses. It retries nothing
+//! itself: a partition with an error returns to the router, and the task ends with its connection.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::cluster::{Broker, ClusterError, check};
+use broker_client::list_offsets::{self, Isolation};
+use broker_client::{ClientError, PendingResponse};
+use broker_common::blocking;
+use broker_replication::replica_manager::fetcher::session::FetchSessionHandler;
+use parking_lot::Mutex;
+use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
+use protocol_codec::messages::fetch::{FetchPartition, PartitionData, Request, Response};
+use protocol_codec::records::legacy;
+use protocol_codec::wire::Records;
+use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
+use storage::catch_panic;
+use tokio::time::{Instant, sleep};
+
+use super::append;
+use super::leader::{Assignment, Problem, Shared};
+use super::position::{Accepted, Fetched, Position};
+
+/// The last Fetch version with topic names, and the last one that a mirror uses with topic IDs.
+const VERSION_WITH_NAMES: i16 = 12;
+const VERSION_WITH_IDS: i16 = 17;
+
+/// The longest wait of a task, which bounds how long it takes to notice new and revoked partitions.
+const WAIT_MAX: Duration = Duration::from_millis(250);
+
+/// The first delay before a partition that is held back is checked again.
+const HOLD_MIN: Duration = Duration::from_millis(2);
+
+/// A partition that was held back for this long is compared with the source again.
+const HOLD_UNCHECKED_MAX: Duration = Duration::from_secs(5);
+
+/// How long a leader may stay ahead of its in-sync followers. They would leave the ISR if they never caught up.
+const UNCOMMITTED_MAX: Duration = Duration::from_secs(1);
+
+/// A larger response is appended in a blocking context, so that another thread can read the next one.
+const APPEND_INLINE_MAX: usize = 256 << 10;
+
+/// The source's topic ID, or the local one if the source has none, and the partition index.
+type Key = (Uuid, i32);
+
+/// The partitions that the router has assigned to a task since its last request.
+pub(super) type Inbox = Mutex<Vec<Assignment>>;
+
+type Appends = Vec<(Arc<Assignment>, Accepted)>;
+
+/// Fetches partitions from one broker of the source.
+pub(super) struct FetchTask {
+    shared: Arc<Shared>,
+    broker: Broker,
+    inbox: Arc<Inbox>,
+    response_bytes_max: i32,
+    session: FetchSessionHandler,
+    entries: HashMap<Key, Entry>,
+    names: HashMap<Uuid, StrBytes>,
+    ids: HashMap<String, Uuid>,
+    /// The partitions that wait for followers or for disk space, with the start of the wait.
+    held: HashMap<Key, Instant>,
+    /// Whether the next response must also list the partitions that have not changed.
+    needs_full_fetch: bool,
+    throttled_until: Instant,
+    swept_at: Instant,
+}
+
+struct Entry {
+    assignment: Arc<Assignment>,
+    position: Position,
+    /// Whether a response has been accepted, so that a session's silence means that nothing has changed.
+    is_established: bool,
+    uncommitted_since: Option<Instant>,
+}
+
+impl FetchTask {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        broker: Broker,
+        inbox: Arc<Inbox>,
+        response_bytes_max: i32,
+    ) -> Self {
+        Self {
+            shared,
+            broker,
+            inbox,
+            response_bytes_max,
+            session: FetchSessionHandler::default(),
+            entries: HashMap::new(),
+            names: HashMap::new(),
+            ids: HashMap::new(),
+            held: HashMap::new(),
+            needs_full_fetch: false,
+            throttled_until: Instant::now(),
+            swept_at: Instant::now(),
+        }
+    }
+
+    /// Fetches until the task has no partitions or its connection fails.
+    pub(super) async fn run(mut self, has_topic_ids: bool) {
+        let newest = if has_topic_ids { VERSION_WITH_IDS } else { VERSION_WITH_NAMES };
+        if let Err(error) = self.fetch(newest).await {
+            let (problem, arrived) = (source_error(error), std::mem::take(&mut *self.inbox.lock()));
+            let assignments = self.entries.values().map(|entry| &*entry.assignment).chain(&arrived);
+            assignments.for_each(|assignment| assignment.interrupt(problem.clone()));
+        }
+    }
+
+    async fn fetch(&mut self, newest: i16) -> Result<(), ClusterError> {
+        let version = self.broker.version(ApiKey::Fetch, newest).await?;
+        let mut link = self.broker.client().link();
+        link.mark_unchanged();
+        let mut in_flight = self.send(version)?;
+        while !self.entries.is_empty() {
+            let Some((pending, sent_at)) = in_flight else {
+                let delay = self.delay();
+                sleep(if delay.is_zero() { self.max_wait() } else { delay.min(WAIT_MAX) }).await;
+                self.sweep(None);
+                in_flight = self.send(version)?;
+                continue;
+            };
+            let response = pending.response().await?;
+            if link.has_changed().unwrap_or(true) {
+                // The broker may have restarted with another log.
+                let peer = self.broker.client().address().clone();
+                return Err(ClientError::Disconnected { peer, reason: "reconnected".into() }.into());
+            }
+            check(response.error_code, None)?;
+            // A throttled response omits partitions that have changed.
+            let is_complete = response.throttle_time_ms == 0;
+            let (appends, out_of_range) = self.inspect(response);
+            if !out_of_range.is_empty() {
+                self.reposition(&out_of_range).await?;
+            }
+            in_flight = self.send(version)?;
+            append_all(appends, sent_at);
+            self.sweep(is_complete.then_some(sent_at));
+        }
+        Ok(())
+    }
+
+    /// Returns the time until the rate limit and the source's quota allow the next request.
+    fn delay(&self) -> Duration {
+        let now = Instant::now();
+        self.shared.limit.lock().delay(now).max(self.throttled_until.saturating_duration_since(now))
+    }
+
+    fn max_wait(&self) -> Duration {
+        let latest = self.held.values().max();
+        latest.map_or(WAIT_MAX, |since| (since.elapsed() / 4).clamp(HOLD_MIN, WAIT_MAX))
+    }
+
+    /// Sends the next request, unless it must be delayed or would have no partition.
+    fn send(
+        &mut self,
+        version: i16,
+    ) -> Result<Option<(PendingResponse<Request>, Instant)>, ClientError> {
+        let arrived = std::mem::take(&mut *self.inbox.lock());
+        blocking::allow_if(!arrived.is_empty(), || arrived.into_iter().for_each(|it| self.add(it)));
+        if !self.delay().is_zero() {
+            return Ok(None);
+        }
+        let now = Instant::now();
+        self.end_holds(now);
+        if std::mem::take(&mut self.needs_full_fetch) {
+            self.session.reset(self.entries.keys().copied());
+        }
+        let request = self.session.next_request(|key| {
+            let entry = self.entries.get(key).filter(|_| !self.held.contains_key(key))?;
+            let current_leader_epoch = LeaderEpoch::to_wire(entry.assignment.source_epoch);
+            let position = entry.position.request(version, self.response_bytes_max);
+            Some(FetchPartition { current_leader_epoch, ..position })
+        });
+        let Some(mut request) = request else { return Ok(None) };
+        let name = |id: Uuid| self.names.get(&id).cloned().unwrap_or_default();
+        request.topics.iter_mut().for_each(|it| it.topic = name(it.topic_id));
+        request.forgotten_topics_data.iter_mut().for_each(|it| it.topic = name(it.topic_id));
+        request.min_bytes = 1;
+        request.max_wait_ms = self.max_wait().as_millis() as i32;
+        request.max_bytes =
+            self.shared.limit.lock().response_bytes_max().min(self.response_bytes_max);
+        Ok(Some((self.broker.client().try_send(version, &request)?, now)))
+    }
+
+    fn add(&mut self, assignment: Assignment) {
+        let position = match append::position(&assignment) {
+            Ok(position) if assignment.is_current() => position,
+            Ok(_) => return,
+            Err(problem) => return assignment.interrupt(problem),
+        };
+        let leader = &assignment.leader;
+        let has_id = !leader.source_topic_id.is_zero();
+        let key = if has_id { (leader.source_topic_id, leader.index()) } else { leader.id() };
+        self.names.insert(key.0, leader.topic().into());
+        if let Some(old) = self.ids.insert(leader.topic().to_owned(), key.0)
+            && old != key.0
+        {
+            // A request must not have two topics with the same name.
+            self.entries.retain(|key, _| key.0 != old);
+            self.needs_full_fetch = true;
+        }
+        self.needs_full_fetch |= self.session.contains(&key);
+        self.session.touch(key);
+        let assignment = Arc::new(assignment);
+        let mut entry =
+            Entry { assignment, position, is_established: false, uncommitted_since: None };
+        let now = Instant::now();
+        match entry.obstacle(now) {
+            Some(_) => self.held.insert(key, now),
+            None => self.held.remove(&key),
+        };
+        self.entries.insert(key, entry);
+    }
+
+    fn end_holds(&mut self, now: Instant) {
+        self.held.retain(|key, since| {
+            let Some(entry) = self.entries.get_mut(key) else { return false };
+            if entry.obstacle(now).is_some() {
+                return true;
+            }
+            if now - *since > HOLD_UNCHECKED_MAX {
+                self.entries.remove(key);
+            }
+            self.session.touch(*key);
+            false
+        });
+        // Iteration takes time in proportion to the capacity.
+        self.held.shrink_to(2 * self.held.len());
+    }
+
+    /// Advances the positions. Returns the records to append, and the partitions whose offset is out of range.
+    fn inspect(&mut self, response: Response) -> (Appends, Vec<Key>) {
+        let (mut appends, mut out_of_range) = (Vec::new(), Vec::new());
+        let (now, mut bytes) = (Instant::now(), 0);
+        self.session.on_response(response.session_id);
+        let throttle_ms = u64::try_from(response.throttle_time_ms).unwrap_or(0);
+        self.throttled_until = now + Duration::from_millis(throttle_ms);
+        for topic in response.responses {
+            let id = self.ids.get(&*topic.topic).copied().unwrap_or(topic.topic_id);
+            for data in topic.partitions {
+                let key = (id, data.partition_index);
+                bytes += data.records.as_ref().map_or(0, Records::len);
+                self.session.touch(key);
+                let Some(entry) = self.entries.get_mut(&key) else { continue };
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                    out_of_range.push(key);
+                    continue;
+                }
+                match entry.advance(&data) {
+                    Ok(Some(accepted)) => {
+                        entry.is_established = true;
+                        appends.push((entry.assignment.clone(), accepted));
+                    }
+                    Ok(None) => self.needs_full_fetch |= entry.position.checks_epoch(),
+                    Err(problem) => entry.assignment.interrupt(problem),
+                }
+                if !entry.assignment.is_current() {
+                    self.entries.remove(&key);
+                } else if entry.obstacle(now).is_some() {
+                    self.held.insert(key, now);
+                }
+            }
+        }
+        self.shared.limit.lock().record(bytes, now);
+        (appends, out_of_range)
+    }
+
+    /// Looks up the source's offsets, which a response with `OFFSET_OUT_OF_RANGE` does not have.
+    async fn reposition(&mut self, keys: &[Key]) -> Result<(), ClusterError> {
+        let starts = self.list_offsets(keys, EARLIEST).await?;
+        let ends = self.list_offsets(keys, LATEST).await?;
+        for key in keys {
+            let Some(mut entry) = self.entries.remove(key) else { continue };
+            let (Some(start), Some(end)) = (starts.get(key), ends.get(key)) else { continue };
+            match entry.position.out_of_range(*start..*end) {
+                Ok(()) => {
+                    entry.is_established = false;
+                    self.entries.insert(*key, entry);
+                    self.needs_full_fetch = true;
+                }
+                Err(problem) => entry.assignment.interrupt(problem),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets for `timestamp`, and interrupts the partitions that have an error.
+    async fn list_offsets(
+        &self,
+        keys: &[Key],
+        timestamp: i64,
+    ) -> Result<HashMap<Key, Offset>, ClusterError> {
+        let query = |key: &Key| {
+            let partition = &self.entries.get(key)?.assignment.leader.partition;
+            Some((partition.topic_partition().clone(), timestamp))
+        };
+        let queries: Vec<_> = keys.iter().filter_map(query).collect();
+        let mut request = list_offsets::request(&queries, Isolation::ReadUncommitted);
+        for topic in &mut request.topics {
+            for partition in &mut topic.partitions {
+                let found = self.find(&topic.name, partition.partition_index);
+                let epoch = found.and_then(|(_, entry)| entry.assignment.source_epoch);
+                partition.current_leader_epoch = LeaderEpoch::to_wire(epoch);
+            }
+        }
+        let mut offsets = HashMap::new();
+        for topic in self.broker.call(&request).await?.topics {
+            for listed in &topic.partitions {
+                let Some((key, entry)) = self.find(&topic.name, listed.partition_index) else {
+                    continue;
+                };
+                match check(listed.error_code, None) {
+                    Ok(()) => offsets.extend(Offset::from_wire(listed.offset).map(|it| (*key, it))),
+                    Err(error) => entry.assignment.interrupt(source_error(error)),
+                }
+            }
+        }
+        Ok(offsets)
+    }
+
+    fn find(&self, topic: &str, index: i32) -> Option<(&Key, &Entry)> {
+        self.entries.get_key_value(&(*self.ids.get(topic)?, index))
+    }
+
+    /// Periodically drops revoked partitions, and updates the status of those that responses omit. `fetched_at` is the
+    /// time of the request whose response has just been appended.
+    fn sweep(&mut self, fetched_at: Option<Instant>) {
+        let now = Instant::now();
+        // Sweeps during the delays of a rate limit must not displace those after a response.
+        let interval = if fetched_at.is_some() { WAIT_MAX / 2 } else { WAIT_MAX * 4 };
+        if now - self.swept_at < interval {
+            return;
+        }
+        self.swept_at = now;
+        self.entries.retain(|key, entry| {
+            let held_since = self.held.get(key);
+            let is_stalled = held_since.is_some_and(|since| now - *since > UNCOMMITTED_MAX);
+            let obstacle = if is_stalled { entry.obstacle(now) } else { None };
+            let Some(mut status) = entry.assignment.status() else {
+                self.session.touch(*key);
+                return false;
+            };
+            if let Some(obstacle) = obstacle {
+                status.error = Some(obstacle.to_owned());
+            } else if let Some(at) =
+                fetched_at.filter(|_| entry.is_established && held_since.is_none())
+            {
+                status.note_fetch(at, entry.position.end());
+            }
+            true
+        });
+    }
+}
+
+impl Entry {
+    fn advance(&mut self, data: &PartitionData) -> Result<Option<Accepted>, Problem> {
+        check(data.error_code, None).map_err(source_error)?;
+        let records = data.records.as_ref().and_then(|records| records.in_memory());
+        let mut records = records.cloned().unwrap_or_default();
+        let is_converted = legacy::contains_legacy(&records);
+        if is_converted {
+            // The log gives a batch without an epoch that of its predecessor.
+            records = blocking::allow_heavy(|| legacy::convert(records, -1)).map_err(|error| {
+                Problem::Retriable(format!("cannot convert the source's message format: {error}"))
+            })?;
+        }
+        let is_compacted = self.assignment.leader.log.config().cleanup_policy.compact;
+        self.position.advance(data, Fetched { records, is_converted, is_compacted })
+    }
+
+    /// Returns the reason why no further records may be fetched now.
+    fn obstacle(&mut self, now: Instant) -> Option<&'static str> {
+        let partition = &self.assignment.leader.partition;
+        if !partition.has_room_to_copy() {
+            return Some("the disk of a replica is almost full; free or add space");
+        }
+        if partition.is_committed() {
+            self.uncommitted_since = None;
+            return None;
+        }
+        (now - *self.uncommitted_since.get_or_insert(now) >= UNCOMMITTED_MAX).then_some(
+            "waiting for the local replicas, which are slow or fewer than min.insync.replicas",
+        )
+    }
+}
+
+fn append_all(appends: Appends, sent_at: Instant) {
+    let bytes: usize = appends.iter().map(|(_, accepted)| accepted.records.len()).sum();
+    blocking::allow_if(bytes > APPEND_INLINE_MAX, || {
+        for (assignment, accepted) in appends {
+            let name = assignment.leader.partition.topic_partition();
+            let result = catch_panic(format_args!("mirroring {name}"), || {
+                append::append(&assignment, &accepted, sent_at)
+            });
+            let panicked =
+                || Err(Problem::Retriable("internal error; see the broker's log".into()));
+            if let Err(problem) = result.unwrap_or_else(panicked) {
+                assignment.interrupt(problem);
+            }
+        }
+    });
+}
+
+/// Describes an error of the source, with its fix if one is known.
+pub(super) fn source_error(error: ClusterError) -> Problem {
+    let fix = match error.code() {
+        Some(ErrorCode::TopicAuthorizationFailed) => {
+            "; allow the mirror's user to Read and Describe it on the source"
+        }
+        _ if error.is_unknown_topic() => {
+            "; the local topic is kept until you fail it over or delete it"
+        }
+        _ => "",
+    };
+    Problem::Retriable(format!("cannot fetch from the source: {error}{fix}"))
+}
