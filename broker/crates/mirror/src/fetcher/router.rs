@@ -1,7 +1,7 @@
 //! Finds the source's leader of each partition, and assigns the partition to the fetch task for that broker.
 //!
 //! An isolated broker of the source has stale metadata, and may serve a log that its successor has replaced. The router
-//! therefore asks the brokers in turn, and fails a topic only after several responses have shown no newer leader.
+//! therefore queries the brokers in turn, and fails a topic only after several responses have shown no newer leader.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the leaders of all partitions are looked up, because a deposed leader may not report an error.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The time after which the next broker is asked for metadata.
+/// The time after which the Metadata request goes to the next broker.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of Metadata responses that must support a divergence. With the backoff, they take about three seconds.

@@ -210,7 +210,7 @@ impl FetchTask {
         let mut entry =
             Entry { assignment, position, is_established: false, uncommitted_since: None };
         let now = Instant::now();
-        match entry.obstacle(now) {
+        match entry.hold_reason(now) {
             Some(_) => self.held.insert(key, now),
             None => self.held.remove(&key),
         };
@@ -220,7 +220,7 @@ impl FetchTask {
     fn end_holds(&mut self, now: Instant) {
         self.held.retain(|key, since| {
             let Some(entry) = self.entries.get_mut(key) else { return false };
-            if entry.obstacle(now).is_some() {
+            if entry.hold_reason(now).is_some() {
                 return true;
             }
             if now - *since > HOLD_UNCHECKED_MAX {
@@ -261,7 +261,7 @@ impl FetchTask {
                 }
                 if !entry.assignment.is_current() {
                     self.entries.remove(&key);
-                } else if entry.obstacle(now).is_some() {
+                } else if entry.hold_reason(now).is_some() {
                     self.held.insert(key, now);
                 }
             }
@@ -340,13 +340,13 @@ impl FetchTask {
         self.entries.retain(|key, entry| {
             let held_since = self.held.get(key);
             let is_stalled = held_since.is_some_and(|since| now - *since > UNCOMMITTED_MAX);
-            let obstacle = if is_stalled { entry.obstacle(now) } else { None };
+            let hold_reason = if is_stalled { entry.hold_reason(now) } else { None };
             let Some(mut status) = entry.assignment.status() else {
                 self.session.touch(*key);
                 return false;
             };
-            if let Some(obstacle) = obstacle {
-                status.error = Some(obstacle.to_owned());
+            if let Some(hold_reason) = hold_reason {
+                status.error = Some(hold_reason.to_owned());
             } else if let Some(at) =
                 fetched_at.filter(|_| entry.is_established && held_since.is_none())
             {
@@ -374,7 +374,7 @@ impl Entry {
     }
 
     /// Returns the reason why no further records may be fetched now.
-    fn obstacle(&mut self, now: Instant) -> Option<&'static str> {
+    fn hold_reason(&mut self, now: Instant) -> Option<&'static str> {
         let partition = &self.assignment.leader.partition;
         if !partition.has_room_to_copy() {
             return Some("the disk of a replica is almost full; free or add space");
