@@ -12,6 +12,7 @@ mod finding;
 mod groups;
 mod invariants;
 mod leadership;
+mod mirror;
 mod oauth;
 mod partitions;
 mod schedule;
@@ -26,12 +27,13 @@ pub use self::finding::{Check, Finding, Level, NotChecked, Report};
 use super::status::{self, ClusterView};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 8] = [
+pub const BROKER_CHECKS: [Check; 9] = [
     Check::Config,
     Check::Disks,
     Check::Balancer,
     Check::Tier,
     Check::Schedule,
+    Check::Mirror,
     Check::Groups,
     Check::Clocks,
     Check::Invariants,
@@ -78,12 +80,13 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
         limited(Check::Balancer, timeout, Box::pin(balancer::check(cluster))),
         limited(Check::Tier, timeout, Box::pin(tier::check(cluster))),
         limited(Check::Schedule, timeout, Box::pin(schedule::check(cluster))),
+        limited(Check::Mirror, timeout, Box::pin(mirror::check(cluster))),
         limited(Check::Groups, timeout, Box::pin(groups::check(cluster))),
         limited(Check::Clocks, timeout, Box::pin(clocks::check(cluster))),
         limited(Check::Invariants, timeout, Box::pin(invariants::check(cluster))),
     );
     let mut report = Report::default();
-    for part in <[Report; 8]>::from(parts) {
+    for part in <[Report; 9]>::from(parts) {
         report.merge(part);
     }
     report

@@ -22,6 +22,8 @@ mod grouping;
 pub mod groups;
 pub mod load;
 pub mod log_dirs;
+pub mod mirror;
+mod names;
 pub mod offsets;
 pub mod placement;
 pub mod producer;

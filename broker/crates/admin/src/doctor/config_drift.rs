@@ -10,7 +10,8 @@ use controller::image::configs::ConfigResourceType;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 
-use super::finding::{Check, Finding, Level, Report, abbreviate};
+use super::finding::{Check, Finding, Level, Report};
+use crate::names::abbreviate;
 
 const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
 const DURABILITY: &str = "the durability of a partition changes with its leader";

@@ -1,6 +1,7 @@
 //! Checks for offline brokers and controllers, and for offline or under-replicated partitions.
 
-use super::finding::{Check, Finding, abbreviate};
+use super::finding::{Check, Finding};
+use crate::names::abbreviate;
 use crate::status::{ClusterView, PartitionView};
 
 pub(super) fn evaluate(view: &ClusterView) -> Vec<Finding> {

@@ -7,7 +7,8 @@ use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::json_api::call_each;
 use broker_client::json_api::tier::TierRequest;
 
-use super::finding::{Check, Finding, Report, abbreviate};
+use super::finding::{Check, Finding, Report};
+use crate::names::abbreviate;
 use crate::tier::status::{self, TierStatus};
 
 /// This leaves a broker enough time to report that the store does not respond.

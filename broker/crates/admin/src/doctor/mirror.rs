@@ -1,0 +1,25 @@
+//! Checks that mirrors make progress, and that no client was left behind on their sources.
+
+use broker_client::cluster::{Cluster, ClusterError};
+
+use super::finding::{Check, Finding, Level, Report};
+use crate::mirror::{self, Summary};
+
+pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
+    let mirrors = match mirror::list(cluster).await {
+        // Apache Kafka has no mirrors.
+        Err(ClusterError::Unsupported { .. }) => Vec::new(),
+        other => other?,
+    };
+    let mut findings = Vec::new();
+    for Summary { mirror, problems, notes, .. } in mirrors.iter().map(Summary::of) {
+        for (level, messages) in [(Level::Problem, problems), (Level::Advice, notes)] {
+            findings.extend(messages.iter().map(|message| Finding {
+                level,
+                check: Check::Mirror,
+                message: format!("mirror {mirror}: {message}"),
+            }));
+        }
+    }
+    Ok(findings.into())
+}

@@ -1,0 +1,306 @@
+//! Derives the totals and the problems of a mirror from its status. A lag that is not known is never shown as zero.
+
+use std::collections::BTreeMap;
+use std::slice;
+
+use broker_client::json_api::mirror::{MirrorStatus, SyncStatus, TopicState, TopicStatus};
+use broker_common::shell;
+use serde::Serialize;
+
+use crate::names::abbreviate;
+
+/// The state of a mirror, without the details of its partitions.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Summary {
+    pub mirror: String,
+    pub source_cluster_id: String,
+    pub is_paused: bool,
+    #[serde(flatten)]
+    pub progress: Progress,
+    pub topics: Vec<TopicSummary>,
+    /// The number of groups whose offsets are synced, or `None` if it is unknown.
+    pub groups: Option<usize>,
+    /// The conditions that need an operator.
+    pub problems: Vec<String>,
+    /// The conditions that may be intentional or temporary.
+    pub notes: Vec<String>,
+    /// Whether the mirror has every selected topic of the source.
+    #[serde(skip)]
+    is_complete: bool,
+}
+
+/// The state of a mirror topic.
+#[derive(Clone, Debug, Serialize)]
+pub struct TopicSummary {
+    pub topic: String,
+    pub state: TopicState,
+    pub partition_count: i32,
+    #[serde(flatten)]
+    pub progress: Progress,
+}
+
+/// The remaining work of one or more topics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Progress {
+    /// The number of offsets to copy, or `None` if a partition does not know the current end of its source.
+    pub lag: Option<i64>,
+    /// An estimate of the bytes to copy. It is a lower bound if `lag` is `None`.
+    pub lag_bytes: u64,
+    pub bytes_per_second: u64,
+    /// The time to copy `lag_bytes` at the current rate, or `None` if there is no lag or no estimate.
+    pub remaining_ms: Option<u64>,
+}
+
+impl Progress {
+    fn of(topics: &[TopicStatus], is_paused: bool) -> Self {
+        let mut total = Self { lag: Some(0), ..Self::default() };
+        for topic in topics.iter().filter(|topic| topic.state != TopicState::Stopped) {
+            if is_paused || !is_fetching(topic) || lacks_leaders(topic) {
+                total.lag = None;
+            }
+            for partition in &topic.partitions {
+                let lag = partition.lag().filter(|_| partition.error.is_none());
+                total.lag = total.lag.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
+                total.lag_bytes = total.lag_bytes.saturating_add(partition.lag_bytes);
+                total.bytes_per_second =
+                    total.bytes_per_second.saturating_add(partition.bytes_per_second);
+            }
+        }
+        let remaining_ms = total.lag_bytes.saturating_mul(1000).checked_div(total.bytes_per_second);
+        Self { remaining_ms: remaining_ms.filter(|_| total.lag > Some(0)), ..total }
+    }
+}
+
+fn is_fetching(topic: &TopicStatus) -> bool {
+    matches!(topic.state, TopicState::Mirroring | TopicState::Draining)
+}
+
+fn lacks_leaders(topic: &TopicStatus) -> bool {
+    usize::try_from(topic.partition_count).is_ok_and(|count| topic.partitions.len() < count)
+}
+
+impl Summary {
+    /// Summarizes the status of a mirror.
+    pub fn of(status: &MirrorStatus) -> Self {
+        let topics = status.topics.iter().map(|topic| TopicSummary {
+            topic: topic.topic.clone(),
+            state: topic.state,
+            partition_count: topic.partition_count,
+            progress: Progress::of(slice::from_ref(topic), status.is_paused),
+        });
+        let mut summary = Self {
+            mirror: status.mirror.clone(),
+            source_cluster_id: status.source_cluster_id.clone(),
+            is_paused: status.is_paused,
+            progress: Progress::of(&status.topics, status.is_paused),
+            topics: topics.collect(),
+            problems: topic_problems(status),
+            ..Self::default()
+        };
+        let name = shell::operand(&status.mirror);
+        if status.is_paused {
+            summary.notes.push(format!(
+                "the mirror is paused, so the source's retention can delete records before they \
+                 are copied; run barnabas mirror resume {name}"
+            ));
+        }
+        let is_finished = !status.topics.is_empty()
+            && status.topics.iter().all(|topic| topic.state == TopicState::Stopped);
+        if is_finished {
+            summary.notes.push(format!(
+                "all topics are writable; once the source is retired and no failback is needed, \
+                 run barnabas mirror delete {name}"
+            ));
+        }
+        match &status.sync {
+            // The source of a finished mirror may have been shut down.
+            Some(_) if is_finished => summary.is_complete = true,
+            Some(sync) => summary.add_sync(sync),
+            None => summary.notes.push(
+                "the broker that syncs topics and offsets did not report; run barnabas cluster status".to_owned(),
+            ),
+        }
+        summary
+    }
+
+    /// Returns whether all selected topics exist, and at most `max_lag` offsets remain to be copied in total.
+    pub fn has_caught_up(&self, max_lag: i64) -> bool {
+        self.is_complete && self.progress.lag.is_some_and(|lag| lag <= max_lag)
+    }
+
+    fn add_sync(&mut self, sync: &SyncStatus) {
+        let is_synced =
+            sync.topics_age_ms.is_some() && sync.error.is_none() && sync.topic_errors.is_empty();
+        self.is_complete = is_synced && !self.topics.is_empty();
+        if is_synced && self.topics.is_empty() {
+            self.notes.push(
+                "no topic of the source is selected; check the patterns, and that the mirror's \
+                 user has Describe on the topics"
+                    .to_owned(),
+            );
+        }
+        let (offsets, acls) = (&sync.offsets, sync.acls.as_ref());
+        self.groups = offsets.synced_at_ms.map(|_| offsets.groups);
+        let errors = [
+            ("topics", sync.error.as_ref()),
+            ("committed offsets", offsets.error.as_ref()),
+            ("ACLs", acls.and_then(|acls| acls.error.as_ref())),
+        ];
+        for (subject, error) in errors {
+            self.problems
+                .extend(error.map(|error| format!("the {subject} are not synced: {error}")));
+        }
+        if !offsets.active_in_both.is_empty() {
+            self.problems.push(format!(
+                "these groups have members in both clusters and process records twice: {}; stop \
+                 their members on the source",
+                abbreviate(&offsets.active_in_both)
+            ));
+        }
+        if let Some(acls) = acls.filter(|acls| !acls.missing_users.is_empty()) {
+            self.notes.push(format!(
+                "these users exist only on the source: {}; create them with barnabas user add",
+                abbreviate(&acls.missing_users)
+            ));
+        }
+        let mut waiting = Reasons::default();
+        for (topic, reason) in &sync.waiting_for {
+            waiting.add(topic, format!("the promotion is waiting: {reason}"));
+        }
+        self.notes.extend(waiting.into_messages());
+    }
+}
+
+/// The affected topics by reason, so that an outage of the source yields one message instead of thousands.
+#[derive(Default)]
+struct Reasons(BTreeMap<String, Vec<String>>);
+
+impl Reasons {
+    fn add(&mut self, topic: &str, reason: impl Into<String>) {
+        self.0.entry(reason.into()).or_default().push(topic.to_owned());
+    }
+
+    fn into_messages(self) -> Vec<String> {
+        self.0.iter().map(|(reason, topics)| format!("{}: {reason}", abbreviate(topics))).collect()
+    }
+}
+
+fn topic_problems(status: &MirrorStatus) -> Vec<String> {
+    let mut reasons = Reasons::default();
+    for topic in &status.topics {
+        let (name, partitions) = (topic.topic.as_str(), &topic.partitions);
+        if let Some(failure) = &topic.failure {
+            reasons.add(name, format!("mirroring has failed: {failure}"));
+        } else if let Some(error) = partitions.iter().find_map(|entry| entry.error.as_deref()) {
+            reasons.add(name, error);
+        }
+        if is_fetching(topic) && lacks_leaders(topic) {
+            reasons.add(name, "a partition has no available leader; run barnabas cluster status");
+        }
+        let missed =
+            partitions.iter().map(|entry| entry.missed_offsets).fold(0, u64::saturating_add);
+        if missed > 0 {
+            let reason = format!(
+                "the source deleted {missed} offset(s) before they were copied; raise its retention"
+            );
+            reasons.add(name, reason);
+        }
+        if partitions.iter().any(|entry| entry.is_near_retention) {
+            let reason = "the source is about to delete records that are not copied yet; raise \
+                 its retention or the mirror's rate limit";
+            reasons.add(name, reason);
+        }
+    }
+    if let Some(sync) = &status.sync {
+        for (topic, error) in &sync.topic_errors {
+            reasons.add(topic, error.as_str());
+        }
+        for (topic, count) in &sync.written_after_cutover {
+            let reason = format!(
+                "the source has {count} offset(s) after the cutover, which this cluster lacks; move \
+                 its remaining producers, and see docs/start/migration.md#troubleshooting"
+            );
+            reasons.add(topic, reason);
+        }
+    }
+    reasons.into_messages()
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_client::json_api::mirror::PartitionProgress;
+
+    use super::*;
+
+    /// Returns a mirror of two topics, each of which lags by 10 offsets and 2 s.
+    fn status() -> MirrorStatus {
+        let topic = |name: &str| TopicStatus {
+            topic: name.to_owned(),
+            partition_count: 1,
+            partitions: vec![PartitionProgress {
+                high_watermark: 90,
+                source_end_offset: Some(100),
+                lag_bytes: 1000,
+                bytes_per_second: 500,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        MirrorStatus {
+            mirror: "old".to_owned(),
+            sync: Some(SyncStatus { topics_age_ms: Some(0), ..Default::default() }),
+            topics: vec![topic("a"), topic("b")],
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn sums_the_lag_and_estimates_the_remaining_time() {
+        let summary = Summary::of(&status());
+        assert_eq!((summary.progress.lag, summary.progress.remaining_ms), (Some(20), Some(2000)));
+        assert!(summary.has_caught_up(20) && !summary.has_caught_up(19));
+        assert!(summary.problems.is_empty() && summary.notes.is_empty(), "{summary:?}");
+    }
+
+    #[test]
+    fn incomplete_or_stale_status_has_not_caught_up() {
+        let changes: [fn(&mut MirrorStatus); 8] = [
+            |status| status.is_paused = true,
+            |status| status.sync = None,
+            |status| status.sync = Some(SyncStatus::default()),
+            |status| status.topics.clear(),
+            |status| status.topics[0].partition_count = 2,
+            |status| status.topics[0].state = TopicState::Failed,
+            |status| status.topics[0].partitions[0].source_end_offset = None,
+            |status| status.topics[0].partitions[0].error = Some("refused".to_owned()),
+        ];
+        for change in changes {
+            let mut status = status();
+            change(&mut status);
+            assert!(!Summary::of(&status).has_caught_up(i64::MAX), "{status:?}");
+        }
+    }
+
+    #[test]
+    fn reports_a_shared_error_once() {
+        let mut status = status();
+        for topic in &mut status.topics {
+            topic.partitions[0].error = Some("refused".to_owned());
+        }
+        assert_eq!(Summary::of(&status).problems, ["a, b: refused"]);
+    }
+
+    #[test]
+    fn finished_mirror_reports_late_writes_but_not_a_retired_source() {
+        let mut status = status();
+        for topic in &mut status.topics {
+            topic.state = TopicState::Stopped;
+        }
+        let sync = status.sync.as_mut().unwrap();
+        sync.error = Some("refused".to_owned());
+        sync.written_after_cutover.insert("b".to_owned(), 3);
+        let problems = Summary::of(&status).problems;
+        assert_eq!(problems.len(), 1, "{problems:?}");
+        assert!(problems[0].starts_with("b: the source has 3 offset(s)"), "{problems:?}");
+    }
+}
