@@ -12,6 +12,7 @@ mod diagnostics;
 mod find;
 mod groups;
 mod login;
+mod mirrors;
 mod nodes;
 mod overview;
 mod paging;
@@ -98,6 +99,7 @@ fn admin_routes() -> Router<HttpState> {
         .route("/reassignments", get(reassignments::status).merge(post(reassignments::reassign)))
         .route("/reassignments/cancel", post(reassignments::cancel))
         .route("/tiered-storage", get(tiered_storage::status))
+        .route("/mirrors", get(mirrors::list))
         .route("/drains", post(reassignments::drain))
         .route("/drains/cancel", post(reassignments::cancel_drain))
         .route("/balancer", post(reassignments::pause))

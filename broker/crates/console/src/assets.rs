@@ -54,6 +54,7 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "quotas.js",
     SCRIPT "transactions.js",
     SCRIPT "tiered-storage.js",
+    SCRIPT "mirrors.js",
     SCRIPT "reassignments.js",
     SCRIPT "plans.js",
     SCRIPT "list.js",

@@ -11,6 +11,7 @@ declare namespace Api {
     cluster: Cluster;
     load: Load;
     doctor: Report;
+    mirrors: { mirrors: Mirror[] };
     "tiered-storage": { status: TierStatus | null };
     topics: Counts & { topics: Topic[]; details: boolean };
     /** This is not a pattern, because it would also match the longer paths. */
@@ -173,6 +174,29 @@ declare namespace Api {
   interface Report {
     findings: { level: "problem" | "advice"; check: string; message: string }[];
     not_checked: { check: string; reason: string }[];
+  }
+
+  interface MirrorProgress {
+    lag: number | null;
+    lag_bytes: number;
+    bytes_per_second: number;
+    remaining_ms: number | null;
+  }
+
+  interface MirrorTopic extends MirrorProgress {
+    topic: string;
+    state: "mirroring" | "draining" | "stopping" | "stopped" | "failed" | "truncating";
+    partition_count: number;
+  }
+
+  interface Mirror extends MirrorProgress {
+    mirror: string;
+    source_cluster_id: string;
+    is_paused: boolean;
+    topics: MirrorTopic[];
+    groups: number | null;
+    problems: string[];
+    notes: string[];
   }
 
   interface TierUsage {

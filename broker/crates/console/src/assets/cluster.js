@@ -1,10 +1,11 @@
-// The cluster view: brokers, log directories and controllers, with tabs for reassignments, transactions and tiered storage.
+// The cluster view: brokers, log directories and controllers, with tabs for the other cluster-wide features.
 
 import { get } from "./api.js";
 import { badge, brokerStateBadge, diskUsage, ifReachable, notice, section, usageBar } from "./components.js";
 import { h, render } from "./dom.js";
 import { formatDuration, formatNumber, formatSize, NO_VALUE } from "./format.js";
 import { brokerUrl, topicUrl } from "./links.js";
+import { mirrorsTab } from "./mirrors.js";
 import { openDrainDialog } from "./plans.js";
 import { poll } from "./polling.js";
 import { openCancelDrainDialog, reassignmentsTab } from "./reassignments.js";
@@ -216,6 +217,7 @@ const TABS = [
   ["reassignments", "Reassignments", reassignmentsTab],
   ["transactions", "Transactions", transactionsTab],
   ["tiered-storage", "Tiered storage", tieredStorageTab],
+  ["mirrors", "Mirrors", mirrorsTab],
 ];
 
 /**
