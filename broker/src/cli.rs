@@ -29,6 +29,7 @@ mod listener;
 mod local_node;
 mod log;
 mod manual;
+mod mirror;
 mod output;
 mod partition_selector;
 mod position;
@@ -73,6 +74,7 @@ use self::group::GroupCommand;
 use self::health::HealthArgs;
 use self::log::LogCommand;
 use self::manual::{CompletionsArgs, ManArgs};
+use self::mirror::MirrorCommand;
 use self::produce::ProduceArgs;
 use self::profile::ProfileCommand;
 use self::quota::QuotaCommand;
@@ -168,6 +170,13 @@ enum Command {
     /// Inspect and manage the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Migrate from another cluster, or keep a standby copy of it.
+    ///
+    /// A mirror copies topics with their offsets, and the committed offsets of groups. Run these commands against the
+    /// destination. Each of its brokers reads the source's address and credentials from NAME.properties in
+    /// barnabas.mirror.config.dir, which is /etc/barnabas/mirrors by default.
+    #[command(subcommand, after_help = mirror::EXAMPLES)]
+    Mirror(Box<MirrorCommand>),
     /// Restore a lost cluster from its tiered storage bucket.
     ///
     /// Start a new cluster of any size with empty disks and the same barnabas.tier.url, and keep the clients away from it

@@ -7,6 +7,10 @@ use broker_config::table;
 use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
+/// Phrases of broker messages for which the usual advice for the error code would be wrong.
+const SELF_EXPLANATORY: [&str; 4] =
+    ["serves no applications", "belongs to mirror", "cutover of mirror", "barnabas mirror"];
+
 /// Returns a hint for an "Unknown config name" error.
 pub(super) fn unknown_key_hint(error: &ClusterError) -> Option<String> {
     let message = error.to_string();
@@ -73,9 +77,9 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         {
             return None;
         }
-        // The cluster waits for a restore, and the message states the fix.
-        ClusterError::Rejected { code: ErrorCode::PolicyViolation, message: Some(message) }
-            if message.contains("serves no applications") =>
+        // The cluster waits for a restore or the topic is mirrored, and the message states the fix.
+        ClusterError::Rejected { message: Some(message), .. }
+            if SELF_EXPLANATORY.iter().any(|phrase| message.contains(phrase)) =>
         {
             return None;
         }
@@ -120,7 +124,7 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
             "run barnabas cluster status to see which replicas are offline"
         }
-        // Apart from a pending restore, Barnabas returns this code only for requests that exceed a limit.
+        // Apart from a pending restore and mirrors, Barnabas returns this code only for requests that exceed a limit.
         ErrorCode::PolicyViolation => {
             "request less at once; on Apache Kafka, an administrator's policy may also be the cause"
         }

@@ -8,7 +8,7 @@ mod drain;
 mod elect;
 mod json;
 mod log_dirs;
-mod moves;
+pub(super) mod moves;
 mod offline;
 mod plan;
 pub(super) mod query;

@@ -40,6 +40,7 @@ impl CliCommand {
             Command::Doctor(command) => failure::exit(command.run(environment)),
             Command::Certificate(certificate) => print_result(certificate.run()),
             Command::Cluster(command) => command.run(),
+            Command::Mirror(command) => failure::exit(command.run()),
             Command::Restore(command) => failure::exit(command.run()),
             Command::Acl(command) => command.run(),
             Command::User(command) => failure::exit(command.run()),

@@ -8,6 +8,7 @@ mod conventions;
 mod doctor;
 mod group;
 mod kafka_tools;
+mod mirror;
 mod operations;
 pub(crate) mod records;
 mod subscriptions;

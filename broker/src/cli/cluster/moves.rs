@@ -108,7 +108,7 @@ pub(super) async fn wait(
 }
 
 /// Formats an estimated time, rounded up to a whole unit.
-pub(super) fn time_left(ms: u64) -> String {
+pub(in crate::cli) fn time_left(ms: u64) -> String {
     match ms.div_ceil(1000) {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds.div_ceil(60)),

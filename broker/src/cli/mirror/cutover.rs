@@ -1,0 +1,167 @@
+//! Promotion, failover and failback. The brokers perform each step, so an interrupted command can be repeated.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_admin::mirror::{self, Summary};
+use broker_client::cluster::Cluster;
+use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, StartedTopic, TopicState};
+use broker_common::shell;
+use clap::Args;
+
+use super::settings::{TopicsArgs, matcher};
+use super::text::{self, Description};
+use super::{Target, parse_limit};
+use crate::cli::confirm::ConfirmArgs;
+use crate::cli::failure::Failure;
+use crate::cli::output::print_stderr;
+use crate::cli::session::OutputArgs;
+use crate::cli::style::{counted, print_done};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct PromoteArgs {
+    #[command(flatten)]
+    selected: TopicsArgs,
+    /// Cancel the promotion and fail if it has not completed after this time.
+    #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_limit)]
+    limit: Duration,
+    /// Begin the promotion and exit. It then has no time limit.
+    #[arg(long, conflicts_with = "limit")]
+    no_wait: bool,
+    /// Cancel a promotion that still waits for the source. The writes that producers are retrying then fail.
+    #[arg(long, conflicts_with_all = ["limit", "no_wait"])]
+    cancel: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    pub(super) target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ChangeArgs {
+    #[command(flatten)]
+    selected: TopicsArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    pub(super) target: Target,
+}
+
+impl PromoteArgs {
+    pub(super) async fn promote(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let (mirror, topics) = (self.target.name.clone(), self.selected.selection());
+        let cancel = MirrorRequest::CancelStop { mirror: mirror.clone(), topics: topics.clone() };
+        if self.cancel {
+            let count = counted(submit(cluster, &cancel).await?.len(), "topic");
+            print_done(&format!("Cancelled the promotion of {count}."));
+            return Ok(());
+        }
+        let names = submit(cluster, &MirrorRequest::Stop { mirror, topics, force: false }).await?;
+        print_done(&format!(
+            "Promoting {}. Move the producers to this cluster now.",
+            counted(names.len(), "topic")
+        ));
+        if self.no_wait {
+            return Ok(());
+        }
+        let mut status = wait_for_stop(cluster, &self.target, &names, self.limit).await?;
+        if status.topics.iter().any(|topic| topic.state == TopicState::Draining) {
+            let cancelled = submit(cluster, &cancel).await?.len();
+            if cancelled > 0 {
+                return Err(Failure::new(format!(
+                    "the promotion timed out and was cancelled for {cancelled} of {}: {}",
+                    counted(names.len(), "topic"),
+                    text::progress(&Summary::of(&status))
+                )));
+            }
+        }
+        // The source was drained just before the time limit.
+        if is_stopping(&status, &names) {
+            status =
+                wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
+        }
+        show_cutover(&status, &self.output)
+    }
+}
+
+impl ChangeArgs {
+    pub(super) async fn fail_over(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let (name, topics) = (self.target.name.clone(), self.selected.selection());
+        if !self.confirm.is_confirmed() {
+            let mut status = mirror::describe(cluster, &name).await?;
+            let is_selected = matcher(&topics)?;
+            status.topics.retain(|entry| is_selected(&entry.topic));
+            let prompt = "Make these topics writable, without the records that are not copied yet?";
+            if !self.confirm.confirm(&Description::new(status, false), &self.output, prompt)? {
+                return Ok(());
+            }
+        }
+        let names =
+            submit(cluster, &MirrorRequest::Stop { mirror: name, topics, force: true }).await?;
+        let status =
+            wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
+        show_cutover(&status, &self.output)
+    }
+
+    pub(super) async fn start(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let request = |dry_run| MirrorRequest::Start {
+            mirror: self.target.name.clone(),
+            topics: self.selected.selection(),
+            dry_run,
+        };
+        let plan: Vec<StartedTopic> = mirror::call(cluster, &request(true)).await?;
+        let prompt = "Make these topics read-only, and discard all records that the source lacks?";
+        if self.confirm.confirm(&plan, &self.output, prompt)? {
+            let started: Vec<StartedTopic> = mirror::call(cluster, &request(false)).await?;
+            print_done(&format!("Started to mirror {}.", counted(started.len(), "topic")));
+        }
+        Ok(())
+    }
+}
+
+/// Sends a request that can be repeated safely, and returns the names of the affected topics.
+async fn submit(cluster: &Cluster, request: &MirrorRequest) -> Result<BTreeSet<String>, Failure> {
+    Ok(cluster.retry(|| mirror::call(cluster, request)).await?)
+}
+
+fn is_stopping(status: &MirrorStatus, names: &BTreeSet<String>) -> bool {
+    let mut topics = status.topics.iter().filter(|topic| names.contains(&topic.topic));
+    topics.any(|topic| matches!(topic.state, TopicState::Draining | TopicState::Stopping))
+}
+
+/// Waits until the cutover of the named topics has ended or `limit` has passed, and returns their status.
+async fn wait_for_stop(
+    cluster: &Cluster,
+    target: &Target,
+    names: &BTreeSet<String>,
+    limit: Duration,
+) -> Result<MirrorStatus, Failure> {
+    let mut is_settled = |status: &MirrorStatus| !is_stopping(status, names);
+    let mut status = target.poll(cluster, limit, &mut is_settled).await?;
+    status.topics.retain(|topic| names.contains(&topic.topic));
+    Ok(status)
+}
+
+/// Prints the cutover offsets, and fails unless all topics are writable.
+fn show_cutover(status: &MirrorStatus, output: &OutputArgs) -> Result<(), Failure> {
+    output.show(&status.topics)?;
+    // A topic that the mirror could not create is not in the table.
+    for problem in Summary::of(status).problems {
+        print_stderr(&problem);
+    }
+    if let Some(topic) = status.topics.iter().find(|topic| topic.state != TopicState::Stopped) {
+        let reason = match topic.state {
+            TopicState::Stopping => "its cutover continues when all its partitions are available",
+            _ => topic.failure.as_deref().unwrap_or("its cutover was cancelled"),
+        };
+        return Err(Failure::new(format!(
+            "topic {} is not writable: {reason}; run barnabas mirror describe {}",
+            topic.topic,
+            shell::operand(&status.mirror)
+        )));
+    }
+    print_done(&format!("Made {} writable.", counted(status.topics.len(), "topic")));
+    Ok(())
+}
