@@ -131,6 +131,9 @@ def invalid_values():
     lines = [" barnabas.tier.url=s3://kafka/a\n", " barnabas.tier.region=eu-west-1\n", 'secretRef: {name: "bucket"}']
     assert_contains(template({"tier": tier}), *lines)
     assert "barnabas.tier" not in template({})
+    lines = ["mountPath: /etc/barnabas/mirrors,", 'secretName: "sources"']
+    assert_contains(template({"mirrors": {"existingSecret": "sources"}}), *lines)
+    assert "mirrors" not in template({})
     assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
     run("helm", "lint", "--strict", CHART)
     [version] = re.findall(r'^version = "(.*)"$', Path("Cargo.toml").read_text(), re.MULTILINE)

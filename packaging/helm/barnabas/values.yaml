@@ -40,6 +40,12 @@ tier:
   # For a workload identity, set serviceAccountName instead.
   existingSecret: ""
 
+# A mirror copies topics from another cluster. See docs/start/migration.md.
+mirrors:
+  # A Secret with the entry NAME.properties for each mirror, and the files that those name. It is mounted at
+  # /etc/barnabas/mirrors. The nodes read changed entries without a restart.
+  existingSecret: ""
+
 tls:
   # Encrypts all Kafka listeners, including those between the nodes.
   enabled: false

@@ -128,12 +128,19 @@ spec:
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/barnabas/tls, readOnly: true}
             {{- end }}
+            {{- if (.Values.mirrors).existingSecret }}
+            - {name: mirrors, mountPath: /etc/barnabas/mirrors, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: config, configMap: {name: {{ $name }}}}
         - {name: tmp, emptyDir: {}}
         {{- if .Values.tls.enabled }}
         - {name: tls, secret: {secretName: {{ quote .Values.tls.existingSecret }}}}
+        {{- end }}
+        {{- with (.Values.mirrors).existingSecret }}
+        {{- /* The pods must still start after the Secret of a finished migration is deleted. */}}
+        - {name: mirrors, secret: {secretName: {{ quote . }}, optional: true}}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:

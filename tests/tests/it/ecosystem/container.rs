@@ -28,6 +28,12 @@ fn compose_cluster_uploads_a_topic_that_a_new_node_restores() {
 
 #[test]
 #[ignore = "run ./test ecosystem"]
+fn compose_cluster_takes_over_a_topic_and_its_group() {
+    run_with_engine("tests/container/mirror", &[]);
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
 fn image_builds_from_source() {
     run_with_engine("tests/container/from-source", &[]);
 }
