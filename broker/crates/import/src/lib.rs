@@ -146,7 +146,7 @@ impl Import {
         plan.execute(&*fs)?;
         Ok(format!(
             "{report}Imported. Kafka must not be started on this directory while Barnabas uses \
-             it; docs/start/migration.md explains what a rollback would lose.\n"
+             it; docs/start/import.md explains what a rollback would lose.\n"
         ))
     }
 

@@ -1,5 +1,5 @@
 //! Rollback: Kafka starts again on data that Barnabas has served. These tests back the claims in
-//! `docs/start/migration.md`.
+//! `docs/start/import.md`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
