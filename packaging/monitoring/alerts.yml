@@ -86,6 +86,44 @@ groups:
           summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
           runbook: docs/develop/delayed-delivery.md#troubleshooting
 
+      - alert: BarnabasMirrorStalled
+        expr: |-
+          max by (namespace, job, mirror) (
+            barnabas_mirror_stalled_partitions > 0
+            or barnabas_mirror_topics{state=~"failed|stopping|truncating"} > 0
+            or barnabas_mirror_sync_errors > 0
+            or barnabas_mirror_offsets_age_seconds > 60
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A mirror cannot copy a topic or sync its metadata.
+          runbook: docs/start/migration.md#troubleshooting
+
+      - alert: BarnabasMirrorFallingBehind
+        expr: |-
+          max by (namespace, job, mirror) (
+            min_over_time(barnabas_mirror_lag_records[10m]) > max_over_time(barnabas_mirror_lag_records[10m] offset 15m)
+            or barnabas_mirror_near_retention_partitions > 0
+            or increase(barnabas_mirror_missed_offsets_total[1h]) > 0
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The lag of a mirror grows, or its source deletes records before they are copied.
+          runbook: docs/start/migration.md#troubleshooting
+
+      - alert: BarnabasMirrorSourceStillUsed
+        expr: |-
+          max by (namespace, job, mirror) (
+            barnabas_mirror_offsets_after_cutover > 0 or barnabas_mirror_groups_active_in_both > 0
+          )
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The source has records after the cutover, or a group is active in both clusters.
+          runbook: docs/start/migration.md#troubleshooting
+
       - alert: BarnabasClockSuspect
         expr: barnabas_clock_suspect == 1
         for: 2m

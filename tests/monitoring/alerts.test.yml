@@ -537,3 +537,78 @@ tests:
             exp_annotations:
               summary: The broker does not trust its system clock. Check the clock before the new time is accepted.
               runbook: docs/operate/recovery.md#a-clock-is-wrong
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_mirror_stalled_partitions{job="good", mirror="a", topic="t"}', values: 0x60}
+      - {series: 'barnabas_mirror_stalled_partitions{job="bad", mirror="a", topic="t"}', values: 1x60}
+      - {series: 'barnabas_mirror_topics{job="good", mirror="b", state="failed"}', values: 0x60}
+      - {series: 'barnabas_mirror_topics{job="bad", mirror="b", state="failed"}', values: 1x60}
+      - {series: 'barnabas_mirror_sync_errors{job="good", mirror="c"}', values: 0x60}
+      - {series: 'barnabas_mirror_sync_errors{job="bad", mirror="c"}', values: 1x60}
+      - {series: 'barnabas_mirror_offsets_age_seconds{job="good", mirror="d"}', values: 1x60}
+      - {series: 'barnabas_mirror_offsets_age_seconds{job="bad", mirror="d"}', values: 0+60x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasMirrorStalled
+        exp_alerts:
+          - exp_labels: {job: bad, mirror: a, severity: warning}
+            exp_annotations:
+              summary: A mirror cannot copy a topic or sync its metadata.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: b, severity: warning}
+            exp_annotations:
+              summary: A mirror cannot copy a topic or sync its metadata.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: c, severity: warning}
+            exp_annotations:
+              summary: A mirror cannot copy a topic or sync its metadata.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: d, severity: warning}
+            exp_annotations:
+              summary: A mirror cannot copy a topic or sync its metadata.
+              runbook: docs/start/migration.md#troubleshooting
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_mirror_lag_records{job="good", mirror="a", topic="t"}', values: 9000-100x60}
+      - {series: 'barnabas_mirror_lag_records{job="bad", mirror="a", topic="t"}', values: 0+100x60}
+      - {series: 'barnabas_mirror_near_retention_partitions{job="good", mirror="b", topic="t"}', values: 0x60}
+      - {series: 'barnabas_mirror_near_retention_partitions{job="bad", mirror="b", topic="t"}', values: 1x60}
+      - {series: 'barnabas_mirror_missed_offsets_total{job="good", mirror="c"}', values: 5x60}
+      - {series: 'barnabas_mirror_missed_offsets_total{job="bad", mirror="c"}', values: 0x30 5x29}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasMirrorFallingBehind
+        exp_alerts:
+          - exp_labels: {job: bad, mirror: a, severity: warning}
+            exp_annotations:
+              summary: The lag of a mirror grows, or its source deletes records before they are copied.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: b, severity: warning}
+            exp_annotations:
+              summary: The lag of a mirror grows, or its source deletes records before they are copied.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: c, severity: warning}
+            exp_annotations:
+              summary: The lag of a mirror grows, or its source deletes records before they are copied.
+              runbook: docs/start/migration.md#troubleshooting
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_mirror_offsets_after_cutover{job="good", mirror="a"}', values: 0x60}
+      - {series: 'barnabas_mirror_offsets_after_cutover{job="bad", mirror="a"}', values: 1x60}
+      - {series: 'barnabas_mirror_groups_active_in_both{job="good", mirror="b"}', values: 0x60}
+      - {series: 'barnabas_mirror_groups_active_in_both{job="bad", mirror="b"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasMirrorSourceStillUsed
+        exp_alerts:
+          - exp_labels: {job: bad, mirror: a, severity: critical}
+            exp_annotations:
+              summary: The source has records after the cutover, or a group is active in both clusters.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: b, severity: critical}
+            exp_annotations:
+              summary: The source has records after the cutover, or a group is active in both clusters.
+              runbook: docs/start/migration.md#troubleshooting

@@ -143,6 +143,7 @@ def start_node(stack, node):
         "barnabas.http.listeners": f"http://{HTTP[node]}",
         "log.dirs": f"data-{node}",
         "barnabas.tier.url": Path("bucket").resolve().as_uri(),
+        "barnabas.mirror.config.dir": Path("mirrors").resolve(),
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": "node.pem",
         "barnabas.ssl.crl.location": "crl.pem",
@@ -194,6 +195,25 @@ def tiered_and_schedule_topics():
     barnabas("topic", "delete", "later", "archive", "--yes")
 
 
+@contextlib.contextmanager
+def mirror_topic():
+    """Mirrors a topic from a temporary broker, and deletes it afterwards."""
+    with subprocess.Popen([BINARY, "dev"], stdout=subprocess.PIPE) as source:
+        try:
+            address = json.loads(source.stdout.readline())["bootstrap_servers"]
+            subprocess.run([BINARY, "produce", "copied", "--bootstrap", address], input=b"record\n", check=True)
+            Path("mirrors").mkdir()
+            Path("mirrors/old.properties").write_text(f"bootstrap.servers={address}\n")
+            barnabas("mirror", "create", "old")
+            expect({"Mirror lag": [0], "sum(barnabas_mirror_fetched_records_total)": [1]})
+            yield
+            barnabas("mirror", "failover", "old", "--yes")
+            barnabas("mirror", "delete", "old", "--yes")
+            barnabas("topic", "delete", "copied", "--yes")
+        finally:
+            source.terminate()
+
+
 def check_dashboard():
     queries = [target["expr"] for panel in DASHBOARD["panels"] for target in panel.get("targets", [])]
     for query in queries:
@@ -203,7 +223,7 @@ def check_dashboard():
         if variable["type"] == "query":
             selector, label = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]).groups()
             found[label] = {sample["metric"].get(label) for sample in samples(selector)}
-    topics = {"archive", "later", "orders", "sole", "stream", "__consumer_offsets"}
+    topics = {"archive", "copied", "later", "orders", "sole", "stream", "__consumer_offsets"}
     assert found == {"namespace": {None}, "job": {"barnabas"}, "topic": topics}, found
     print(f"{len(queries)} dashboard queries returned data")
 
@@ -322,7 +342,7 @@ def main():
         expect({"Active brokers": [3]})
         generate_load(stack)
         check_healthy_cluster()
-        with tiered_and_schedule_topics():
+        with tiered_and_schedule_topics(), mirror_topic():
             check_dashboard()
             check_rules()
         check_node_loss()
