@@ -54,7 +54,7 @@ pub enum PeerRequest {
     SyncStatus { mirror: String },
     /// Returns the topic, index and log end offset of each partition of these topics that the broker leads.
     EndOffsets { topics: Vec<String> },
-    /// Writes mirrored offsets of groups that the broker coordinates, and returns an error code for each group.
+    /// Writes mirrored offsets of groups that the broker coordinates, and returns an error code for each commit.
     CommitOffsets(Vec<GroupCommit>),
 }
 

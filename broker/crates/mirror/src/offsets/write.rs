@@ -1,0 +1,111 @@
+//! Routes copied offsets to the group coordinators of this cluster.
+
+use std::collections::BTreeMap;
+
+use broker_client::json_api::mirror::PeerRequest;
+use broker_client::json_api::mirror::groups::{GroupCommit, PartitionCommit};
+use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_coordinator::runtime::partition_for;
+use futures_util::future::join_all;
+use protocol_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
+};
+use protocol_codec::{BrokerId, ErrorCode};
+
+use crate::context::Context;
+
+/// The approximate size of a request to another broker.
+const REQUEST_BYTES: usize = 256 * 1024;
+
+/// The approximate size of a commit or an offset in JSON, without its strings.
+const ENTRY_BYTES: usize = 80;
+
+/// Sends each commit once, and returns its group and its result.
+pub(super) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<(String, ErrorCode)> {
+    let image = context.node.image();
+    let topic = image.topics.by_name(OFFSETS_TOPIC);
+    if topic.is_none() && !commits.is_empty() {
+        (context.create_topic)(OFFSETS_TOPIC);
+    }
+    let mut by_coordinator: BTreeMap<Option<BrokerId>, Vec<GroupCommit>> = BTreeMap::new();
+    for commit in commits {
+        let coordinator = topic.and_then(|topic| {
+            topic.partition(partition_for(&commit.group, topic.partition_count()))?.leader
+        });
+        by_coordinator.entry(coordinator).or_default().push(commit);
+    }
+    let mut sends = Vec::new();
+    for (coordinator, commits) in by_coordinator {
+        sends.push(send_to(context, coordinator, commits));
+    }
+    join_all(sends).await.concat()
+}
+
+async fn send_to(
+    context: &Context,
+    mut coordinator: Option<BrokerId>,
+    mut commits: Vec<GroupCommit>,
+) -> Vec<(String, ErrorCode)> {
+    let mut results = Vec::new();
+    while !commits.is_empty() {
+        let (mut chunk, mut bytes) = (Vec::new(), 0);
+        while bytes < REQUEST_BYTES
+            && let Some(commit) = commits.pop()
+        {
+            bytes += ENTRY_BYTES + commit.group.len() + commit.topic.len();
+            bytes +=
+                commit.partitions.iter().map(|it| ENTRY_BYTES + it.metadata.len()).sum::<usize>();
+            chunk.push(commit);
+        }
+        let groups: Vec<String> = chunk.iter().map(|commit| commit.group.clone()).collect();
+        let mut codes = Vec::new();
+        if let Some(id) = coordinator {
+            match context.call::<Vec<i16>>(id, PeerRequest::CommitOffsets(chunk)).await {
+                Ok(response) => codes = response,
+                Err(error) => {
+                    tracing::debug!(broker = id.0, %error, "Failed to send mirrored offsets");
+                    // Each further request would wait for the same timeout.
+                    coordinator = None;
+                }
+            }
+        }
+        for (index, group) in groups.into_iter().enumerate() {
+            let code = codes.get(index).copied().and_then(ErrorCode::from_code);
+            results.push((group, code.unwrap_or(ErrorCode::CoordinatorNotAvailable)));
+        }
+    }
+    results
+}
+
+/// Writes offsets with this broker's coordinator, and returns one error code for each commit.
+pub(crate) async fn commit(context: &Context, commits: &[GroupCommit]) -> Vec<i16> {
+    let mut results = Vec::new();
+    for commit in commits {
+        results.push(commit_one(context, commit));
+    }
+    join_all(results).await
+}
+
+async fn commit_one(context: &Context, commit: &GroupCommit) -> i16 {
+    let image = context.node.image();
+    let topic_id = image.topics.by_name(&commit.topic).map(|topic| topic.id).filter(|id| {
+        let topic = image.mirrors.topic(id);
+        topic.is_some_and(|topic| topic.state.is_fetching() && topic.since_ms == commit.since_ms)
+    });
+    // Either the request was delayed, or this broker's metadata lags.
+    let Some(topic_id) = topic_id else { return ErrorCode::UnknownTopicOrPartition.into() };
+    let partitions = commit.partitions.iter().map(request_partition).collect();
+    let name = commit.topic.as_str().into();
+    let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
+    let request = Request { group_id: commit.group.as_str().into(), topics, ..Request::default() };
+    context.groups.copy_offsets(commit.since_ms, request).await
+}
+
+fn request_partition(commit: &PartitionCommit) -> OffsetCommitRequestPartition {
+    OffsetCommitRequestPartition {
+        partition_index: commit.partition,
+        committed_offset: commit.offset,
+        committed_leader_epoch: commit.leader_epoch,
+        committed_metadata: Some(commit.metadata.as_str().into()),
+    }
+}
