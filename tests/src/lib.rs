@@ -28,6 +28,7 @@ pub mod kdc;
 pub mod load;
 pub mod member;
 pub mod metrics;
+pub mod mirror;
 pub mod moving;
 pub mod network;
 pub mod numbered;

@@ -28,6 +28,7 @@ mod files;
 mod hostile;
 mod idempotence;
 mod import;
+mod mirror;
 mod portable;
 mod publishing;
 mod records;

@@ -20,6 +20,7 @@ mod backends;
 mod compaction;
 mod comparison;
 mod lifecycle;
+mod mirror;
 mod operations;
 mod ownership;
 mod procedures;

@@ -1,0 +1,132 @@
+//! What a mirror copies: batches, start offsets, partitions and configs.
+
+use protocol_codec::records::{BatchBuilder, Compression};
+use tests::barnabas::Node;
+use tests::cluster::wait_until;
+use tests::coordinator::retry_transient;
+use tests::mirror::{topic_status, wait_until_identical};
+use tests::schedule::{PartitionClient, Record, now_ms};
+use tests::transactions::{Producer, produce_request};
+
+use super::{Pair, Site, assert_contains, lines};
+use crate::commands::run_cli_until;
+
+const CREATE_GAPS: &str = "topic create gaps --set cleanup.policy=compact --set segment.ms=1 \
+     --set min.cleanable.dirty.ratio=0";
+
+/// Appends new keys to `gaps` until compaction has removed the batch at offset 1.
+fn wait_for_gap(site: &Site) {
+    let mut gaps = PartitionClient::new(&site.address, "gaps");
+    wait_until("compaction leaves a gap", || {
+        let key = gaps.end_offset();
+        gaps.write(&[Record::new("filler").key(key)]);
+        let has_batch =
+            site.log("gaps").batches.iter().any(|it| it.starts_with(&1_i64.to_be_bytes()));
+        (!has_batch).then_some(())
+    });
+}
+
+fn append(site: &Site, (topic, index): (&str, i32), batch: BatchBuilder, time_ms: i64) {
+    let request = produce_request(batch, (topic, &[index]), &[(time_ms, vec![b'x'; 100])]);
+    assert_eq!(site.client().call(9, &request).responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
+fn batches_are_identical_across_restarts_of_both_clusters() {
+    let mut pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
+    pair.source.run("topic create codecs transactions");
+    pair.source.run("topic create stamped --set message.timestamp.type=LogAppendTime");
+    pair.source.run(CREATE_GAPS);
+    let mut gaps = PartitionClient::new(&pair.source.address, "gaps");
+    for key in ["first", "twice", "twice"] {
+        gaps.write(&[Record::new(key).key(key)]);
+    }
+    wait_for_gap(&pair.source);
+    pair.mirror.run("create");
+    for is_committed in [false, true] {
+        for codec in [
+            Compression::None,
+            Compression::Gzip,
+            Compression::Snappy,
+            Compression::Lz4,
+            Compression::Zstd,
+        ] {
+            for topic in ["codecs", "stamped"] {
+                append(
+                    &pair.source,
+                    (topic, 0),
+                    BatchBuilder::new().compression(codec, None),
+                    now_ms(),
+                );
+            }
+        }
+        let client = &mut pair.source.client();
+        let mut producer = Producer::start(client, "app");
+        let records = [(now_ms(), is_committed.to_string().into_bytes())];
+        assert_eq!(retry_transient(|| producer.append(client, 12, "transactions", &records)), 0);
+        assert_eq!(retry_transient(|| producer.end(client, 5, is_committed)), 0);
+        pair.wait_for_copy("codecs");
+        if is_committed { pair.destination.restart() } else { pair.source.restart() }
+    }
+    assert_eq!(run_cli_until(&pair.destination.address, "consume transactions", "true"), "true\n");
+    for topic in ["codecs", "stamped", "transactions", "gaps"] {
+        pair.wait_for_copy(topic);
+    }
+}
+
+#[test]
+fn later_topics_partitions_and_effective_configs_are_copied() {
+    let eager = Node::new().with("log.retention.check.interval.ms", "20");
+    let pair = Pair::of(Node::new().with("log.retention.ms", "-1"), eager);
+    let Pair { source, destination, mirror, .. } = &pair;
+    mirror.run("create --exclude private.*");
+    source.run("topic create private-notes _schemas archive");
+    append(source, ("archive", 0), BatchBuilder::new(), now_ms() - 365 * 86_400_000);
+    pair.wait_for_copy("archive");
+    assert_contains(destination.run("config get --topic archive retention.ms --json"), "-1");
+
+    source.run("group seek reader --topic archive --to end --yes");
+    source.run("topic alter archive --partitions 2 --set max.message.bytes=54321 --yes");
+    append(source, ("archive", 1), BatchBuilder::new(), now_ms());
+    wait_until_identical(&source.address, &destination.address, ("archive", 1), 0);
+    run_cli_until(&destination.address, "config get --topic archive --json", "54321");
+    pair.wait_for_copy("archive");
+    let status =
+        mirror.wait_for("_schemas is mirrored", |it| topic_status(it, "_schemas").is_object());
+    assert_eq!(status["topics"].as_array().unwrap().len(), 2, "{status}");
+}
+
+#[test]
+fn records_that_the_source_deleted_during_a_pause_are_reported() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.pause();
+    pair.source.write("orders", 10..30);
+    pair.source.write("orders", 30..40);
+    pair.source.run("topic trim orders --before 30 --yes");
+    pair.mirror.run("resume");
+    pair.mirror.wait_for("the missed offsets are counted", |status| {
+        let partition = &topic_status(status, "orders")["partitions"][0];
+        partition["missed_offsets"] == 20 && partition["high_watermark"] == 40
+    });
+    assert_eq!(pair.destination.run("consume orders --from 30"), lines(30..40));
+}
+
+#[test]
+fn a_compacted_topic_that_has_missed_a_tombstone_fails() {
+    let mut pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
+    pair.source.run(&format!("{CREATE_GAPS} --set delete.retention.ms=1"));
+    let mut gaps = PartitionClient::new(&pair.source.address, "gaps");
+    gaps.write(&[Record::new("erased").key("a")]);
+    pair.mirror.run("create");
+    pair.wait_for_copy("gaps");
+    pair.pause();
+    gaps.write(&[Record::tombstone("a")]);
+    // The cleaner retains the last batch of a producer.
+    gaps.write(&[Record::new("kept").key("b")]);
+    wait_for_gap(&pair.source);
+    pair.mirror.run("resume");
+    assert_contains(
+        &pair.mirror.wait_for_state("gaps", "failed")["failure"],
+        "delete.retention.ms",
+    );
+}

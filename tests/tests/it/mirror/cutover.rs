@@ -1,0 +1,140 @@
+//! Promotion, failover and failback.
+
+use protocol_codec::ErrorCode;
+use protocol_codec::records::BatchBuilder;
+use serde_json::json;
+use tests::cluster::wait_until;
+use tests::coordinator::retry_transient;
+use tests::mirror::{
+    Mirror, committed_offset, read_log, topic_status, wait_for_commit, wait_until_identical,
+};
+use tests::schedule::{PartitionClient, Record, now_ms};
+use tests::transactions::{Producer, produce_request};
+
+use super::{MIRROR, Pair, Site, assert_contains, lines, write};
+use crate::commands::run_cli;
+
+/// Returns the error of a write to `orders`, whose message must name the mirror.
+fn rejected_write(site: &Site) -> ErrorCode {
+    let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &[(now_ms(), vec![0])]);
+    let result = site.client().call(9, &request).responses.remove(0).partition_responses.remove(0);
+    assert_contains(format!("{result:?}"), MIRROR);
+    ErrorCode::from_code(result.error_code).unwrap()
+}
+
+/// Begins a transaction with one record in each of these partitions.
+fn begin(site: &Site, partitions: (&str, &[i32])) -> Producer {
+    let client = &mut site.client();
+    let mut producer = Producer::start(client, "app");
+    let records = [(now_ms(), b"open".to_vec())];
+    assert_eq!(
+        retry_transient(|| producer.add_partitions(client, 3, partitions.0, partitions.1)),
+        0
+    );
+    assert_eq!(retry_transient(|| producer.append_to(client, 9, partitions, &records)), 0);
+    producer
+}
+
+#[test]
+fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
+    let pair = Pair::start();
+    let Pair { source, destination, mirror, .. } = &pair;
+    source.run("topic create orders empty");
+    (0..50).for_each(|offset| source.write("orders", offset..offset + 1));
+    source.write("empty", 0..1_000);
+    source.run("topic trim empty --before end --yes");
+    // The destination already has a block of producer IDs.
+    destination.run("topic create local");
+    destination.write("local", 0..1);
+    mirror.run("create");
+    pair.wait_for_copy("orders");
+    mirror.wait_for("the empty topic has no lag", |status| {
+        topic_status(status, "empty")["partitions"][0]["high_watermark"] == 1_000
+    });
+    assert!(!rejected_write(destination).is_retriable());
+    let _ = run_cli(&destination.address, "topic trim orders --before end --yes").failed();
+
+    source.commit("billing", 42);
+    mirror.run("promote");
+    assert_eq!(committed_offset(&destination.address, "billing", ("orders", 0)), Some(42));
+    (50..100).for_each(|offset| destination.write("orders", offset..offset + 1));
+    assert_eq!(destination.log("orders").batches.len(), 100);
+    destination.write("empty", 1_000..1_001);
+
+    source.write("orders", 50..53);
+    mirror.wait_for("the forgotten producer is reported", |status| {
+        status["sync"]["written_after_cutover"] == json!({"orders": 3})
+    });
+}
+
+#[test]
+fn a_promotion_delays_new_producers_until_the_source_is_drained() {
+    let pair = Pair::mirroring(&["orders", "busy"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    // The open transaction prevents the promotion, however slowly this test writes.
+    let mut producer = begin(source, ("orders", &[0]));
+    let mut forgotten = PartitionClient::new(&source.address, "busy");
+    wait_until("the error names the partition that still receives records", || {
+        forgotten.write(&[Record::new("late")]);
+        let error = mirror.try_run("promote --for 2s").failed();
+        error.contains("busy-0 has not been idle").then_some(())
+    });
+    mirror.wait_for_state("orders", "mirroring");
+
+    mirror.run("promote --no-wait");
+    assert!(rejected_write(destination).is_retriable());
+    let address = destination.address.clone();
+    let moved = std::thread::spawn(move || write(&address, "orders", 21..30));
+    source.write("orders", 11..20);
+    mirror.wait_for("the promotion names the partition with the transaction", |status| {
+        let reason = status["sync"]["waiting_for"]["orders"].as_str().unwrap_or_default();
+        reason.contains("orders-0") && reason.contains("transaction")
+    });
+    assert_eq!(producer.end(&mut source.client(), 3, true), 0);
+    moved.join().unwrap();
+    let expected = [lines(0..10), "open\n".to_owned(), lines(11..20), lines(21..30)];
+    assert_eq!(destination.run("consume orders"), expected.concat());
+}
+
+#[test]
+fn a_failover_aborts_and_lists_open_transactions() {
+    let mut pair = Pair::start();
+    pair.source.run("topic create orders --partitions 3");
+    let producer = begin(&pair.source, ("orders", &[0, 1, 2]));
+    pair.mirror.run("create");
+    for index in 0..3 {
+        wait_until_identical(&pair.source.address, &pair.destination.address, ("orders", index), 0);
+    }
+    pair.source.kill();
+    assert_contains(pair.mirror.run("failover --yes"), &producer.id.to_string());
+    for index in 0..3 {
+        let log = read_log(&pair.destination.address, ("orders", index), 0);
+        assert_eq!((log.last_stable_offset, log.high_watermark), (2, 2));
+    }
+    pair.destination.write("orders", 2..3);
+    assert_eq!(pair.destination.run("consume orders"), lines(2..3));
+}
+
+#[test]
+fn a_failback_replaces_the_records_and_offsets_after_the_cutover() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source: original, destination: standby, .. } = &pair;
+    pair.mirror.run("failover --yes");
+    original.write("orders", 10..17);
+    original.run("consume orders --group billing --from start -n 17");
+    standby.write("orders", 10..30);
+    standby.commit("billing", 12);
+
+    pair.sources.set("back", &standby.address, &[]);
+    let back = Mirror::new("back", &original.address);
+    back.run("create");
+    assert_contains(back.run("failback --dry-run --json"), "17");
+    let _ = back.try_run("failback").failed();
+    assert_eq!(original.log("orders").high_watermark, 17);
+    back.run("failback --yes");
+    back.wait_for_state("orders", "mirroring");
+    wait_for_commit(&original.address, "billing", ("orders", 0), 12);
+    back.run("promote");
+    assert_eq!(original.log("orders"), standby.log("orders"));
+    original.write("orders", 30..31);
+}

@@ -1,0 +1,109 @@
+//! Sources that require authentication, and the sync of ACLs.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::json;
+use tests::cluster::wait_until;
+use tests::environment::barnabas_binary;
+use tests::mirror::topic_status;
+use tests::secured::{Access, Secured};
+use tests::tool::output_of;
+
+use super::{MIRROR, Pair, Site, assert_contains};
+
+fn run_as(access: &Access, site: &Site, args: &str, input: &str) -> String {
+    let mut command = Command::new(barnabas_binary());
+    command.args(args.split_whitespace()).arg("-b").arg(&site.address).arg("-F").arg(access.file());
+    output_of(&mut command, input).ok()
+}
+
+fn secured_pair(secured: &Secured) -> Pair {
+    let mut pair = Pair::of(secured.node(), secured.node());
+    pair.mirror = pair.mirror.with_access(&secured.admin());
+    run_as(&secured.admin(), &pair.source, "topic create orders", "");
+    pair
+}
+
+#[test]
+fn a_read_only_user_suffices_and_its_password_rotates_without_leaking() {
+    let secured = Secured::new("SASL_SSL").with_authorizer();
+    let (mut pair, admin) = (secured_pair(&secured), secured.admin());
+    let log_in = |pair: &Pair, password: &str| {
+        let access = secured.access("copier").with_mechanism("SCRAM-SHA-512");
+        pair.sources.set(MIRROR, &pair.source.address, &access.with_password(password).java());
+    };
+    let copy_record = |pair: &Pair, count: i64| {
+        run_as(&admin, &pair.source, "produce orders", "record\n");
+        let status = pair.mirror.wait_for("the record is copied", |status| {
+            topic_status(status, "orders")["partitions"][0]["high_watermark"] == count
+        });
+        status.to_string()
+    };
+    let grant = |pair: &Pair, acl: &str| {
+        run_as(&admin, &pair.source, &format!("acl add --user copier {acl}"), "");
+    };
+    run_as(&admin, &pair.source, "user add copier", "hunter2-first\n");
+    log_in(&pair, "hunter2-wrong");
+    let mut seen = pair.mirror.try_run("create").failed();
+    assert_contains(&seen, &format!("{MIRROR}.properties"));
+
+    log_in(&pair, "hunter2-first");
+    grant(&pair, "--operation Describe --topic * --group * --cluster");
+    let report = pair.mirror.try_run("check").failed();
+    assert_contains(&report, "Read");
+    assert_contains(&report, "DescribeConfigs");
+    grant(&pair, "--operation Read --operation DescribeConfigs --topic *");
+    seen.extend([report, pair.mirror.run("create"), copy_record(&pair, 1)]);
+
+    run_as(&admin, &pair.source, "user password copier", "hunter2-second\n");
+    pair.source.restart();
+    seen += &pair.mirror.wait_for("an error", |it| it["sync"]["error"].is_string()).to_string();
+    log_in(&pair, "hunter2-second");
+    seen += &copy_record(&pair, 2);
+
+    pair.destination.kill();
+    seen += &pair.destination.broker.process().output();
+    assert!(!seen.contains("hunter2"), "{seen}");
+    let is_stored = |text: &str| {
+        output_of(Command::new("grep").args(["-rq", text]).arg(pair.destination.node.data()), "")
+            .success
+    };
+    assert!(is_stored(MIRROR) && !is_stored("hunter2"));
+}
+
+#[test]
+fn acls_are_copied_only_on_request_and_local_ones_are_kept() {
+    let secured = Secured::new("SSL").with_authorizer();
+    let (pair, admin) = (secured_pair(&secured), secured.admin());
+    let Pair { source, destination, mirror, sources } = &pair;
+    let acls = |site: &Site| -> BTreeSet<String> {
+        let table = run_as(&admin, site, "acl list", "");
+        table.lines().map(|line| line.split_whitespace().collect()).collect()
+    };
+    sources.set(MIRROR, &source.address, &admin.java());
+    run_as(&admin, source, "user add dave", "password\n");
+    run_as(&admin, source, "acl add --user dave --produce --topic ord --prefixed", "");
+    run_as(
+        &admin,
+        source,
+        "acl add --user dave --deny --operation Write --topic orders --host 10.0.0.1",
+        "",
+    );
+    run_as(&admin, destination, "acl add --user CN=bob --operation Describe --cluster", "");
+    let local = acls(destination);
+
+    let unprivileged = mirror.clone().with_access(&secured.access("bob"));
+    assert_contains(unprivileged.try_run("create --acls").failed().to_lowercase(), "authoriz");
+    mirror.run("create");
+    mirror.wait_for_state("orders", "mirroring");
+    assert_eq!(acls(destination), local);
+
+    mirror.run("alter --acls");
+    let expected = &acls(source) | &local;
+    wait_until("the ACLs are copied", || (acls(destination) == expected).then_some(()));
+    mirror.wait_for("the differences are reported", |status| {
+        let acls = &status["sync"]["acls"];
+        acls["missing_users"] == json!(["dave"]) && acls["local_only"] == 1
+    });
+}
