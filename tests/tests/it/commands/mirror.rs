@@ -1,4 +1,4 @@
-//! Follows `docs/start/migration.md` with the CLI, and checks what `doctor` and the web console show.
+//! Follows `docs/start/migration.md` with the CLI, and checks the reports of `doctor` and the web console.
 
 use std::process::Command;
 
