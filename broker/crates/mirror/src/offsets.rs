@@ -1,7 +1,7 @@
 //! The sync of committed offsets.
 //!
 //! Each round reads all offsets from the source, caps them at the local high watermarks and sends them to the group
-//! coordinators. A coordinator writes only what has changed, and refuses groups that have used this cluster. A round
+//! coordinators. A coordinator writes only what has changed, and rejects groups that have used this cluster. A round
 //! therefore does not depend on the writes of earlier ones, and any broker can take over.
 
 mod read;

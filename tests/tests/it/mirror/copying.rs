@@ -1,4 +1,4 @@
-//! What a mirror copies: batches, start offsets, partitions and configs.
+//! The mirroring of batches, start offsets, partitions and configs.
 
 use protocol_codec::records::{BatchBuilder, Compression};
 use tests::barnabas::Node;
