@@ -96,6 +96,8 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test simulation search --seconds 3600 --all-branches
       - if: ${{ !cancelled() }}
+        run: ./test simulation search --seconds 900 --with mirroring
+      - if: ${{ !cancelled() }}
         run: ./test simulation defects --seeds 3000
 
   # Runs `cargo deny check advisories`. It is scheduled because an advisory can appear without a commit.

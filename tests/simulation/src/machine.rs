@@ -17,12 +17,12 @@ use controller::raft::mem_store::MemStore;
 use controller::raft::store::{RaftStore, StoreError};
 use parking_lot::Mutex;
 use protocol_codec::Uuid;
-use storage::fs::{Fs, MemFs, PowerFailure, read_file};
+use storage::fs::{Fs, MemFs, OpenMode, PowerFailure, read_file, write_whole};
 
 use self::disk::Disks;
 pub(crate) use self::disk::{Disk, DiskFaults};
 use self::raft_store::DiskStore;
-pub(crate) use self::raft_store::NEWEST_ENTRY;
+pub(crate) use self::raft_store::{NEWEST_ENTRY, STORED_ENTRY};
 use crate::kernel;
 
 #[derive(Debug)]
@@ -59,6 +59,13 @@ impl Machine {
             metadata: Mutex::default(),
             running_markers: Mutex::default(),
         }
+    }
+
+    /// Writes a config file, without faults or delays.
+    pub(crate) fn install(&self, path: &Path, text: &str) -> io::Result<()> {
+        let files = self.disks[0].files();
+        files.create_dir_all(path.parent().expect("the path is absolute"))?;
+        write_whole(&*files.open(path, OpenMode::Create)?, text.as_bytes())
     }
 
     /// Invalidates the running markers, as the restart of a container does.
@@ -100,6 +107,11 @@ impl Machine {
     pub(crate) fn backup(&self) -> Backup {
         let files = self.disks.iter().map(|disk| disk.files().copy()).collect();
         Backup { files, metadata: self.metadata.lock().backup() }
+    }
+
+    /// Undoes all writes since a backup, except for those to the metadata log.
+    pub(crate) fn restore_logs(&self, backup: Backup) {
+        self.disks.iter().zip(backup.files).for_each(|(disk, files)| disk.replace(files));
     }
 
     /// Copies the files of a backup to the disks. The real Raft store detects that it is a copy.

@@ -10,6 +10,7 @@ mod faults;
 mod health;
 mod ledger;
 mod metadata_log;
+mod mirroring;
 mod node;
 mod operator;
 pub(crate) mod plan;
@@ -43,7 +44,11 @@ pub(crate) fn simulate(plan: Plan, log: Targets) -> ! {
         fastrand::seed(kernel::random(|rng| rng.u64(..)));
         tracing::info!("{plan:?}");
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
-        LocalSet::new().block_on(&runtime, run(World::new(plan)));
+        if plan.has(Feature::Mirroring) {
+            LocalSet::new().block_on(&runtime, Box::pin(mirroring::run(plan)));
+        } else {
+            LocalSet::new().block_on(&runtime, run(World::new(plan)));
+        }
     });
     drop(main.join());
     unreachable!("a run ends the process")

@@ -19,6 +19,14 @@ fn the_cluster_is_safe_and_recovers() {
 }
 
 #[test]
+fn two_clusters_take_over_from_each_other() {
+    let output = simulate("search --from 1 --seeds 2 --with mirroring,transactions,data-loss");
+    assert!(output.contains(" 8 cutovers\n"), "{output}");
+    assert!(output.contains(" 2 detected divergences\n"), "{output}");
+    simulate("defects --from 1 --seeds 20 --jobs 1 MirrorsUncappedOffsets");
+}
+
+#[test]
 fn a_seed_replays_identically_at_any_log_level() {
     let log = simulate("replay 3 --log debug");
     assert!(log == simulate("replay 3 --log debug"), "the logs differ");

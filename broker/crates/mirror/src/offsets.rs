@@ -15,6 +15,7 @@ use broker_client::json_api::mirror::groups::{GroupCommit, OffsetsStatus, Partit
 use broker_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::offset_fetch::OffsetFetchResponsePartition;
 use protocol_codec::{ErrorCode, Uuid};
+use simulation_hooks::Defect;
 
 use self::read::SourceGroup;
 pub(crate) use self::write::commit;
@@ -224,7 +225,8 @@ impl Target {
         let index = self.partitions.binary_search_by_key(&entry.partition_index, |it| it.partition);
         let local = index.ok().and_then(|index| self.partitions.get(index));
         let local = local.ok_or("the partition has no leader in this cluster")?;
-        let is_capped = entry.committed_offset > local.high_watermark;
+        let is_capped = entry.committed_offset > local.high_watermark
+            && !Defect::MirrorsUncappedOffsets.is_injected();
         // The high watermark of a new leader can be lower than the one that the promotion has checked.
         if is_capped && is_final && local.lag() != Some(0) {
             return Err("the partition has not caught up".to_owned());
@@ -233,7 +235,7 @@ impl Target {
         let keeps_epoch = !is_capped && entry.committed_leader_epoch < local.leader_epoch;
         Ok(Some(PartitionCommit {
             partition: entry.partition_index,
-            offset: entry.committed_offset.min(local.high_watermark),
+            offset: if is_capped { local.high_watermark } else { entry.committed_offset },
             leader_epoch: if keeps_epoch { entry.committed_leader_epoch } else { -1 },
             metadata: entry.metadata.as_deref().unwrap_or_default().to_owned(),
         }))

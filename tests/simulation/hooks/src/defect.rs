@@ -101,6 +101,14 @@ listed_enum! {
     AssignsBeforeRevocation,
     /// A share partition does not deliver a released record again (KIP-932).
     SkipsReleasedRecord,
+    /// A mirror continues at its log end offset without comparing its last batch with the source's.
+    MirrorsWithoutComparing,
+    /// A failover does not abort the open transactions.
+    FailoverKeepsTransactions,
+    /// A mirror copies a committed offset that is beyond its high watermark.
+    MirrorsUncappedOffsets,
+    /// All clusters allocate the same producer IDs.
+    SharesProducerIds,
 }
 
 #[cfg(feature = "enabled")]

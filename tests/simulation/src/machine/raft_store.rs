@@ -12,12 +12,17 @@ use storage::fs::Fs;
 use tokio::sync::watch;
 
 use super::Disk;
+use crate::kernel::{self, MachineId};
 
 /// With less free space, the store accepts only the commands that may use its reserve.
 const FREE_BYTES_MIN: u64 = 8 << 20;
 
 /// The newest entry that any node has stored. It may not be committed yet.
 pub(crate) static NEWEST_ENTRY: LazyLock<watch::Sender<Entry>> =
+    LazyLock::new(watch::Sender::default);
+
+/// The entry that was stored most recently, and its node. Unlike [`NEWEST_ENTRY`], it covers several clusters.
+pub(crate) static STORED_ENTRY: LazyLock<watch::Sender<(MachineId, Entry)>> =
     LazyLock::new(watch::Sender::default);
 
 #[derive(Clone, Debug)]
@@ -71,6 +76,9 @@ impl RaftStore for DiskStore {
 
     fn append(&mut self, entries: &[Entry], state: Option<&HardState>) -> Result<(), StoreError> {
         self.persist(|store| store.append(entries, state))?;
+        if let Some(last) = entries.last() {
+            STORED_ENTRY.send_replace((kernel::current_machine(), last.clone()));
+        }
         let rank = |entry: &Entry| (entry.term, entry.index);
         let newest = rank(&NEWEST_ENTRY.borrow());
         if let Some(last) = entries.last().filter(|last| rank(last) > newest) {

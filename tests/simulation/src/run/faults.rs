@@ -25,7 +25,7 @@ const FAULT_TIME: Duration = Duration::from_secs(60);
 const HOUR_MS: i64 = 3_600_000;
 
 /// Some are listed twice, because they interrupt the most protocols.
-const FAULTS: &[Feature] = &[
+pub(super) const FAULTS: &[Feature] = &[
     Shutdown,
     Kill,
     Kill,
@@ -44,16 +44,21 @@ const FAULTS: &[Feature] = &[
     RestoreNode,
 ];
 
-pub(super) async fn run(world: &'static World) {
+/// Selects the faults of the network and the scheduler.
+pub(super) fn conditions(world: &World) -> Conditions {
     let probability =
         |feature, choices: &[f64]| if world.plan.has(feature) { pick(choices) } else { 0.0 };
-    kernel::set_conditions(Conditions {
+    Conditions {
         latency: world.plan.latency,
         delay_probability: probability(UnreliableNetwork, &[0.001, 0.01]),
         reset_probability: probability(UnreliableNetwork, &[0.001, 0.01]),
         has_late_requests: world.plan.has(UnreliableNetwork) && one_in(2),
         preemption_probability: probability(Preemption, &[0.01, 0.1]),
-    });
+    }
+}
+
+pub(super) async fn run(world: &'static World) {
+    kernel::set_conditions(conditions(world));
     let faults = async {
         tokio::join!(
             inject_all(world),
@@ -151,7 +156,12 @@ async fn disturb_new_leaders(world: &'static World) {
     }
 }
 
-fn inject(world: &'static World, node: &'static Node, fault: Feature, duration: Duration) {
+pub(super) fn inject(
+    world: &'static World,
+    node: &'static Node,
+    fault: Feature,
+    duration: Duration,
+) {
     let fault = if is_tolerated(world, node, fault) { fault } else { Kill };
     tracing::info!("Fault on node {}: {fault:?} for {duration:?}", node.id);
     let (until, disk) = (kernel::now() + duration, pick(&node.machine.disks));

@@ -125,9 +125,14 @@ pub(super) async fn check_node(
 
 /// Waits until all nodes have recovered.
 pub(super) async fn wait_for_recovery(world: &World) {
+    wait_for_nodes(world, world.plan.has(Feature::DataLoss)).await;
+}
+
+/// Like [`wait_for_recovery`]. It requests unclean elections if the cluster has lost data.
+pub(super) async fn wait_for_nodes(world: &World, has_lost_data: bool) {
     let mut client = Client::new(5_000);
     eventually(async || {
-        if world.plan.has(Feature::DataLoss) {
+        if has_lost_data {
             // A partition whose replicas are all empty waits for the operator.
             let unclean = elect_leaders::Request {
                 election_type: 1,

@@ -81,13 +81,15 @@ pub(super) struct Ledger {
     pub(super) deleted_topics: BTreeSet<Uuid>,
     permits_loss: bool,
     has_local_retention: bool,
+    is_mirrored: bool,
 }
 
 impl Ledger {
     pub(super) fn new(plan: &Plan) -> Self {
         let (permits_loss, has_local_retention) =
             (plan.has(Feature::DataLoss), plan.local_retention_ms >= 0);
-        Self { permits_loss, has_local_retention, ..Self::default() }
+        let is_mirrored = plan.has(Feature::Mirroring);
+        Self { permits_loss, has_local_retention, is_mirrored, ..Self::default() }
     }
 
     pub(super) fn violation(&self, reason: impl Display) {
@@ -172,6 +174,12 @@ impl Ledger {
         deletions.before.get(&id.index).is_some_and(|before| offset < *before)
             || deletions.shortest_retention_ms.is_some_and(|ms| age_ms + CLOCK_TOLERANCE_MS > ms)
             || deletions.was_tiering_disabled && !is_local
+    }
+
+    /// Returns whether a log may lack the offsets just before `offset`. A mirror skips those that its source has deleted.
+    pub(super) fn may_have_gap(&self, id: PartitionId, offset: i64) -> bool {
+        let before = self.deletions.get(&id.topic).and_then(|it| it.before.get(&id.index));
+        id.topic.is_compacted() || self.is_mirrored && before.is_some_and(|it| offset <= *it)
     }
 
     /// Checks that all records below `start` may be deleted. The audit checks compacted topics by key instead.

@@ -1,6 +1,7 @@
 //! Starts, stops and restarts the process of a node, as a service manager would.
 
 use std::cell::{Cell, RefCell};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +10,19 @@ use broker_server::run::{StartError, run_on};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::plan::Plan;
+use super::plan::{BROKER_PORT, Plan};
 use super::report::fail;
 use crate::kernel::{self, MachineId};
 use crate::machine::{Backup, Machine};
 
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(200);
 const RESTART_BACKOFF: Duration = Duration::from_secs(2);
+
+/// The name of the mirror whose source is the other cluster.
+pub(super) const MIRROR: &str = "peer";
+
+/// The default of `barnabas.mirror.config.dir`.
+const MIRROR_CONFIG_DIR: &str = "/etc/barnabas/mirrors";
 
 pub(super) struct Node {
     pub(super) id: MachineId,
@@ -28,6 +35,7 @@ pub(super) struct Node {
     pub(super) has_failed_disk: Cell<bool>,
     pub(super) backup: RefCell<Option<Backup>>,
     configs: Vec<String>,
+    peer_addresses: Vec<String>,
     process: RefCell<Option<Process>>,
 }
 
@@ -42,6 +50,7 @@ impl Node {
         let dirs: Vec<_> = machine.disks.iter().map(|disk| disk.path.to_string_lossy()).collect();
         let mut configs = plan.node_configs(id);
         configs.push(format!("log.dirs={}", dirs.join(",")));
+        let address = |id: &MachineId| format!("{}:{BROKER_PORT}", kernel::address(*id));
         let (down_until, starts, has_failed_disk, backup, process) = Default::default();
         Self {
             id,
@@ -51,6 +60,7 @@ impl Node {
             has_failed_disk,
             backup,
             configs,
+            peer_addresses: plan.peer_brokers.iter().map(address).collect(),
             process,
         }
     }
@@ -83,6 +93,11 @@ impl Node {
 
     fn start(&self) {
         tracing::info!("Starting node {}", self.id);
+        if !self.peer_addresses.is_empty() {
+            let path = Path::new(MIRROR_CONFIG_DIR).join(format!("{MIRROR}.properties"));
+            let text = format!("bootstrap.servers={}\n", self.peer_addresses.join(","));
+            self.machine.install(&path, &text).expect("the files are in memory");
+        }
         let sources = Sources { overrides: self.configs.clone(), ..Sources::default() };
         let config = BrokerConfig::load(&sources).unwrap_or_else(|error| fail(error)).config;
         let ((keep_running, stop), (exit, result)) = (oneshot::channel(), oneshot::channel());

@@ -96,7 +96,7 @@ impl Operator {
         Ok(response)
     }
 
-    async fn act(&mut self, action: Feature) -> Result<(), String> {
+    pub(super) async fn act(&mut self, action: Feature) -> Result<(), String> {
         let (world, plan) = (self.world, &self.world.plan);
         if let Some(missing) =
             Topic::of(plan).into_iter().find(|it| world.partitions(*it).is_empty())

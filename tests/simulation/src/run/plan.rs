@@ -62,9 +62,12 @@ pub(crate) enum Feature {
     FlushEveryMessage,
     /// The faults exceed the durability guarantee, and elections may be unclean. The cluster must still recover.
     DataLoss,
+
+    /// Two clusters mirror each other in turn. Only `--with` enables it.
+    Mirroring,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) features: BTreeSet<Feature>,
@@ -83,6 +86,8 @@ pub(crate) struct Plan {
     pub(crate) local_retention_ms: i64,
     /// The compacted topic is tiered, and records can be deleted from the tiered topic.
     pub(crate) mixes_tiering: bool,
+    /// The brokers of the other cluster, with [`Feature::Mirroring`].
+    pub(super) peer_brokers: Vec<MachineId>,
     configs: Vec<String>,
 }
 
@@ -172,6 +177,7 @@ impl Plan {
         let rarity = pick(&[2, 2, 3]);
         let is_enabled = |feature: &Feature| match feature {
             Feature::FlushEveryMessage | Feature::DataLoss => one_in(8),
+            Feature::Mirroring => false,
             _ => one_in(rarity),
         };
         Self {
@@ -187,8 +193,55 @@ impl Plan {
             fault_interval_ms: pick(&[4_000, 8_000, 16_000]),
             local_retention_ms: pick(&[-2, 1_000]),
             mixes_tiering: one_in(3),
+            peer_brokers: Vec::new(),
             features: Feature::value_variants().iter().copied().filter(is_enabled).collect(),
             configs: VARIATIONS.iter().filter(|_| one_in(3)).map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Returns the plans of the two clusters of [`Feature::Mirroring`]. Their node IDs start at 1 and 11, and only the
+    /// second one can have a bucket.
+    pub(super) fn split(&self) -> [Self; 2] {
+        let [mut first, mut second] = [1, 11].map(|id| self.small_cluster(id));
+        first.features.retain(|it| !matches!(it, Feature::Tiering | Feature::BucketFaults));
+        first.peer_brokers = second.brokers.clone().collect();
+        second.peer_brokers = first.brokers.clone().collect();
+        [first, second]
+    }
+
+    fn small_cluster(&self, id: MachineId) -> Self {
+        use Feature::*;
+        let (brokers, voters, (replication_factor, min_insync_replicas)) = match fastrand::u8(..4) {
+            0 => (id..=id, id..=id, (1, 1)),
+            1 => (id..=id + 1, id + 2..=id + 2, pick(&[(2, 1), (2, 2)])),
+            _ => (id..=id + 2, id..=id + 2, pick(&[(2, 1), (3, 2), (3, 2)])),
+        };
+        let mut features = self.features.clone();
+        // These would add topics or configs. With `DataLoss`, only the last step loses data.
+        for unused in [
+            DelayedDelivery,
+            IdlePartitions,
+            Settings,
+            RecreateTopic,
+            ChangeRetention,
+            Heal,
+            DataLoss,
+        ] {
+            features.remove(&unused);
+        }
+        if !self.has(Tiering) {
+            features.remove(&BucketFaults);
+        }
+        Self {
+            features,
+            brokers,
+            controllers: voters.clone(),
+            voters,
+            replication_factor,
+            min_insync_replicas,
+            // The audits send hundreds of requests in sequence.
+            latency: self.latency / 4,
+            ..self.clone()
         }
     }
 
@@ -202,7 +255,7 @@ impl Plan {
     }
 
     pub(super) fn nodes(&self) -> RangeInclusive<MachineId> {
-        1..=*self.brokers.end().max(self.controllers.end())
+        *self.brokers.start()..=*self.brokers.end().max(self.controllers.end())
     }
 
     /// Returns the configs of a node as `key=value`, except for its directories.

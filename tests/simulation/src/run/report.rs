@@ -25,6 +25,19 @@ pub(super) static LAST_LOGGER: LazyLock<watch::Sender<MachineId>> =
 
 static COUNTS: Mutex<BTreeMap<&str, u64>> = Mutex::new(BTreeMap::new());
 
+/// The part of a failure message that names the current step.
+static STEP: Mutex<String> = Mutex::new(String::new());
+
+/// The messages of the nodes that have truncated a log fully.
+pub(super) static LOG_RESTARTS: Mutex<Vec<(MachineId, String)>> = Mutex::new(Vec::new());
+
+/// Logs the start of a step, which a failure message then names.
+pub(super) fn begin_step(name: impl Display) {
+    tracing::info!("Step: {name}");
+    let text = format!(", in {name} since {:.1}", kernel::now().as_secs_f64());
+    *STEP.lock() = text;
+}
+
 /// Counts an event that shows that a workload or a check has done its work.
 pub(super) fn count(name: &'static str) {
     *COUNTS.lock().entry(name).or_default() += 1;
@@ -46,7 +59,8 @@ pub(super) fn pass() -> ! {
 /// Fails the run and exits, even if the plan permits data loss.
 pub(super) fn fail(reason: impl Display) -> ! {
     let origin = if kernel::is_simulated() { origin() } else { "the kernel".to_owned() };
-    println!("{FAILED}{}: {}", origin.trim_start(), reason.to_string().replace('\n', " "));
+    let step = STEP.lock().clone();
+    println!("{FAILED}{}{step}: {}", origin.trim_start(), reason.to_string().replace('\n', " "));
     kernel::exit(1)
 }
 
@@ -93,6 +107,10 @@ impl Subscriber for Log {
         }
         if level == Level::ERROR && text().contains("Invariant violated") {
             fail(text());
+        }
+        if level == Level::WARN && text().contains("Truncating the log fully") {
+            let message = format!("{:.4}:{}", kernel::now().as_secs_f64(), text());
+            LOG_RESTARTS.lock().push((kernel::current_machine(), message));
         }
         if level <= Level::INFO && kernel::current_machine() != CLIENTS {
             LAST_LOGGER.send_replace(kernel::current_machine());

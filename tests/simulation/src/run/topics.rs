@@ -67,7 +67,7 @@ impl Topic {
             Self::Transient => !plan.enabled(&deletions).is_empty(),
             Self::Idle => plan.has(Feature::IdlePartitions),
             Self::Compacted => plan.has(Feature::Compaction),
-            Self::Tiered => plan.has(Feature::Tiering),
+            Self::Tiered => plan.has(Feature::Tiering) && !plan.has(Feature::Mirroring),
             Self::Target | Self::Schedule => plan.has(Feature::DelayedDelivery),
         };
         Self::ALL.into_iter().filter(exists).collect()
@@ -100,9 +100,11 @@ impl Topic {
     pub(super) fn configs(self, plan: &Plan) -> Vec<(&'static str, String)> {
         let mut configs = Vec::new();
         if self.is_compacted() {
+            // A mirror topic fails if it is interrupted for this long.
+            let retention_ms = if plan.has(Feature::Mirroring) { "3600000" } else { "6000" };
             configs.extend([
                 ("cleanup.policy", "compact".into()),
-                ("delete.retention.ms", "6000".into()),
+                ("delete.retention.ms", retention_ms.into()),
             ]);
         }
         if self == Self::Schedule {

@@ -6,7 +6,7 @@ pub(super) mod groups;
 pub(super) mod producer;
 pub(super) mod records;
 mod settings;
-mod transactions;
+pub(super) mod transactions;
 
 use super::plan::Feature;
 use super::world::{Role, World};

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use crate::kernel::{self, MachineId};
 use crate::machine::Machine;
 
 /// The time within which a cluster without faults must complete each step.
-const LIVENESS_TIMEOUT: Duration = Duration::from_secs(150);
+pub(super) const LIVENESS_TIMEOUT: Duration = Duration::from_secs(150);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +53,7 @@ pub(super) struct World {
     pub(super) plan: Plan,
     pub(super) nodes: Vec<Node>,
     pub(super) bucket: Arc<FaultyBackend>,
-    pub(super) ledger: RefCell<Ledger>,
+    pub(super) ledger: Rc<RefCell<Ledger>>,
     /// The partitions according to the last Metadata response, which can be stale.
     pub(super) metadata: RefCell<BTreeMap<PartitionId, MetadataResponsePartition>>,
     /// The node that may have lost data and has not recovered. No other node may lose data until it has.
@@ -67,12 +68,18 @@ pub(super) struct World {
 impl World {
     /// Creates the state, which lives until the process exits.
     pub(super) fn new(plan: Plan) -> &'static Self {
+        let ledger = Rc::new(RefCell::new(Ledger::new(&plan)));
+        Self::with_ledger(plan, ledger)
+    }
+
+    /// Creates the state of a cluster that has the same records as another one.
+    pub(super) fn with_ledger(plan: Plan, ledger: Rc<RefCell<Ledger>>) -> &'static Self {
         let bucket = FaultyBackend::new();
         let node =
             |id| Node::new(id, &plan, Machine::new(plan.disks, plan.fsync_time, bucket.clone()));
         Box::leak(Box::new(Self {
             nodes: plan.nodes().map(node).collect(),
-            ledger: RefCell::new(Ledger::new(&plan)),
+            ledger,
             plan,
             bucket,
             metadata: RefCell::default(),
@@ -85,7 +92,7 @@ impl World {
     }
 
     pub(super) fn node(&self, id: MachineId) -> &Node {
-        &self.nodes[id as usize - 1]
+        &self.nodes[(id - self.plan.brokers.start()) as usize]
     }
 
     pub(super) fn any_broker(&self) -> MachineId {
@@ -161,6 +168,15 @@ pub(super) async fn eventually<T>(attempt: impl AsyncFnMut() -> Result<T, String
 /// Like [`eventually`], with another timeout.
 pub(super) async fn within<T>(
     limit: Duration,
+    attempt: impl AsyncFnMut() -> Result<T, String>,
+) -> T {
+    poll(limit, RETRY_INTERVAL, attempt).await
+}
+
+/// Like [`within`], with another time between the attempts.
+pub(super) async fn poll<T>(
+    limit: Duration,
+    interval: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
     let deadline = kernel::now() + limit;
@@ -170,6 +186,6 @@ pub(super) async fn within<T>(
             Err(reason) if kernel::now() > deadline => fail(format!("after {limit:?}, {reason}")),
             Err(reason) => tracing::debug!("Waiting, because {reason}"),
         }
-        sleep(RETRY_INTERVAL).await;
+        sleep(interval).await;
     }
 }

@@ -6,6 +6,14 @@ use super::seeds::Search;
 use super::{Changes, Range};
 use crate::run::plan::{Feature, Plan};
 
+/// The defects that need `--with mirroring`.
+const MIRRORING: &[Defect] = &[
+    Defect::MirrorsWithoutComparing,
+    Defect::FailoverKeepsTransactions,
+    Defect::MirrorsUncappedOffsets,
+    Defect::SharesProducerIds,
+];
+
 pub(super) fn parse(name: &str) -> Result<Defect, String> {
     let found = Defect::ALL.iter().find(|defect| format!("{defect:?}") == name);
     found.copied().ok_or_else(|| format!("expected one of {:?}", Defect::ALL))
@@ -18,7 +26,8 @@ pub(super) fn find_all(selected: &[Defect], range: Range) -> Result<(), String> 
 }
 
 fn find(defect: Defect, range: Range) -> bool {
-    let changes = Changes { defect: Some(defect), ..Changes::default() };
+    let with = if MIRRORING.contains(&defect) { vec![Feature::Mirroring] } else { Vec::new() };
+    let changes = Changes { with, defect: Some(defect), ..Changes::default() };
     let totals =
         Search { range, changes, time: None, failures_max: 1 }.run(|plan| can_show(defect, plan));
     let found = totals.failed.first();
@@ -80,6 +89,9 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         KeepsIncompleteReplica | FollowsUnconfirmedStart => {
             (min_insync > 1 && plan.local_retention_ms < 0, &[Tiering, ToggleTiering, ReplaceNode])
         }
+        MirrorsWithoutComparing => (true, &[DataLoss]),
+        FailoverKeepsTransactions => (true, &[Transactions]),
+        MirrorsUncappedOffsets | SharesProducerIds => (true, &[]),
         ExpiresBySystemClock => (true, &[ClockJump]),
         ReassignsBeforeFsync => (is_cluster && replicas == 1, &[Reassign, PowerFailure]),
         SlowDiskCountsAsHung => (replicas > 1, &[SlowDisk]),

@@ -14,6 +14,7 @@ use controller::command::StartAdvance;
 use controller::image::mirrors::{CutoverPoint, PartitionId};
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use simulation_hooks::Defect;
 use storage::log::follow::{FollowerAppendError, FollowerAppendInfo};
 use storage::log::retention::DeleteRecordsError;
 use storage::log::truncate::TruncateError;
@@ -195,7 +196,8 @@ impl Partition {
         for producer in producers {
             // A new epoch drops the batches, of which another producer with this ID could seem to send duplicates.
             let fences = !producer.batches().is_empty() && must_fence(producer.producer_id());
-            if fences || producer.current_txn_first_offset().is_some() {
+            let is_open = producer.current_txn_first_offset().is_some();
+            if fences || is_open && !Defect::FailoverKeepsTransactions.is_injected() {
                 let coordinator_epoch = producer.coordinator_epoch().max(0);
                 let end = EndTransaction {
                     producer_id: producer.producer_id(),

@@ -9,13 +9,14 @@ use tokio::time::{sleep, timeout};
 use super::records::{Draft, ProducerEpoch, Write};
 use crate::run::client::{Client, backoff, error_code};
 use crate::run::ledger::RecordId;
+use crate::run::plan::Feature;
 use crate::run::random::{millis, one_in, pick};
 use crate::run::report::fail;
 use crate::run::topics::{PartitionId, Topic};
 use crate::run::world::{Phase, Role, World};
 
 /// The first version with topic IDs, so that a retry cannot reach a recreated topic.
-pub(super) const VERSION: i16 = 13;
+pub(in crate::run) const VERSION: i16 = 13;
 
 /// Runs a producer for each partition that appears.
 pub(super) async fn run_all(world: &'static World) {
@@ -121,6 +122,8 @@ impl Producer {
                 {
                     break;
                 }
+                // A former leader may not know of a cutover.
+                ErrorCode::PolicyViolation if world.plan.has(Feature::Mirroring) => backoff().await,
                 // A broker with a wrong clock can reject a timestamp.
                 error if error.is_retriable() || error == ErrorCode::InvalidTimestamp => {
                     backoff().await

@@ -182,7 +182,7 @@ pub(in crate::run) fn consume(
         let (view, header, producer_id) =
             (batch.view(), batch.header(), batch.header().producer_id);
         view.verify_checksum().expect("a broker returns valid batches");
-        if header.base_offset > *position && !id.topic.is_compacted() {
+        if header.base_offset > *position && !ledger.may_have_gap(id, header.base_offset) {
             ledger.violation(format!(
                 "{id} lacks the offsets {position}..{} on broker {broker}",
                 header.base_offset

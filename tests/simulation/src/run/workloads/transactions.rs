@@ -10,7 +10,7 @@ use std::time::Duration;
 use protocol_codec::messages::{describe_transactions, list_transactions, offset_fetch};
 use tokio::time::timeout;
 
-pub(super) use self::producer::TransactionalProducer;
+pub(in crate::run) use self::producer::TransactionalProducer;
 use self::producer::{Destination, Session};
 use super::records::Draft;
 use crate::kernel::MachineId;

@@ -11,6 +11,7 @@ use protocol_codec::messages::{
 use crate::kernel::MachineId;
 use crate::run::client::{Client, GROUP, TRANSACTION, backoff, error_code};
 use crate::run::ledger::{Outcome, RecordId, TransactionId};
+use crate::run::plan::Feature;
 use crate::run::random::{one_in, pick};
 use crate::run::report::count;
 use crate::run::topics::{PartitionId, Topic};
@@ -287,6 +288,8 @@ impl TransactionalProducer {
             (OutOfOrderSequenceNumber | UnknownProducerId, Destination::Leader(id)) => {
                 id.topic.is_compacted() || id.topic.may_forget_producers(&self.world.plan)
             }
+            // A former leader may not know of a cutover.
+            (PolicyViolation, _) => self.world.plan.has(Feature::Mirroring),
             _ => error.is_retriable(),
         }
     }

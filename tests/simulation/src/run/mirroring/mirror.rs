@@ -1,0 +1,174 @@
+//! The operator of a mirror. It repeats each request until the status shows its effect.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_client::json_api::mirror::{
+    MirrorRequest, MirrorStatus, Selection, Settings, TopicState,
+};
+use broker_client::json_api::{JsonResponse as _, decode_response, encode_request};
+
+use crate::run::client::Client;
+use crate::run::node::MIRROR;
+use crate::run::plan::Feature;
+use crate::run::report::fail;
+use crate::run::topics::Topic;
+use crate::run::world::{LIVENESS_TIMEOUT, World, poll};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+
+pub(super) struct Mirror {
+    /// The only topic that has a reason to fail.
+    pub(super) diverged: Option<Topic>,
+    destination: &'static World,
+    client: Client,
+}
+
+impl Mirror {
+    pub(super) fn new(destination: &'static World) -> Self {
+        Self { diverged: None, destination, client: Client::new(8_000) }
+    }
+
+    async fn send(&mut self, request: MirrorRequest) -> Result<(), String> {
+        let broker = self.destination.any_broker();
+        tracing::info!("Operator sends to broker {broker}: {request:?}");
+        let message = encode_request(&request).expect("the request is valid");
+        let response = self.client.call(broker, 0, &message).await?;
+        let result = response.checked_body().map(String::from_utf8_lossy);
+        tracing::info!("Operator receives {result:?}");
+        result.map(drop).map_err(|error| format!("{request:?} fails on broker {broker}: {error}"))
+    }
+
+    /// Returns the status according to a random broker. Fails the run if a topic has failed without a reason.
+    async fn find(&mut self) -> Result<Option<MirrorStatus>, String> {
+        let request = MirrorRequest::Describe { mirror: None };
+        let message = encode_request(&request).expect("the request is valid");
+        let response = self.client.call(self.destination.any_broker(), 0, &message).await?;
+        let mut mirrors: Vec<MirrorStatus> =
+            decode_response(&response).map_err(|error| format!("Describe fails: {error}"))?;
+        for topic in mirrors.iter().flat_map(|mirror| &mirror.topics) {
+            if topic.state == TopicState::Failed
+                && self.diverged.is_none_or(|diverged| diverged.name() != topic.topic)
+            {
+                fail(format!("{} fails with an intact source: {:?}", topic.topic, topic.failure));
+            }
+        }
+        Ok(mirrors.pop())
+    }
+
+    pub(super) async fn describe(&mut self) -> Result<MirrorStatus, String> {
+        self.find().await?.ok_or_else(|| "the mirror does not exist".to_owned())
+    }
+
+    /// Appends the status to the description of a problem.
+    pub(super) async fn explain(&mut self, problem: String) -> String {
+        let status = self.describe().await.map_or_else(|error| error, |it| summary(&it));
+        format!("{problem}; {status}")
+    }
+
+    pub(super) async fn set_paused(&mut self, is_paused: bool) -> Result<(), String> {
+        self.send(MirrorRequest::SetPaused { mirror: MIRROR.into(), is_paused }).await
+    }
+
+    pub(super) async fn begin_promotion(&mut self) -> Result<(), String> {
+        let topics = Selection::default();
+        self.send(MirrorRequest::Stop { mirror: MIRROR.into(), topics, force: false }).await
+    }
+
+    pub(super) async fn cancel_promotion(&mut self) -> Result<(), String> {
+        let topics = Selection::default();
+        self.send(MirrorRequest::CancelStop { mirror: MIRROR.into(), topics }).await
+    }
+
+    /// Returns once all topics are mirrored.
+    pub(super) async fn start(&mut self, is_failback: bool) {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_start(is_failback).await).await;
+    }
+
+    async fn try_start(&mut self, is_failback: bool) -> Result<(), String> {
+        let mirror = MIRROR.to_owned();
+        let Some(status) = self.find().await? else {
+            self.send(MirrorRequest::Create { mirror, settings: self.settings() }).await?;
+            return Err("the new mirror is not listed".to_owned());
+        };
+        if status.is_paused {
+            self.set_paused(false).await?;
+        }
+        let topics = self.topics_outside(&status, &[TopicState::Truncating, TopicState::Mirroring]);
+        if is_failback && !topics.include.is_empty() {
+            self.send(MirrorRequest::Start { mirror, topics, dry_run: false }).await?;
+        }
+        self.check_state(&status, TopicState::Mirroring)
+    }
+
+    /// Promotes or fails over, and returns the status once all topics are writable.
+    pub(super) async fn stop(&mut self, force: bool) -> MirrorStatus {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(force).await).await
+    }
+
+    async fn try_stop(&mut self, force: bool) -> Result<MirrorStatus, String> {
+        let status = self.describe().await?;
+        if status.is_paused && !force {
+            self.set_paused(false).await?;
+        }
+        let mut begun = vec![TopicState::Stopping, TopicState::Stopped];
+        begun.extend((!force).then_some(TopicState::Draining));
+        let topics = self.topics_outside(&status, &begun);
+        if !topics.include.is_empty() {
+            self.send(MirrorRequest::Stop { mirror: MIRROR.into(), topics, force }).await?;
+        }
+        self.check_state(&status, TopicState::Stopped).map(|()| status)
+    }
+
+    fn check_state(&self, status: &MirrorStatus, state: TopicState) -> Result<(), String> {
+        match self.topics_outside(status, &[state]).include.first() {
+            Some(topic) => Err(format!("{topic} is not {state:?}; {}", summary(status))),
+            None => Ok(()),
+        }
+    }
+
+    /// Selects the topics that are in none of `states`, or are not mirror topics.
+    fn topics_outside(&self, status: &MirrorStatus, states: &[TopicState]) -> Selection {
+        let names = Topic::of(&self.destination.plan).into_iter().map(|it| it.name().to_owned());
+        let is_outside = |name: &String| {
+            !status.topics.iter().any(|it| it.topic == *name && states.contains(&it.state))
+        };
+        Selection { include: names.filter(is_outside).collect(), exclude: Vec::new() }
+    }
+
+    fn settings(&self) -> Settings {
+        let (plan, mut configs) = (&self.destination.plan, BTreeMap::new());
+        // The faults that this cluster must tolerate depend on its own value.
+        configs.insert("min.insync.replicas".to_owned(), plan.min_insync_replicas.to_string());
+        if plan.has(Feature::Tiering) {
+            configs.insert("remote.storage.enable".to_owned(), "true".to_owned());
+            configs.insert("local.retention.ms".to_owned(), plan.local_retention_ms.to_string());
+        }
+        Settings {
+            configs,
+            replication_factor: Some(plan.replication_factor as i16),
+            bytes_per_second: plan.seed.is_multiple_of(3).then_some(10_000),
+            ..Settings::default()
+        }
+    }
+}
+
+fn summary(status: &MirrorStatus) -> String {
+    let mut text = String::new();
+    for topic in &status.topics {
+        text += &format!("{} is {:?}", topic.topic, topic.state);
+        for it in &topic.partitions {
+            text += &format!(
+                " [{}: epoch {}, LSO {}, HW {}, source end {:?}, error {:?}]",
+                it.partition,
+                it.leader_epoch,
+                it.last_stable_offset,
+                it.high_watermark,
+                it.source_end_offset,
+                it.error
+            );
+        }
+        text += "; ";
+    }
+    format!("{text}paused: {}; {:?}", status.is_paused, status.sync)
+}
