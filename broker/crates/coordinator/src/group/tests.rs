@@ -280,6 +280,21 @@ async fn failed_write_reloads_state_from_log() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn repeated_failures_delay_the_reload() {
+    let log = new_log();
+    let fixture = Fixture::start(&log).await;
+    for _ in 0..2 {
+        fixture.until_loaded().await;
+        log.fail_next(AppendError::NotReplicated);
+        assert_eq!(fixture.commit(1).await, ErrorCode::CoordinatorNotAvailable.code());
+    }
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert_eq!(fixture.list().await.error_code, ErrorCode::CoordinatorLoadInProgress.code());
+    fixture.until_loaded().await;
+    assert_eq!(fixture.commit(2).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn restart_restores_groups_and_offsets() {
     let log = new_log();
     let member = {

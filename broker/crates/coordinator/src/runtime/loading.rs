@@ -1,6 +1,6 @@
 //! Schedules partition loads on a bounded number of blocking threads, and retries failed ones.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -18,6 +18,9 @@ const RELOAD_DELAY_MS: i64 = 10_000;
 /// The backoff while the leader of a partition is suspended, for example because its broker is isolated.
 pub(super) const SUSPENDED_DELAY_MS: i64 = 250;
 
+/// The minimum time between two reloads of a partition whose shard has failed.
+const RELOAD_INTERVAL_MS: i64 = 500;
+
 /// The maximum number of concurrent loads.
 const LOADERS_MAX: usize = 4;
 
@@ -28,12 +31,30 @@ pub(super) struct Loads {
     pub(super) running: usize,
     /// Failed loads, as retry time, partition and leader epoch.
     pub(super) retry: BTreeSet<(i64, i32, i32)>,
+    /// The earliest time of the next reload, by partition.
+    next_reload_ms: BTreeMap<i32, i64>,
 }
 
 impl<M: StateMachine> RuntimeState<M> {
     pub(super) fn queue_load(&self, partition: i32, epoch: i32) {
         self.loads.lock().queue.push_back((partition, epoch));
         self.wake.notify.notify_one();
+    }
+
+    /// Reloads a partition whose shard has failed. A shard may write as soon as it is loaded, so without a backoff it
+    /// would fail in a loop while the partition is below its min ISR or its disk is full.
+    pub(super) fn reload(&self, partition: i32, epoch: i32) {
+        let now_ms = self.now().ms;
+        let mut loads = self.loads.lock();
+        let next_ms = loads.next_reload_ms.entry(partition).or_insert(now_ms);
+        let delay_ms = (*next_ms - now_ms).clamp(0, RELOAD_INTERVAL_MS);
+        *next_ms = now_ms + delay_ms + RELOAD_INTERVAL_MS;
+        drop(loads);
+        if delay_ms == 0 {
+            self.queue_load(partition, epoch);
+        } else {
+            self.load_after(delay_ms, partition, epoch);
+        }
     }
 
     /// Queues the retries that are due and starts loader threads.

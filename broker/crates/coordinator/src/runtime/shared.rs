@@ -190,6 +190,6 @@ impl<M: StateMachine> ShardOwner for RuntimeState<M> {
             Some(_) | None => return,
         }
         drop(slots);
-        self.queue_load(partition, epoch);
+        self.reload(partition, epoch);
     }
 }
