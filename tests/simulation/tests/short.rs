@@ -9,7 +9,8 @@ fn simulate(arguments: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
     let output = command.args(arguments.split_whitespace()).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(output.status.success(), "`./test simulation {arguments}` has failed:\n{text}");
+    let status = output.status;
+    assert!(status.success(), "`./test simulation {arguments}` has failed with {status}:\n{text}");
     text
 }
 
