@@ -83,6 +83,10 @@ impl Provider {
                     } else {
                         jwks(&server.keys.lock().unwrap())
                     };
+                    // The body may contain a key that the test added after it began the outage.
+                    if server.is_down.load(SeqCst) {
+                        continue;
+                    }
                     let length = body.len();
                     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n");
                     // The client may have disconnected.

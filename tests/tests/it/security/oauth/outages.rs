@@ -1,7 +1,7 @@
 //! Clients and nodes while credentials cannot be verified or obtained.
 
 use tests::cluster::NODES;
-use tests::tool::kcat;
+use tests::tool::{kcat, run_kcat};
 
 use super::*;
 
@@ -114,7 +114,9 @@ fn nodes_use_tokens_and_recover_after_they_expire() {
     provider.is_down.store(false, SeqCst);
     let _ = run("-P -X acks=all", "after\n");
     wait_until("both records are readable", || {
-        let records = run("-C -e -o beginning", "");
+        // kcat can fail while the nodes reconnect.
+        let args = format!("{access} -m 50 -t letters -C -e -o beginning");
+        let records = run_kcat(&bootstrap, &args, "").stdout;
         (records.contains("before") && records.contains("after")).then_some(())
     });
 }
