@@ -40,7 +40,7 @@ pub(super) fn validate_values(
     Ok(())
 }
 
-/// Rejects a config that enables an unimplemented security feature, because ignoring it would be unsafe.
+/// Rejects a config that enables a security feature through a Java plugin, because ignoring it would be unsafe.
 fn reject_unsupported_protection(
     name: &str,
     key: &ConfigKey,
