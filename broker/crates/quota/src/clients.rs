@@ -116,16 +116,16 @@ impl ClientQuotas {
             QuotaKey::ConsumerByteRate if usage.api == ApiKey::ShareFetch => {
                 Some(usage.acquired_bytes as f64)
             }
-            // As in Kafka, only the byte rate quota applies to acks=0.
-            QuotaKey::RequestPercentage if usage.has_response => {
-                Some(cpu_time.as_secs_f64() * PERCENT)
-            }
+            QuotaKey::RequestPercentage => Some(cpu_time.as_secs_f64() * PERCENT),
             _ => None,
         };
         let throttle_ms = self.with_client(usage.connection, usage.client_id, now_ms, |client| {
             let charges = KEYS.into_iter().zip(&self.meters).zip(&client.charges);
             let times = charges.filter_map(|((key, meters), charge)| {
                 let (charge, amount) = (charge.as_ref()?, used(key)?);
+                if key == QuotaKey::RequestPercentage {
+                    charge.meter.owe(amount, charge.limit, now_ms);
+                }
                 let measured = charge.meter.record(amount, now_ms);
                 let excess_ms = measured.excess_ms(charge.limit)?;
                 let throttle_ms = match key {
@@ -138,6 +138,23 @@ impl ClientQuotas {
             times.max().unwrap_or(0)
         });
         Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
+    }
+
+    /// Like [`Quota::cpu_backlog`], at the given [`Clock::monotonic_ms`] time.
+    pub fn cpu_backlog_at(
+        &self,
+        connection: &ConnectionInfo,
+        client_id: &str,
+        now_ms: i64,
+    ) -> Duration {
+        if connection.is_unauthenticated() {
+            return Duration::ZERO;
+        }
+        let backlog_ms = self.with_client(connection, client_id, now_ms, |client| {
+            let [_, _, charge] = &client.charges;
+            charge.as_ref().map_or(0, |charge| charge.meter.owe(0.0, charge.limit, now_ms))
+        });
+        Duration::from_millis(backlog_ms)
     }
 
     /// Like [`Quota::admit_fetch`], at the given [`Clock::monotonic_ms`] time.
@@ -253,12 +270,19 @@ impl Quota for ClientQuotas {
         self.admit_fetch_at(connection, client_id, bytes, self.clock.monotonic_ms())
     }
 
+    fn cpu_backlog(&self, connection: &ConnectionInfo, client_id: &str) -> Duration {
+        if !self.wants_cpu_time() {
+            return Duration::ZERO;
+        }
+        self.cpu_backlog_at(connection, client_id, self.clock.monotonic_ms())
+    }
+
     fn wants_cpu_time(&self) -> bool {
         self.generation.load(Ordering::Acquire) != 0 && self.rules.load().limits_cpu_time
     }
 }
 
-/// Caps the throttle time of the request quota at one sample. A client that stays above it is throttled repeatedly.
+/// Caps the throttle time of the request quota at one sample, as Kafka does. [`Quota::cpu_backlog`] covers the rest.
 fn cap_to_sample(excess_ms: i64, windows: Windows) -> i64 {
     excess_ms.min(windows.sample_ms)
 }

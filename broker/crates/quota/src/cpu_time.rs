@@ -15,7 +15,7 @@ use super::Quota;
 /// The CPU time of one connection since it was last taken. Only the connection's task accesses it.
 #[derive(Debug, Default)]
 pub(crate) struct CpuTime {
-    spent_ns: AtomicU64,
+    pub(crate) spent_ns: AtomicU64,
     /// The thread's CPU time at the start of the current poll, or 0 if no poll is being measured.
     since_ns: AtomicU64,
 }

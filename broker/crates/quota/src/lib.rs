@@ -72,8 +72,6 @@ pub struct Usage<'a> {
     pub request_bytes: usize,
     /// The record bytes that a share consumer acquired. They are already locked for it, so it is throttled afterwards.
     pub acquired_bytes: usize,
-    /// False for a produce with acks=0.
-    pub has_response: bool,
     /// Inter-broker requests are never throttled, because that would delay clients too.
     pub is_inter_broker: bool,
 }
@@ -97,6 +95,12 @@ pub trait Quota: Debug + Send + Sync {
         _client_id: &str,
         _bytes: usize,
     ) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns the time until the request quota covers the CPU time that all of the client's connections have recorded,
+    /// apart from one burst. Muting each connection for this long enforces the quota for any number of connections.
+    fn cpu_backlog(&self, _connection: &ConnectionInfo, _client_id: &str) -> Duration {
         Duration::ZERO
     }
 

@@ -68,6 +68,9 @@ struct State {
     rate: Rate,
     throttle_times: Rate,
     seen_ms: i64,
+    /// The usage that the quota had not yet covered at `owed_at_ms`. Unlike `rate`, it does not expire with the windows.
+    owed: f64,
+    owed_at_ms: i64,
 }
 
 /// A snapshot of one meter, for metrics.
@@ -171,6 +174,17 @@ impl Meter {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Adds `amount` to a leaky bucket that drains at `limit` per second and holds the quota of all windows. Returns the
+    /// milliseconds until it no longer overflows, or 0.
+    pub(super) fn owe(&self, amount: f64, limit: f64, now_ms: i64) -> u64 {
+        let mut state = self.state.lock();
+        let elapsed_ms = (now_ms - state.owed_at_ms).max(0);
+        state.owed_at_ms += elapsed_ms;
+        state.owed = (state.owed - limit * elapsed_ms as f64 / 1000.0).max(0.0) + amount;
+        // The cast saturates.
+        (state.owed / limit * 1000.0 - self.windows.span_ms() as f64) as u64
     }
 
     /// Returns the current rate.

@@ -85,7 +85,6 @@ mod tests {
             api: ApiKey::Produce,
             request_bytes: 5000,
             acquired_bytes: 0,
-            has_response: true,
             is_inter_broker: false,
         };
         assert!(!quotas.clients.record(&usage).is_zero());

@@ -3,6 +3,7 @@
 mod connections;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_common::clock::Clock;
@@ -62,7 +63,6 @@ fn produce<'a>(connection: &'a ConnectionInfo, client_id: &'a str, bytes: usize)
         api: ApiKey::Produce,
         request_bytes: bytes,
         acquired_bytes: 0,
-        has_response: true,
         is_inter_broker: false,
     }
 }
@@ -332,4 +332,27 @@ async fn cpu_time_excludes_waiting() {
     alice.extensions.get::<CpuTime>().take();
     cpu_time::measured(&free, &alice, async { tokio::task::yield_now().await }).await;
     assert_eq!(alice.extensions.get::<CpuTime>().take(), Duration::ZERO);
+}
+
+#[test]
+fn many_connections_do_not_exceed_the_request_quota() {
+    let quotas = quotas(&image(&[(&[("user", "")], QuotaKey::RequestPercentage, 10.0)]));
+    let mut connections: Vec<_> = (0..100).map(|_| (connection("alice"), 0)).collect();
+    let mut used_ms = 0;
+    for now_ms in (0..300_000).step_by(100) {
+        for (alice, muted_until_ms) in &mut connections {
+            if *muted_until_ms <= now_ms {
+                alice.extensions.get::<CpuTime>().spent_ns.store(10_000_000, Ordering::Relaxed);
+                used_ms += 10;
+                let throttle = quotas.record_at(&produce(alice, "", 0), now_ms);
+                assert!(ms(throttle) <= WINDOWS.sample_ms);
+                *muted_until_ms =
+                    now_ms + ms(throttle.max(quotas.cpu_backlog_at(alice, "", now_ms)));
+            }
+        }
+    }
+    // The quota allows 30 seconds, plus one burst and one request per connection.
+    assert!((29_000..33_000).contains(&used_ms), "{used_ms}");
+    let must_wait = |user: &str| !quotas.cpu_backlog_at(&connection(user), "", 300_000).is_zero();
+    assert_eq!(["alice", "bob"].map(must_wait), [true, false]);
 }

@@ -139,8 +139,10 @@ pub async fn serve(
         last_activity: Instant::now(),
         timer: Box::pin(tokio::time::sleep(idle)),
     };
+    connection.mute(dispatch::charge_cpu_time(broker, &info));
     let task = connection.watched.task();
     let reason = task.run(pin!(connection.run())).await.unwrap_or(CloseReason::HungDisk);
+    dispatch::charge_cpu_time(broker, &info);
     close_log::log_close(&info, &reason);
     if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
         connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
@@ -246,6 +248,7 @@ impl Connection<'_> {
             if self.auth_deadline.is_some() && !self.info.is_unauthenticated() {
                 self.auth_deadline = None;
                 self.permit.mark_authenticated();
+                self.mute(dispatch::charge_cpu_time(self.broker, self.info));
                 let frame_bytes_max = self.net.settings().frame_bytes_max;
                 self.input.set_limits(self.net.budget.share_of(self.info), frame_bytes_max);
             }

@@ -109,8 +109,9 @@ pub(crate) fn start<'a>(
         && let Some(row) = find(ApiKey::ApiVersions)
     {
         let trace = running::RequestTrace::new(&context);
-        let response =
-            handlers::api_versions::unsupported_version(&context).map(CompletedRequest::from);
+        let throttle = charge_cpu_time(broker, connection);
+        let response = handlers::api_versions::unsupported_version(&context)
+            .map(|reply| CompletedRequest { throttle, ..CompletedRequest::from(reply) });
         let future = Box::pin(std::future::ready(response));
         return Ok(InFlightRequest::new(row, frame.len(), broker.metrics(), trace, future));
     }
@@ -223,7 +224,7 @@ fn complete(
     Ok(CompletedRequest { reply: response.encode(context)?, throttle, charge: None, is_for_node })
 }
 
-/// Records the request's quota usage, and sets and returns the throttle time.
+/// Records the request's quota usage, sets the throttle time, and returns how long to mute the connection.
 fn record_usage(
     broker: &Broker,
     context: &RequestContext,
@@ -239,24 +240,54 @@ fn record_usage(
     if origin == Origin::Client && !is_handshake && !is_broker {
         context.connection.count_as_client(&broker.net().clients);
     }
-    let mut throttle = broker.client_quotas().record(&Usage {
+    let usage = Usage {
         connection: &context.connection,
         client_id: context.client_id.as_deref().unwrap_or_default(),
         api: context.api_key,
         request_bytes,
         acquired_bytes: response.acquired_bytes(),
-        has_response: response.is_expected(),
         is_inter_broker: origin == Origin::Broker
             || is_broker
                 && broker.is_own_request(context)
                 && !Defect::ThrottlesDeliveries.is_injected(),
-    });
+    };
+    let quotas = broker.client_quotas();
+    let mut throttle = quotas.record(&usage);
     if let Some(throttle_ms) = response.throttle_time_ms() {
         // The handler may have set a throttle time for the controller mutation quota.
         throttle = throttle.max(Duration::from_millis(u64::try_from(*throttle_ms).unwrap_or(0)));
         *throttle_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
     }
-    throttle
+    if usage.is_inter_broker {
+        return throttle;
+    }
+    let backlog = quotas.cpu_backlog(usage.connection, usage.client_id);
+    // Nodes also send requests such as ApiVersions, possibly as the same principal as clients.
+    if backlog > throttle && !cost::is_from_node(broker, context) { backlog } else { throttle }
+}
+
+/// Charges the CPU time that no request has recorded to the user's quota, and returns how long to mute the connection.
+/// Otherwise, a client could avoid its quota with requests that fail, or with a new connection for each request.
+pub(crate) fn charge_cpu_time(broker: &Broker, connection: &Arc<ConnectionInfo>) -> Duration {
+    let (quotas, api) = (broker.client_quotas(), ApiKey::ApiVersions);
+    if !quotas.wants_cpu_time() || connection.is_unauthenticated() {
+        return Duration::ZERO;
+    }
+    let context =
+        RequestContext { connection: connection.clone(), ..RequestContext::internal(api, 0) };
+    // Without a client ID, only its permissions identify a node.
+    if broker.would_allow(&context, Operation::ClusterAction, Resource::Cluster) {
+        return Duration::ZERO;
+    }
+    quotas.record(&Usage {
+        connection,
+        client_id: "",
+        api,
+        request_bytes: 0,
+        acquired_bytes: 0,
+        is_inter_broker: false,
+    });
+    quotas.cpu_backlog(connection, "")
 }
 
 /// Returns whether the client ID is one that brokers use, such as `broker-1-fetcher`. Any client can claim such an ID.

@@ -57,11 +57,6 @@ pub(crate) trait IntoReply {
     /// Returns the response's throttle time field, if it has one. The handler may already have set it.
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
-    /// Returns whether the client expects a response.
-    fn is_expected(&self) -> bool {
-        true
-    }
-
     /// See [`broker_quota::Usage::acquired_bytes`].
     fn acquired_bytes(&self) -> usize {
         0

@@ -336,7 +336,7 @@ async fn wait(
 
 /// Returns whether another node sent the request. Client requests hold their charges while they wait for replication and
 /// for the controller, so requests between nodes must never wait for the budget.
-fn is_from_node(broker: &Broker, context: &RequestContext) -> bool {
+pub(super) fn is_from_node(broker: &Broker, context: &RequestContext) -> bool {
     (context.connection.kind == ListenerKind::Controller || has_broker_client_id(context))
         && broker.would_allow(context, Operation::ClusterAction, Resource::Cluster)
 }

@@ -275,3 +275,36 @@ async fn a_throttled_connection_is_not_idle() {
     client.receive::<api_versions::Request>(4).await;
     node.stop().await;
 }
+
+/// Reports a fixed CPU backlog and no throttle time.
+#[derive(Debug)]
+struct Backlog(Duration);
+
+impl Quota for Backlog {
+    fn record(&self, _: &Usage<'_>) -> Duration {
+        Duration::ZERO
+    }
+
+    fn cpu_backlog(&self, _: &ConnectionInfo, _: &str) -> Duration {
+        self.0
+    }
+
+    fn wants_cpu_time(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cpu_backlog_delays_new_connections_and_unacknowledged_requests() {
+    let backlog = Duration::from_millis(200);
+    let denied =
+        RequestGuards { authorizer: Arc::new(DenyAll::default()), ..RequestGuards::default() };
+    let guards = RequestGuards { quota: Some(Arc::new(Backlog(backlog))), ..denied };
+    let node = TestNode::start_guarded(&[], guards).await;
+    let start = Instant::now();
+    let mut client = Client::connect(&node).await;
+    client.send(9, &produce::Request { acks: 0, ..Default::default() }).await;
+    assert_eq!(client.call(4, &api_versions::Request::default()).await.throttle_time_ms, 0);
+    assert!(start.elapsed() >= 2 * backlog, "responded after {:?}", start.elapsed());
+    node.stop().await;
+}

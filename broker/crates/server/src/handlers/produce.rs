@@ -81,10 +81,6 @@ impl IntoReply for ProduceReply {
         Some(&mut self.response.throttle_time_ms)
     }
 
-    fn is_expected(&self) -> bool {
-        self.acks != 0
-    }
-
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
         if self.gave_way {
             return Err(Fault::SlowValidation);
