@@ -8,7 +8,7 @@
 //! - A producer ID has one epoch, and all its retained batches belong to that epoch.
 //! - At most [`BATCHES_RETAINED`] batches are retained per producer, in sequence order.
 //! - At most [`PRODUCERS_MAX`] producers are retained, not counting those with an open transaction.
-//! - [`admission`] keeps the producers with retained batches so far below that limit that eviction does not reach them.
+//! - The leader admits so few producers that eviction reaches only those that it has already expired.
 //! - A transaction is `ongoing` from its first batch to its marker, and then `unreplicated` until the high watermark
 //!   passes the marker. The lowest first offset of all these is the first unstable offset.
 
@@ -35,20 +35,20 @@ pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_s
 pub use fence::{MarkerAttempt, MarkerFence, MarkerTarget};
 pub use version::TransactionVersion;
 
-/// The maximum number of producers per partition, whose snapshot fits into 256 MiB. Unit tests scale it down.
-pub const PRODUCERS_MAX: usize = if cfg!(test) { 1 << 14 } else { 1 << 20 };
+/// The maximum number of producers per partition, whose snapshot fits into 512 MiB. Unit tests scale it down.
+pub const PRODUCERS_MAX: usize = if cfg!(test) { 1 << 14 } else { 1 << 21 };
 
-/// The number of producers per partition that principals share. The rest is for state that cannot be rejected.
+/// The number of producers per partition that principals share. The rest is for state without an owner.
 pub const SHARED_PRODUCERS_MAX: usize = PRODUCERS_MAX / 2;
 
 /// The number of producers that are evicted at once, to amortize the sort.
 const EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 16;
 
-/// The number of non-transactional producers that are kept for all of `producer.id.expiration.ms`.
-const RECENT_PRODUCERS: usize = PRODUCERS_MAX / 4;
+/// The number of producers at which a leader stops accepting markers and offset commits of unknown producers.
+pub const CROWDED_PRODUCERS: usize = PRODUCERS_MAX / 4 * 3;
 
-/// The minimum time for which earlier producers are kept: three times librdkafka's default `delivery.timeout.ms`.
-const RETRY_WINDOW_MS: i64 = 15 * 60_000;
+/// The number of producers at which a leader also stops accepting batches of unknown producers.
+pub const ADMITTED_PRODUCERS_MAX: usize = PRODUCERS_MAX - 2 * EVICTED_AT_ONCE;
 
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,16 +181,12 @@ pub enum ProducerStateError {
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStateManager {
     producers: HashMap<ProducerId, ProducerStateEntry>,
-    /// The number of `producers` that have retained batches.
-    with_batches: usize,
     /// The open transactions: first offset to producer ID.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// Completed transactions whose marker is not below the high watermark yet: first offset to marker offset.
     unreplicated: BTreeMap<Offset, Offset>,
     /// The high watermark at the last call of [`Self::remove_expired`].
     idle_below: Offset,
-    /// The time and the high watermark at the start of the current [`RETRY_WINDOW_MS`].
-    window_start: (i64, Offset),
 }
 
 impl ProducerStateManager {
@@ -215,13 +211,13 @@ impl ProducerStateManager {
             entry.current_txn_first_offset().map(|first| (first, entry.producer_id()))
         };
         let ongoing = producers.values().filter_map(open).collect();
-        let mut state = Self { producers, ongoing, ..Self::default() };
-        state.recount();
-        state
+        Self { producers, ongoing, ..Self::default() }
     }
 
-    fn recount(&mut self) {
-        self.with_batches = self.producers.values().filter(|entry| entry.has_batches()).count();
+    /// Returns whether the leader may append a marker or an offset commit of this producer. This is always true for a
+    /// producer with an open transaction, so the limit never holds back the last stable offset.
+    pub fn has_room_for(&self, producer_id: ProducerId) -> bool {
+        self.producers.len() < CROWDED_PRODUCERS || self.producers.contains_key(&producer_id)
     }
 
     /// Keeps `charge` until the producer's state is removed.
@@ -368,7 +364,6 @@ impl ProducerStateManager {
             .entry(batch.producer_id)
             .or_insert_with(|| ProducerStateEntry::empty(batch.producer_id));
         let was_open = entry.current_txn_first_offset().is_some();
-        self.with_batches += usize::from(!entry.has_batches());
         entry.add_batch(batch, base_offset);
         if let Some(first) = entry.current_txn_first_offset().filter(|_| !was_open) {
             self.ongoing.insert(first, batch.producer_id);
@@ -386,10 +381,7 @@ impl ProducerStateManager {
             .producers
             .entry(marker.producer_id)
             .or_insert_with(|| ProducerStateEntry::empty(marker.producer_id));
-        let had_batches = entry.has_batches();
-        let first_offset = entry.end_transaction(marker);
-        self.with_batches -= usize::from(had_batches && !entry.has_batches());
-        let first_offset = first_offset?;
+        let first_offset = entry.end_transaction(marker)?;
         self.ongoing.remove(&first_offset);
         self.unreplicated.insert(first_offset, offset);
         Some(CompletedTxn {
@@ -446,54 +438,13 @@ impl ProducerStateManager {
     ///
     /// Timestamps alone would expire an active producer if the broker's clock jumps or the records carry old
     /// timestamps. Its next retry would then be appended as a duplicate.
-    ///
-    /// In a partition with very many non-transactional producers, the oldest ones expire early.
     pub fn remove_expired(&mut self, now_ms: i64, expiration_ms: i64, high_watermark: Offset) {
         let idle_below = std::mem::replace(&mut self.idle_below, high_watermark);
         self.producers.retain(|_, entry| {
             entry.last_data_offset() >= Some(idle_below) || !entry.is_expired(now_ms, expiration_ms)
         });
-        self.expire_early(now_ms, high_watermark);
-        self.recount();
         // The broker's limit counts entries, so the table must not keep the memory of removed ones.
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
-    }
-
-    /// Removes the non-transactional producers beyond the [`RECENT_PRODUCERS`] that were idle for a whole window.
-    /// Otherwise, five short-lived producers per second would use up a principal's share of the partition in a day.
-    ///
-    /// The owners with the most producers lose their oldest ones. All state without an owner counts as one owner.
-    fn expire_early(&mut self, now_ms: i64, high_watermark: Offset) {
-        let (started_ms, idle_below) = self.window_start;
-        if now_ms.saturating_sub(started_ms) < RETRY_WINDOW_MS {
-            // The clock may have moved backwards.
-            self.window_start.0 = started_ms.min(now_ms);
-            return;
-        }
-        self.window_start = (now_ms, high_watermark);
-        if self.producers.len() <= RECENT_PRODUCERS {
-            return;
-        }
-        let mut by_owner: BTreeMap<_, Vec<(Offset, ProducerId)>> = BTreeMap::new();
-        for entry in self.producers.values() {
-            let is_transactional = entry.has_marker() || entry.current_txn_first_offset().is_some();
-            if let Some(last) = entry.last_data_offset().filter(|_| !is_transactional) {
-                let owner = entry.charge.as_ref().and_then(|charge| charge.0.owner());
-                by_owner.entry(owner).or_default().push((last, entry.producer_id()));
-            }
-        }
-        // The rank of a producer is the number of later producers of its owner.
-        let mut ranked: Vec<(usize, (Offset, ProducerId))> = Vec::new();
-        for mut producers in by_owner.into_values() {
-            producers.sort_unstable();
-            ranked.extend(producers.into_iter().rev().enumerate());
-        }
-        ranked.sort_unstable();
-        for (_, (last, producer_id)) in ranked.into_iter().skip(RECENT_PRODUCERS) {
-            if last < idle_below {
-                self.producers.remove(&producer_id);
-            }
-        }
     }
 
     /// Removes all producers, after the log has been fully truncated.
@@ -531,30 +482,22 @@ impl ProducerStateManager {
         self.producers.is_empty()
     }
 
-    /// Enforces [`PRODUCERS_MAX`] before a producer is added. Producers without a retained batch are evicted first.
-    /// Among them, those that have only markers go first, because the partition cannot reject a flood of them.
+    /// Enforces [`PRODUCERS_MAX`] before a producer is added. Replay and replication can reach it with producers that
+    /// the leader has expired in the meantime. Those have the oldest timestamps.
     fn evict_if_full(&mut self, producer_id: ProducerId) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
         }
-        let mut by_age: Vec<(bool, Option<Offset>, i64, ProducerId)> = self
+        let mut by_age: Vec<(i64, ProducerId)> = self
             .producers
             .values()
             .filter(|entry| entry.current_txn_first_offset().is_none())
-            .map(|entry| {
-                (
-                    entry.has_written,
-                    entry.last_data_offset(),
-                    entry.last_timestamp(),
-                    entry.producer_id(),
-                )
-            })
+            .map(|entry| (entry.last_timestamp(), entry.producer_id()))
             .collect();
         by_age.sort_unstable();
-        for (_, _, _, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
+        for (_, oldest) in by_age.into_iter().take(EVICTED_AT_ONCE) {
             self.producers.remove(&oldest);
         }
-        self.recount();
     }
 }
 

@@ -145,6 +145,12 @@ impl Log {
         self.writer.lock().check_marker(end)
     }
 
+    /// Returns whether the producer state has room for a marker or an offset commit of this producer. The append does not
+    /// check this, because a rejected write reloads a coordinator. The limit leaves a margin for concurrent appends.
+    pub fn has_room_for(&self, id: ProducerId) -> bool {
+        self.writer.lock().producers.has_room_for(id)
+    }
+
     /// Checks that a coordinator may append to this producer's transaction.
     ///
     /// # Errors

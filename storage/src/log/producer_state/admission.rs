@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::verification::{Verification, VerificationGuard, Verifications};
 use super::{
-    AppendDecision, AppendOrigin, EVICTED_AT_ONCE, PRODUCERS_MAX, ProducerBatch,
-    ProducerStateEntry, ProducerStateError, ProducerStateManager, SHARED_PRODUCERS_MAX,
+    AppendDecision, AppendOrigin, ProducerBatch, ProducerStateError, ProducerStateManager,
 };
 
 /// Decides whether the batch of an unknown producer may create producer state. The error is a message for the client.
@@ -18,21 +17,11 @@ pub type AdmitNewProducer<'a> =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Occupancy {
     pub producers: usize,
-    /// The number of producers with batches in their current epoch, which markers cannot raise.
-    pub with_batches: usize,
-    /// Whether the producer must be rejected, because it could cause the eviction of another producer's batches.
-    pub is_full: bool,
-}
-
-/// The broker's part of a [`ProducerCharge`].
-pub trait Charged: fmt::Debug + Send + Sync {
-    /// Returns the type and the name of the principal that is charged, if any.
-    fn owner(&self) -> Option<(&str, &str)>;
 }
 
 /// A value that is dropped when the state of a producer is removed. Clones are equal.
 #[derive(Clone, Debug)]
-pub struct ProducerCharge(pub Arc<dyn Charged>);
+pub struct ProducerCharge(pub Arc<dyn fmt::Debug + Send + Sync>);
 
 impl PartialEq for ProducerCharge {
     fn eq(&self, other: &Self) -> bool {
@@ -114,21 +103,11 @@ pub fn admit(
         verifications.check_sequence(batch)?;
     }
     if batch.has_producer()
-        && !entry.is_some_and(ProducerStateEntry::has_batches)
+        && entry.is_none()
         && let Some(admit_new) = new_producer
-        && checked.is_ok()
     {
-        let is_full = producers.with_batches >= PRODUCERS_MAX - EVICTED_AT_ONCE;
-        // A client must not bypass its share of the partition with entries that markers have created.
-        let is_crowded = producers.len() >= SHARED_PRODUCERS_MAX;
-        if is_full || entry.is_none_or(|entry| is_crowded && entry.charge.is_none()) {
-            let occupancy = Occupancy {
-                producers: producers.len(),
-                with_batches: producers.with_batches,
-                is_full,
-            };
-            *charge = Some(admit_new(batch, occupancy).map_err(AdmissionError::NewProducer)?);
-        }
+        let occupancy = Occupancy { producers: producers.len() };
+        *charge = Some(admit_new(batch, occupancy).map_err(AdmissionError::NewProducer)?);
     }
     Ok(checked?)
 }

@@ -54,8 +54,6 @@ pub struct ProducerStateEntry {
     pub(super) current_txn_first_offset: Option<Offset>,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batches_len: usize,
-    /// Whether the producer has had a batch in any epoch. A snapshot preserves this only for the current epoch.
-    pub(super) has_written: bool,
     /// `None` unless this replica has admitted the producer as the leader. It is not persisted.
     pub(super) charge: Option<ProducerCharge>,
 }
@@ -72,7 +70,6 @@ impl ProducerStateEntry {
             current_txn_first_offset: None,
             batches: [BatchMetadata::default(); BATCHES_RETAINED],
             batches_len: 0,
-            has_written: false,
             charge: None,
         }
     }
@@ -137,11 +134,6 @@ impl ProducerStateEntry {
     /// Returns the retained batches of the current epoch, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
         &self.batches[..self.batches_len]
-    }
-
-    /// Returns whether the producer has written a batch in its current epoch.
-    pub(super) fn has_batches(&self) -> bool {
-        self.batches_len > 0
     }
 
     /// Returns the last sequence of the current epoch, or [`NO_SEQUENCE`].
@@ -222,7 +214,6 @@ impl ProducerStateEntry {
         if let Some(slot) = self.batches.get_mut(self.batches_len) {
             *slot = batch;
             self.batches_len += 1;
-            self.has_written = true;
         }
     }
 }

@@ -26,8 +26,8 @@ const HEADER_LEN: usize = 10;
 const ENTRY_LEN: usize = 46;
 
 /// The largest snapshot that is read. [`PRODUCERS_MAX`](super::PRODUCERS_MAX) producers with five
-/// batches each take 230 MiB; the rest is for producers with an open transaction.
-pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
+/// batches each take 460 MiB; the rest is for producers with an open transaction.
+pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 512 << 20;
 
 /// The batch fields of a producer that has written no batch in its current epoch.
 const NO_BATCH: BatchMetadata = BatchMetadata {

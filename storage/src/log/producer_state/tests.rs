@@ -31,19 +31,6 @@ fn with_sequences(epoch: i16, first: i32, last: i32) -> ProducerStateManager {
     state
 }
 
-#[derive(Debug)]
-struct User(&'static str);
-
-impl admission::Charged for User {
-    fn owner(&self) -> Option<(&str, &str)> {
-        Some(("User", self.0))
-    }
-}
-
-fn charge_to(name: &'static str) -> ProducerCharge {
-    ProducerCharge(std::sync::Arc::new(User(name)))
-}
-
 fn out_of_order(sequence: i32, last_sequence: i32) -> Result<AppendDecision, ProducerStateError> {
     Err(ProducerStateError::OutOfOrderSequence { producer_id: PID, sequence, last_sequence })
 }
@@ -323,46 +310,16 @@ fn evicts_longest_idle_producers_at_limit() {
 }
 
 #[test]
-fn a_crowded_partition_expires_its_oldest_producers_after_the_retry_window() {
-    let mut state = ProducerStateManager::new();
-    let end = SHARED_PRODUCERS_MAX as i64;
-    for id in 0..end {
-        let (producer_id, is_transactional) = (ProducerId(id), id < 2);
-        state
-            .update(&ProducerBatch { producer_id, is_transactional, ..batch(0, 0, 1) }, Offset(id));
+fn a_flood_does_not_shorten_deduplication_on_a_follower() {
+    let mut state = with_sequences(0, 0, 0);
+    let end = ADMITTED_PRODUCERS_MAX as i64;
+    for id in 100..end {
+        state.update(&ProducerBatch { producer_id: ProducerId(id), ..batch(0, 0, 1) }, Offset(id));
     }
-    let producer_id = ProducerId(0);
-    let marker =
-        EndTxnMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, timestamp: 0 };
-    state.end_transaction(&marker, Offset(end));
-    let mut remaining = |now_ms: i64, high_watermark: i64| {
-        state.remove_expired(now_ms, i64::MAX, Offset(high_watermark));
-        state.len()
-    };
-    assert_eq!(remaining(RETRY_WINDOW_MS, 12), SHARED_PRODUCERS_MAX);
-    assert_eq!(remaining(2 * RETRY_WINDOW_MS - 1, end), SHARED_PRODUCERS_MAX);
-    assert_eq!(remaining(2 * RETRY_WINDOW_MS, end), SHARED_PRODUCERS_MAX - 10);
-    assert_eq!(remaining(3 * RETRY_WINDOW_MS, end), RECENT_PRODUCERS + 2);
-    assert!([0, 1, end - 1].into_iter().all(|id| state.entry(ProducerId(id)).is_some()));
-}
-
-#[test]
-fn a_flood_expires_only_the_producers_of_its_principal() {
-    let mut state = ProducerStateManager::new();
-    let first = |id: i64| ProducerBatch { producer_id: ProducerId(id), ..batch(0, 0, 1) };
-    let end = SHARED_PRODUCERS_MAX as i64;
-    // This producer has no owner, as after a restart.
-    state.update(&first(0), Offset(0));
-    for id in 1..end {
-        state.update(&first(id), Offset(id));
-        state.set_charge(ProducerId(id), charge_to(if id == 1 { "bob" } else { "alice" }));
+    for hour in 0..24 {
+        state.remove_expired(hour * 3_600_000, 24 * 3_600_000, Offset(end));
     }
-    state.remove_expired(RETRY_WINDOW_MS, i64::MAX, Offset(end));
-    state.remove_expired(2 * RETRY_WINDOW_MS, i64::MAX, Offset(end));
-    assert_eq!(state.len(), RECENT_PRODUCERS);
-    let is_duplicate =
-        |id: i64| matches!(check(&state, first(id)), Ok(AppendDecision::Duplicate(_)));
-    assert_eq!([0, 1, 2, end - 1].map(is_duplicate), [true, true, false, true]);
+    assert!(matches!(check(&state, batch(0, 0, 1)), Ok(AppendDecision::Duplicate(_))));
 }
 
 #[test]
@@ -379,45 +336,34 @@ fn markers_evict_the_producers_with_the_oldest_markers() {
 }
 
 #[test]
-fn empty_transactions_do_not_evict_the_epoch_of_a_producer_that_has_written() {
+fn a_flood_of_markers_is_rejected_before_it_evicts_an_epoch() {
     let mut state = ProducerStateManager::new();
-    let fenced = ProducerBatch { is_transactional: true, ..batch(0, 0, 1) };
-    state.update(&fenced, Offset(0));
     for timestamp in 0..=PRODUCERS_MAX as i64 {
         let producer_id = ProducerId(PID.0 + timestamp);
         let marker =
             EndTxnMarker { producer_id, producer_epoch: 1, coordinator_epoch: 0, timestamp };
-        state.end_transaction(&marker, Offset(timestamp + 1));
+        if state.has_room_for(producer_id) {
+            state.end_transaction(&marker, Offset(timestamp));
+        }
     }
-    assert!(state.len() < PRODUCERS_MAX);
-    assert!(matches!(check(&state, fenced), Err(ProducerStateError::InvalidProducerEpoch { .. })));
+    let entries = snapshot::decode(&snapshot::encode(&state)).unwrap();
+    let state = ProducerStateManager::from_entries(entries, 0, i64::MAX);
+    assert_eq!(state.len(), CROWDED_PRODUCERS);
+    assert!(state.has_room_for(PID) && !state.has_room_for(ProducerId(0)));
+    assert!(matches!(
+        check(&state, batch(0, 0, 1)),
+        Err(ProducerStateError::InvalidProducerEpoch { .. })
+    ));
 }
 
 #[test]
-fn a_flood_of_producers_and_markers_evicts_no_batches() {
+fn replaying_expired_producers_evicts_no_live_one() {
     let mut state = with_sequences(0, 0, 0);
-    let mut verifications = verification::Verifications::default();
-    let admit_new = |_: &ProducerBatch, occupancy: admission::Occupancy| {
-        if occupancy.is_full { Err(String::new()) } else { Ok(charge_to("alice")) }
-    };
-    let checks = admission::Admission {
-        verification: verification::Verification::Off,
-        new_producer: Some(&admit_new),
-        allows_oversize: false,
-    };
+    let expired = ProducerBatch { max_timestamp: 0, ..batch(0, 0, 1) };
     for id in 100..PRODUCERS_MAX as i64 * 5 / 4 {
-        let producer_id = ProducerId(id);
-        let marker =
-            EndTxnMarker { producer_id, producer_epoch: 0, coordinator_epoch: 0, timestamp: 0 };
-        state.end_transaction(&marker, Offset(2 * id));
-        let (first, origin) =
-            (ProducerBatch { producer_id, ..batch(0, 0, 1) }, AppendOrigin::Client);
-        if admission::admit(&state, &mut verifications, &first, origin, checks, &mut None).is_ok() {
-            state.update(&first, Offset(2 * id + 1));
-        }
+        state.update(&ProducerBatch { producer_id: ProducerId(id), ..expired }, Offset(id));
     }
     assert!(state.len() <= PRODUCERS_MAX);
-    assert_eq!(state.with_batches, PRODUCERS_MAX - EVICTED_AT_ONCE);
     assert!(matches!(check(&state, batch(0, 0, 1)), Ok(AppendDecision::Duplicate(_))));
 }
 

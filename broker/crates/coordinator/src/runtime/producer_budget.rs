@@ -10,9 +10,10 @@ use broker_common::fair_share::{FairShare, ShareExceeded};
 use broker_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::{ProducerId, Uuid};
-use storage::log::producer_state::SHARED_PRODUCERS_MAX;
-use storage::log::producer_state::admission::Charged;
 use storage::log::producer_state::verification::is_later;
+use storage::log::producer_state::{
+    ADMITTED_PRODUCERS_MAX, CROWDED_PRODUCERS, SHARED_PRODUCERS_MAX,
+};
 use storage::{Occupancy, ProducerBatch, ProducerCharge};
 
 use super::budget::{Owner, PoolUsage};
@@ -73,12 +74,6 @@ struct ChargeGuard {
     partition: Option<(Uuid, i32)>,
 }
 
-impl Charged for ChargeGuard {
-    fn owner(&self) -> Option<(&str, &str)> {
-        self.owner.as_ref().map(|principal| (&*principal.kind, &*principal.name))
-    }
-}
-
 impl Drop for ChargeGuard {
     fn drop(&mut self) {
         let mut accounts = self.accounts.lock();
@@ -107,14 +102,14 @@ fn check(
     checked
 }
 
-/// Returns the number of producers that a principal may hold in a partition, or `None` below the shared limit.
+/// Returns the number of producers that a principal may hold in a partition, or `None` unless it is crowded.
 ///
-/// Each restart or leader change renews the shares. They halve with each sixteenth of excess, so that more than 1,000
+/// Each restart or leader change renews the shares. They halve with each sixteenth of the rest, so that more than 1,000
 /// renewals are needed to fill the partition.
 fn overfull_share(occupancy: Occupancy) -> Option<usize> {
-    let excess = occupancy.with_batches.checked_sub(SHARED_PRODUCERS_MAX)?;
-    let halvings = (excess / (SHARED_PRODUCERS_MAX / 16)).min(16);
-    Some(((SHARED_PRODUCERS_MAX / 8) >> halvings).max(OVERFULL_SHARE_MIN))
+    let excess = occupancy.producers.checked_sub(CROWDED_PRODUCERS)?;
+    let step = (ADMITTED_PRODUCERS_MAX - CROWDED_PRODUCERS) / 16;
+    Some(((2 * step) >> (excess / step).min(16)).max(OVERFULL_SHARE_MIN))
 }
 
 impl ProducerBudget {
@@ -136,7 +131,7 @@ impl ProducerBudget {
         producers: usize,
     ) -> Result<ProducerCharge, NewProducerError> {
         let partition_limit = NewProducerError::PartitionLimit(occupancy.producers);
-        if occupancy.is_full {
+        if occupancy.producers >= ADMITTED_PRODUCERS_MAX {
             return Err(partition_limit);
         }
         let owner = Some(principal.clone());
@@ -218,12 +213,11 @@ mod tests {
     #[test]
     fn renewed_shares_do_not_fill_a_partition() {
         let [alice, bob] = ["alice", "bob"].map(Principal::user);
-        let mut producers = SHARED_PRODUCERS_MAX;
+        let mut producers = CROWDED_PRODUCERS;
         for _ in 0..1_000 {
             let budget = ProducerBudget::new(usize::MAX);
             let charge = |principal: &Principal, count: usize| {
-                let is_full = count >= SHARED_PRODUCERS_MAX / 8 * 15;
-                let occupancy = Occupancy { producers: count, with_batches: count, is_full };
+                let occupancy = Occupancy { producers: count };
                 budget.try_charge(principal, (Uuid::ONE, 0), occupancy, 0).ok()
             };
             let held: Vec<_> =
@@ -238,7 +232,8 @@ mod tests {
         let budget = ProducerBudget::new(usize::MAX);
         let [alice, bob] = ["alice", "bob"].map(Principal::user);
         let charge = |principal: &Principal, index: i32, is_full: bool| {
-            let occupancy = Occupancy { producers: SHARED_PRODUCERS_MAX, with_batches: 0, is_full };
+            let producers = if is_full { ADMITTED_PRODUCERS_MAX } else { SHARED_PRODUCERS_MAX };
+            let occupancy = Occupancy { producers };
             budget.try_charge(principal, (Uuid::ONE, index), occupancy, 0).ok()
         };
         let held: Vec<_> =

@@ -112,7 +112,7 @@ impl TxnCommitter {
         if request.group_id.is_empty() {
             return error_response(&request, ErrorCode::InvalidGroupId);
         }
-        if let Some(error) = fencing_error(broker, &request.group_id, self.producer) {
+        if let Some(error) = producer_error(broker, &request.group_id, self.producer) {
             return error_response(&request, error);
         }
         let partition = (OFFSETS_TOPIC, groups.partition_for(&request.group_id));
@@ -159,9 +159,9 @@ impl TxnCommitter {
     }
 }
 
-/// Returns the error if the log would reject this producer as fenced. Checking first matters because a rejected write
+/// Returns the error if this producer is fenced or does not fit. Checking first matters because a rejected write
 /// forces a reload of all groups in the partition.
-fn fencing_error(
+fn producer_error(
     broker: &Broker,
     group_id: &str,
     producer: ProducerIdAndEpoch,
@@ -169,6 +169,15 @@ fn fencing_error(
     let index = broker.groups().partition_for(group_id);
     let partition = broker.replicas().partition(OFFSETS_TOPIC, index)?;
     let (log, _) = partition.leader_log(None).ok()?;
+    if !log.has_room_for(ProducerId(producer.id)) {
+        broker.groups().config().budget.count_rejection();
+        tracing::warn!(
+            topic = OFFSETS_TOPIC,
+            partition = index,
+            "The partition has too many producers for the offsets of another one. Lower producer.id.expiration.ms."
+        );
+        return Some(ErrorCode::CoordinatorLoadInProgress);
+    }
     log.check_producer(ProducerId(producer.id), producer.epoch)
         .err()
         .map(|error| error.error_code())
