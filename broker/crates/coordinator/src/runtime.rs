@@ -25,6 +25,7 @@ pub mod marker_budget;
 pub mod owned;
 pub(crate) mod partition;
 pub mod producer_budget;
+pub mod replica_shares;
 mod shard;
 mod shared;
 pub mod timer;

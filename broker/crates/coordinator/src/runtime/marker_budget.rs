@@ -1,17 +1,36 @@
 //! The `markers` pool of `barnabas.state.max.bytes`: the producer state that transactions create on any broker.
 //!
-//! A transaction marker creates producer state even if its transaction is empty, and it cannot be rejected. The broker
+//! A transaction marker creates producer state even if its transaction is empty, and it names no principal. The broker
 //! that receives the request to add a partition to a transaction therefore charges that state in advance.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
-use broker_common::fair_share::{FairShare, ShareExceeded};
+use broker_common::fair_share::FairShare;
 use broker_common::principal::Principal;
+use storage::log::producer_state::SHARED_PRODUCERS_MAX;
 
 use super::budget::PoolUsage;
-use super::producer_budget::PRODUCER_BYTES;
+use super::producer_budget::{NewProducerError, PRODUCER_BYTES};
+use super::replica_shares::{Placement, ReplicaShares};
 use super::timer::Timers;
+
+/// The number of producers that the leader of a partition charges for it. The other brokers together charge as many.
+const PARTITION_PRODUCERS_MAX: usize = SHARED_PRODUCERS_MAX / 2;
+
+/// The charge for one producer in one partition.
+#[derive(Debug)]
+struct Reservation {
+    owner: Principal,
+    /// The hash of the partition.
+    partition: u64,
+    placement: Placement,
+}
+
+/// Returns how much one producer counts against [`PARTITION_PRODUCERS_MAX`].
+fn partition_weight(placement: &Placement) -> usize {
+    if placement.is_led_elsewhere { placement.brokers } else { 1 }
+}
 
 /// The partitions that producers have recently added to their transactions, by principal.
 #[derive(Debug)]
@@ -19,7 +38,10 @@ pub struct MarkerBudget {
     share: FairShare<Principal>,
     /// Reduces a producer and a partition to a key of fixed size. It is keyed, so clients cannot find collisions.
     hasher: RandomState,
-    owners: HashMap<u64, Principal>,
+    replicas: ReplicaShares,
+    /// The accounts by the hash of the partition. Empty ones are removed.
+    partitions: HashMap<u64, FairShare<Principal>>,
+    reservations: HashMap<u64, Reservation>,
     expirations: Timers<u64>,
 }
 
@@ -29,7 +51,9 @@ impl MarkerBudget {
         Self {
             share: FairShare::new(limit),
             hasher: RandomState::new(),
-            owners: HashMap::new(),
+            replicas: ReplicaShares::new(limit),
+            partitions: HashMap::new(),
+            reservations: HashMap::new(),
             expirations: Timers::default(),
         }
     }
@@ -37,21 +61,34 @@ impl MarkerBudget {
     /// Charges the state of a producer in a partition for `duration_ms`, or extends an existing charge.
     ///
     /// # Errors
-    /// A new charge would exceed the fair share of `principal`.
+    /// A new charge would exceed the fair share of `principal` in the pool, on a replica or in the partition.
     pub fn reserve(
         &mut self,
         principal: &Principal,
         producer_id: i64,
         partition: (&str, i32),
+        placement: impl FnOnce() -> Placement,
         now_ms: i64,
         duration_ms: i64,
-    ) -> Result<(), ShareExceeded> {
+    ) -> Result<(), NewProducerError> {
         self.expire(now_ms);
         // The key includes the principal, so that no client can extend the charges of another.
         let key = self.hasher.hash_one((principal, producer_id, partition));
         if !self.expirations.is_set(&key) {
-            self.share.try_charge(principal, PRODUCER_BYTES)?;
-            self.owners.insert(key, principal.clone());
+            let (partition, placement) = (self.hasher.hash_one(partition), placement());
+            let weight = partition_weight(&placement);
+            self.share.check(principal, PRODUCER_BYTES)?;
+            if let Some(account) = self.partitions.get(&partition) {
+                account.check(principal, weight).map_err(|_| NewProducerError::MarkerLimit)?;
+            }
+            self.replicas.try_charge(principal, &placement)?;
+            self.share.charge(principal, PRODUCER_BYTES);
+            let account = self.partitions.entry(partition);
+            account
+                .or_insert_with(|| FairShare::new(PARTITION_PRODUCERS_MAX))
+                .charge(principal, weight);
+            self.reservations
+                .insert(key, Reservation { owner: principal.clone(), partition, placement });
         }
         self.expirations.set(key, now_ms.saturating_add(duration_ms));
         Ok(())
@@ -65,8 +102,16 @@ impl MarkerBudget {
 
     fn expire(&mut self, now_ms: i64) {
         while let Some(key) = self.expirations.pop_due(now_ms) {
-            if let Some(owner) = self.owners.remove(&key) {
-                self.share.release(&owner, PRODUCER_BYTES);
+            let Some(Reservation { owner, partition, placement }) = self.reservations.remove(&key)
+            else {
+                continue;
+            };
+            self.share.release(&owner, PRODUCER_BYTES);
+            self.replicas.release(&owner, &placement);
+            let Some(account) = self.partitions.get_mut(&partition) else { continue };
+            account.release(&owner, partition_weight(&placement));
+            if account.total() == 0 {
+                self.partitions.remove(&partition);
             }
         }
     }
@@ -74,14 +119,37 @@ impl MarkerBudget {
 
 #[cfg(test)]
 mod tests {
+    use protocol_codec::BrokerId;
+
     use super::*;
+
+    #[test]
+    fn a_coordinator_fills_only_its_part_of_a_replica_and_of_a_partition() {
+        let [alice, bob] = ["alice", "bob"].map(Principal::user);
+        let remote = || Placement {
+            others: Box::new([BrokerId(2)]),
+            brokers: 1_024,
+            is_led_elsewhere: true,
+        };
+        for (limit, expected) in [(16 * 1_024 * PRODUCER_BYTES, 12), (usize::MAX, 384)] {
+            let mut budget = MarkerBudget::new(limit);
+            for now_ms in [0, 10] {
+                let mut fits = |principal: &Principal, id: i64| {
+                    budget.reserve(principal, id, ("t", 0), remote, now_ms, 10).is_ok()
+                };
+                assert_eq!((0..1_000).filter(|id| fits(&alice, *id)).count(), expected);
+                assert!(fits(&bob, 0));
+            }
+        }
+    }
 
     #[test]
     fn a_charge_expires_after_its_last_use() {
         let (mut budget, alice) = (MarkerBudget::new(2 * PRODUCER_BYTES), Principal::user("alice"));
         let attempts = [(1, 0), (2, 0), (1, 5), (2, 14), (2, 15)];
-        let granted =
-            attempts.map(|(id, now_ms)| budget.reserve(&alice, id, ("t", 0), now_ms, 10).is_ok());
+        let granted = attempts.map(|(id, now_ms)| {
+            budget.reserve(&alice, id, ("t", 0), Placement::default, now_ms, 10).is_ok()
+        });
         assert_eq!(granted, [true, false, true, false, true]);
         assert_eq!(budget.usage(25).used, 0);
     }

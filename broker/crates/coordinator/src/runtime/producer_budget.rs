@@ -1,7 +1,7 @@
 //! The `producers` pool of `barnabas.state.max.bytes`: the producer state of all logs of a broker.
 //!
 //! A producer is charged to the principal whose batch created its state, until the log removes that state. Batches and
-//! snapshots name no principal, so replicated and loaded state has no owner. It reduces all shares, but never to zero.
+//! snapshots name no principal, so replicated and loaded state has no owner. It reduces all shares.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use broker_common::fair_share::{FairShare, ShareExceeded};
 use broker_common::principal::Principal;
 use parking_lot::Mutex;
-use protocol_codec::{ProducerId, Uuid};
+use protocol_codec::{BrokerId, ProducerId, Uuid};
 use storage::log::producer_state::verification::is_later;
 use storage::log::producer_state::{
     ADMITTED_PRODUCERS_MAX, CROWDED_PRODUCERS, SHARED_PRODUCERS_MAX,
@@ -17,6 +17,7 @@ use storage::log::producer_state::{
 use storage::{Occupancy, ProducerBatch, ProducerCharge};
 
 use super::budget::{Owner, PoolUsage};
+use super::replica_shares::{Placement, ReplicaShares};
 
 /// The memory of one producer in one partition, including the unused slots of the hash table.
 pub(super) const PRODUCER_BYTES: usize = 400;
@@ -24,8 +25,12 @@ pub(super) const PRODUCER_BYTES: usize = 400;
 /// A partition gets its own account at this number of producers, so that ordinary partitions need no memory for one.
 const PARTITION_ACCOUNT_FROM: usize = 1024;
 
-/// State without an owner leaves at least this fraction of the space that no principal holds.
+/// State without an owner leaves this fraction of the space that no principal holds.
 const RESERVE_DIVISOR: usize = 16;
+
+/// The reserve shrinks to zero as the state approaches this multiple of the limit, so that restarts cannot renew it forever.
+/// One principal's shares stay below three: three quarters of two pools, each admitted here and by the other brokers.
+const OVERCOMMIT_MAX: usize = 4;
 
 /// The lowest value of [`overfull_share`].
 const OVERFULL_SHARE_MIN: usize = 128;
@@ -48,6 +53,17 @@ pub enum NewProducerError {
     )]
     PartitionLimit(usize),
     #[error(
+        "The limit for producer state is reached: the principal has no share left on the replica \
+         on broker {0}. Reuse producers, lower producer.id.expiration.ms, or raise \
+         barnabas.state.max.bytes."
+    )]
+    ReplicaLimit(BrokerId),
+    #[error(
+        "The principal has no share left of the partition's limit for transactional producers. \
+         Reuse transactional IDs, or lower producer.id.expiration.ms."
+    )]
+    MarkerLimit,
+    #[error(
         "An earlier batch on this connection exceeded barnabas.state.max.bytes or the \
          partition's limit. Retry the producer's batches in order, or reconnect."
     )]
@@ -62,6 +78,7 @@ pub struct ProducerBudget(Arc<Mutex<Accounts>>);
 struct Accounts {
     /// The bytes in all logs.
     broker: FairShare<Owner>,
+    replicas: ReplicaShares,
     /// The number of producers, by topic ID and partition. Empty accounts are removed.
     partitions: BTreeMap<(Uuid, i32), FairShare<Owner>>,
 }
@@ -72,12 +89,16 @@ struct ChargeGuard {
     accounts: Arc<Mutex<Accounts>>,
     owner: Owner,
     partition: Option<(Uuid, i32)>,
+    placement: Placement,
 }
 
 impl Drop for ChargeGuard {
     fn drop(&mut self) {
         let mut accounts = self.accounts.lock();
         accounts.broker.release(&self.owner, PRODUCER_BYTES);
+        if let Some(principal) = &self.owner {
+            accounts.replicas.release(principal, &self.placement);
+        }
         let Some(key) = self.partition else { return };
         let Some(account) = accounts.partitions.get_mut(&key) else { return };
         account.release(&self.owner, 1);
@@ -95,7 +116,9 @@ fn check(
     used: usize,
 ) -> Result<(), ShareExceeded> {
     let free = account.limit().saturating_sub(account.total());
-    let unowned = used.saturating_sub(account.total()).min(free - free / RESERVE_DIVISOR);
+    let room = account.limit().saturating_mul(OVERCOMMIT_MAX).saturating_sub(used);
+    let reserve = free.min(room) / RESERVE_DIVISOR;
+    let unowned = used.saturating_sub(account.total()).min(free - reserve);
     account.charge(&None, unowned);
     let checked = account.check(owner, amount);
     account.release(&None, unowned);
@@ -115,18 +138,23 @@ fn overfull_share(occupancy: Occupancy) -> Option<usize> {
 impl ProducerBudget {
     /// Creates a budget with a limit in bytes.
     pub fn new(limit: usize) -> Self {
-        let accounts = Accounts { broker: FairShare::new(limit), partitions: BTreeMap::new() };
+        let accounts = Accounts {
+            broker: FairShare::new(limit),
+            replicas: ReplicaShares::new(limit),
+            partitions: BTreeMap::new(),
+        };
         Self(Arc::new(Mutex::new(accounts)))
     }
 
     /// Charges one more producer of `partition` to `principal`. `producers` is the number that the broker's logs hold.
     ///
     /// # Errors
-    /// The principal would exceed its fair share of the broker or of the partition.
+    /// The principal would exceed its fair share of the broker, of a follower or of the partition.
     pub fn try_charge(
         &self,
         principal: &Principal,
         partition: (Uuid, i32),
+        placement: Placement,
         occupancy: Occupancy,
         producers: usize,
     ) -> Result<ProducerCharge, NewProducerError> {
@@ -138,22 +166,26 @@ impl ProducerBudget {
         let mut accounts = self.0.lock();
         check(&mut accounts.broker, &owner, PRODUCER_BYTES, producers * PRODUCER_BYTES)?;
         let partition = (occupancy.producers >= PARTITION_ACCOUNT_FROM).then_some(partition);
-        if let Some(key) = partition {
-            let account = accounts
-                .partitions
-                .entry(key)
-                .or_insert_with(|| FairShare::new(SHARED_PRODUCERS_MAX));
+        // The first producer of an account always fits into the reserve.
+        if let Some(key) = partition
+            && let Some(account) = accounts.partitions.get_mut(&key)
+        {
             if overfull_share(occupancy).is_some_and(|share| account.held(&owner) >= share) {
                 return Err(partition_limit);
             }
             check(account, &owner, 1, occupancy.producers).map_err(|_| partition_limit)?;
-            account.charge(&owner, 1);
+        }
+        accounts.replicas.try_charge(principal, &placement)?;
+        if let Some(key) = partition {
+            let account = accounts.partitions.entry(key);
+            account.or_insert_with(|| FairShare::new(SHARED_PRODUCERS_MAX)).charge(&owner, 1);
         }
         accounts.broker.charge(&owner, PRODUCER_BYTES);
         Ok(ProducerCharge(Arc::new(ChargeGuard {
             accounts: Arc::clone(&self.0),
             owner,
             partition,
+            placement,
         })))
     }
 
@@ -210,6 +242,46 @@ impl RejectedBatches {
 mod tests {
     use super::*;
 
+    /// Charges producers to `user` until one is rejected, on a broker that already holds `producers`.
+    fn fill(
+        budget: &ProducerBudget,
+        user: &str,
+        placement: &Placement,
+        producers: usize,
+    ) -> Vec<ProducerCharge> {
+        let (principal, occupancy) = (Principal::user(user), Occupancy { producers: 0 });
+        let charge = |count: usize| {
+            budget.try_charge(&principal, (Uuid::ONE, 0), placement.clone(), occupancy, count).ok()
+        };
+        (producers..usize::MAX).map_while(charge).collect()
+    }
+
+    #[test]
+    fn a_leader_fills_only_its_part_of_a_follower() {
+        let budget = ProducerBudget::new(1_600 * PRODUCER_BYTES);
+        let on = |id| Placement {
+            others: Box::new([BrokerId(id)]),
+            brokers: 10,
+            is_led_elsewhere: false,
+        };
+        let held = fill(&budget, "alice", &on(2), 0);
+        assert_eq!(held.len(), 120);
+        assert_eq!(fill(&budget, "bob", &on(2), 120).len(), 30);
+        assert_eq!(fill(&budget, "alice", &on(3), 120).len(), 120);
+        drop(held);
+        assert_eq!(fill(&budget, "alice", &on(2), 0).len(), 120);
+    }
+
+    #[test]
+    fn restarts_do_not_renew_the_reserve_forever() {
+        let mut producers = 0;
+        for _ in 0..100 {
+            let budget = ProducerBudget::new(1_000 * PRODUCER_BYTES);
+            producers += fill(&budget, "alice", &Placement::default(), producers).len();
+        }
+        assert!((3_000..4_000).contains(&producers), "{producers}");
+    }
+
     #[test]
     fn renewed_shares_do_not_fill_a_partition() {
         let [alice, bob] = ["alice", "bob"].map(Principal::user);
@@ -218,7 +290,9 @@ mod tests {
             let budget = ProducerBudget::new(usize::MAX);
             let charge = |principal: &Principal, count: usize| {
                 let occupancy = Occupancy { producers: count };
-                budget.try_charge(principal, (Uuid::ONE, 0), occupancy, 0).ok()
+                budget
+                    .try_charge(principal, (Uuid::ONE, 0), Placement::default(), occupancy, 0)
+                    .ok()
             };
             let held: Vec<_> =
                 (producers..usize::MAX).map_while(|count| charge(&alice, count)).collect();
@@ -234,7 +308,9 @@ mod tests {
         let charge = |principal: &Principal, index: i32, is_full: bool| {
             let producers = if is_full { ADMITTED_PRODUCERS_MAX } else { SHARED_PRODUCERS_MAX };
             let occupancy = Occupancy { producers };
-            budget.try_charge(principal, (Uuid::ONE, index), occupancy, 0).ok()
+            budget
+                .try_charge(principal, (Uuid::ONE, index), Placement::default(), occupancy, 0)
+                .ok()
         };
         let held: Vec<_> =
             (0..SHARED_PRODUCERS_MAX).map_while(|_| charge(&alice, 0, false)).collect();

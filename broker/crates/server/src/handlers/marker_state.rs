@@ -2,6 +2,7 @@
 
 use broker_common::principal::Principal;
 use broker_coordinator::runtime::producer_budget::NewProducerError;
+use broker_coordinator::runtime::replica_shares::Placement;
 
 use crate::broker::Broker;
 
@@ -18,9 +19,16 @@ pub(super) fn reserve(
     let budget = &broker.groups().config().budget;
     let now_ms = broker.clock().monotonic_ms();
     let duration_ms = broker.config().producers.producer_id_expiration_ms;
-    let reserved =
-        budget.markers.lock().reserve(principal, producer_id, partition, now_ms, duration_ms);
-    reserved.map_err(NewProducerError::Limit).inspect_err(|error| {
+    let placement = || Placement::new(&broker.image(), broker.node_id(), partition);
+    let reserved = budget.markers.lock().reserve(
+        principal,
+        producer_id,
+        partition,
+        placement,
+        now_ms,
+        duration_ms,
+    );
+    reserved.inspect_err(|error| {
         budget.count_rejection();
         tracing::warn!(%principal, pool = "markers", "{error}");
     })

@@ -19,6 +19,7 @@ use broker_common::fair_semaphore::FairPermit;
 use broker_common::watchdog;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
+use broker_coordinator::runtime::replica_shares::Placement;
 use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::produce_wait::DelayedProduce;
@@ -437,9 +438,11 @@ impl<'a> ProduceContext<'a> {
         let key = (partition.topic_id(), partition.topic_partition().partition);
         let charge = || {
             let producers = broker.log_manager().producer_count();
+            let topic: &str = &partition.topic_partition().topic;
             broker.groups().config().budget.producers.try_charge(
                 connection.principal(),
                 key,
+                Placement::new(&broker.image(), broker.node_id(), (topic, key.1)),
                 occupancy,
                 producers,
             )
