@@ -18,11 +18,18 @@ use crate::share::key::ShareKey;
 const PARTITION_BYTES: usize = 1_024;
 
 /// An estimate for one range of records with the same state, in a B-tree whose nodes are half full.
-pub const RANGE_BYTES: usize = 256;
+const RANGE_BYTES: usize = 256;
+
+/// A share partition with more ranges stays loaded without members, so that the share coordinator's copy of its state
+/// stays charged to a principal. The group coordinator's fixed charge covers this many.
+pub const UNLOADED_RANGES_MAX: usize = 16;
 
 /// Returns the estimated bytes of a share partition whose delivery state has this number of ranges.
-pub fn partition_bytes(key: &ShareKey, ranges: usize) -> usize {
-    PARTITION_BYTES + key.group.len() + ranges * RANGE_BYTES
+///
+/// All `brokers` can write to the same share coordinator, so a range beyond [`UNLOADED_RANGES_MAX`] counts once for each.
+pub fn partition_bytes(key: &ShareKey, ranges: usize, brokers: usize) -> usize {
+    let extra = ranges.saturating_sub(UNLOADED_RANGES_MAX) * brokers.saturating_sub(1);
+    PARTITION_BYTES + key.group.len() + (ranges + extra) * RANGE_BYTES
 }
 
 /// The memory of the loaded share partitions, by principal.
@@ -48,7 +55,7 @@ impl LeaderMemory {
         key: &ShareKey,
         replaces: bool,
     ) -> Result<Charge<Principal>, ErrorCode> {
-        let bytes = partition_bytes(key, 0);
+        let bytes = partition_bytes(key, 0, 1);
         if replaces {
             return Ok(self.pool.charge(owner.clone(), bytes));
         }
@@ -70,5 +77,19 @@ impl LeaderMemory {
             "Attempts to load a share partition that exceeded barnabas.session.cache.max.bytes.";
         let rejections = self.rejections.load(Ordering::Relaxed);
         out.counter("barnabas_share_partitions_rejections_total", help, &[], rejections);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol_codec::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn only_a_fragmented_state_is_charged_for_each_broker() {
+        let key = ShareKey { group: "g".into(), topic_id: Uuid::ONE, partition: 0 };
+        assert_eq!(partition_bytes(&key, 16, 10), partition_bytes(&key, 16, 1));
+        assert_eq!(partition_bytes(&key, 116, 10), partition_bytes(&key, 1_016, 1));
     }
 }

@@ -15,7 +15,7 @@ use broker_common::principal::Principal;
 use broker_config::share_group::{OffsetReset, ShareGroupConfig};
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
-use broker_coordinator::share::leader_memory::{RANGE_BYTES, partition_bytes};
+use broker_coordinator::share::leader_memory::{UNLOADED_RANGES_MAX, partition_bytes};
 use broker_coordinator::share::offset_ranges::OffsetRange;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
 use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
@@ -33,11 +33,7 @@ use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
 use crate::share::context::ShareContext;
 
-/// A share partition with more ranges stays loaded without members, so that the share coordinator's copy of its state
-/// stays charged to a principal. The group coordinator's fixed charge covers this many.
-const UNLOADED_RANGES_MAX: usize = 16;
-
-/// The interval at which such a partition checks whether its group was deleted or reset.
+/// The interval at which a loaded partition without members checks whether its group was deleted or reset.
 const CONFIRM_INTERVAL_MS: i64 = 300_000;
 
 /// Receives the result of the state write for an acknowledgement.
@@ -83,6 +79,8 @@ enum LeaderStage {
 
 #[derive(Debug)]
 struct Serving {
+    /// The number of registered brokers when the state was loaded.
+    brokers: usize,
     partition: SharePartition,
     state_epoch: i32,
     /// Whether a task is writing the state.
@@ -200,7 +198,7 @@ impl ShareLeader {
             }))
         };
         let acknowledged = self.serving(|serving| {
-            if !self.has_room(serving.partition.ranges_added_by(acks)) {
+            if !self.has_room(serving, serving.partition.ranges_added_by(acks)) {
                 return Err(ErrorCode::ReplicaNotAvailable);
             }
             Ok(acknowledge(serving))
@@ -209,8 +207,11 @@ impl ShareLeader {
     }
 
     /// Returns whether the delivery state may grow by this number of ranges, and logs a warning if not.
-    fn has_room(&self, ranges: usize) -> bool {
-        let Err(error) = self.charge.lock().check_growth(ranges * RANGE_BYTES) else { return true };
+    fn has_room(&self, serving: &Serving, ranges: usize) -> bool {
+        let held = serving.partition.range_count();
+        let bytes = |count| partition_bytes(&self.key, count, serving.brokers);
+        let growth = bytes(held + ranges) - bytes(held);
+        let Err(error) = self.charge.lock().check_growth(growth) else { return true };
         tracing::warn!(
             principal = %self.principal,
             "The state of a share partition cannot grow: {error}. Raise barnabas.session.cache.max.bytes."
@@ -299,7 +300,8 @@ impl ShareLeader {
                 FollowUp { has_work: true, ..FollowUp::default() }
             }
             LeaderStage::Serving(serving) => {
-                let bytes = partition_bytes(&self.key, serving.partition.range_count());
+                let bytes =
+                    partition_bytes(&self.key, serving.partition.range_count(), serving.brokers);
                 self.charge.lock().set_amount(bytes);
                 let has_work = !serving.is_writing && serving.partition.is_dirty();
                 serving.is_writing |= has_work;
@@ -355,6 +357,7 @@ impl ShareLeader {
         }
         partition.restore_backoffs(&std::mem::take(&mut *self.backoffs.lock()));
         Ok(Serving {
+            brokers: context.node.image().brokers.len(),
             partition,
             state_epoch,
             is_writing: false,

@@ -195,7 +195,7 @@ impl ShareLeader {
         }
         let (log_start, deleted_end) = (log.log_start_offset(), self.partition.deleted_end(log));
         self.serving(|serving| {
-            serving.partition.is_memory_short = !self.has_room(1);
+            serving.partition.is_memory_short = !self.has_room(serving, 1);
             serving.partition.log_starts_at(deleted_end.0);
             Ok(serving.partition.next_offset(now_ms).map(Offset).filter(|next| *next >= log_start))
         })
