@@ -12,7 +12,7 @@ use storage::log::producer_state::SHARED_PRODUCERS_MAX;
 
 use super::budget::PoolUsage;
 use super::producer_budget::{NewProducerError, PRODUCER_BYTES};
-use super::replica_shares::{Placement, ReplicaShares};
+use super::replica_shares::{ReplicaPlacement, ReplicaShares};
 use super::timer::Timers;
 
 /// The number of producers that the leader of a partition charges for it. The other brokers together charge as many.
@@ -24,11 +24,11 @@ struct Reservation {
     owner: Principal,
     /// The hash of the partition.
     partition: u64,
-    placement: Placement,
+    placement: ReplicaPlacement,
 }
 
 /// Returns how much one producer counts against [`PARTITION_PRODUCERS_MAX`].
-fn partition_weight(placement: &Placement) -> usize {
+fn partition_weight(placement: &ReplicaPlacement) -> usize {
     if placement.is_led_elsewhere { placement.brokers } else { 1 }
 }
 
@@ -67,7 +67,7 @@ impl MarkerBudget {
         principal: &Principal,
         producer_id: i64,
         partition: (&str, i32),
-        placement: impl FnOnce() -> Placement,
+        placement: impl FnOnce() -> ReplicaPlacement,
         now_ms: i64,
         duration_ms: i64,
     ) -> Result<(), NewProducerError> {
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_coordinator_fills_only_its_part_of_a_replica_and_of_a_partition() {
         let [alice, bob] = ["alice", "bob"].map(Principal::user);
-        let remote = || Placement {
+        let remote = || ReplicaPlacement {
             others: Box::new([BrokerId(2)]),
             brokers: 1_024,
             is_led_elsewhere: true,
@@ -148,7 +148,7 @@ mod tests {
         let (mut budget, alice) = (MarkerBudget::new(2 * PRODUCER_BYTES), Principal::user("alice"));
         let attempts = [(1, 0), (2, 0), (1, 5), (2, 14), (2, 15)];
         let granted = attempts.map(|(id, now_ms)| {
-            budget.reserve(&alice, id, ("t", 0), Placement::default, now_ms, 10).is_ok()
+            budget.reserve(&alice, id, ("t", 0), ReplicaPlacement::default, now_ms, 10).is_ok()
         });
         assert_eq!(granted, [true, false, true, false, true]);
         assert_eq!(budget.usage(25).used, 0);

@@ -17,7 +17,7 @@ use storage::log::producer_state::{
 use storage::{Occupancy, ProducerBatch, ProducerCharge};
 
 use super::budget::{Owner, PoolUsage};
-use super::replica_shares::{Placement, ReplicaShares};
+use super::replica_shares::{ReplicaPlacement, ReplicaShares};
 
 /// The memory of one producer in one partition, including the unused slots of the hash table.
 pub(super) const PRODUCER_BYTES: usize = 400;
@@ -89,7 +89,7 @@ struct ChargeGuard {
     accounts: Arc<Mutex<Accounts>>,
     owner: Owner,
     partition: Option<(Uuid, i32)>,
-    placement: Placement,
+    placement: ReplicaPlacement,
 }
 
 impl Drop for ChargeGuard {
@@ -154,7 +154,7 @@ impl ProducerBudget {
         &self,
         principal: &Principal,
         partition: (Uuid, i32),
-        placement: Placement,
+        placement: ReplicaPlacement,
         occupancy: Occupancy,
         producers: usize,
     ) -> Result<ProducerCharge, NewProducerError> {
@@ -246,7 +246,7 @@ mod tests {
     fn fill(
         budget: &ProducerBudget,
         user: &str,
-        placement: &Placement,
+        placement: &ReplicaPlacement,
         producers: usize,
     ) -> Vec<ProducerCharge> {
         let (principal, occupancy) = (Principal::user(user), Occupancy { producers: 0 });
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn a_leader_fills_only_its_part_of_a_follower() {
         let budget = ProducerBudget::new(1_600 * PRODUCER_BYTES);
-        let on = |id| Placement {
+        let on = |id| ReplicaPlacement {
             others: Box::new([BrokerId(id)]),
             brokers: 10,
             is_led_elsewhere: false,
@@ -277,7 +277,7 @@ mod tests {
         let mut producers = 0;
         for _ in 0..100 {
             let budget = ProducerBudget::new(1_000 * PRODUCER_BYTES);
-            producers += fill(&budget, "alice", &Placement::default(), producers).len();
+            producers += fill(&budget, "alice", &ReplicaPlacement::default(), producers).len();
         }
         assert!((3_000..4_000).contains(&producers), "{producers}");
     }
@@ -291,7 +291,13 @@ mod tests {
             let charge = |principal: &Principal, count: usize| {
                 let occupancy = Occupancy { producers: count };
                 budget
-                    .try_charge(principal, (Uuid::ONE, 0), Placement::default(), occupancy, 0)
+                    .try_charge(
+                        principal,
+                        (Uuid::ONE, 0),
+                        ReplicaPlacement::default(),
+                        occupancy,
+                        0,
+                    )
                     .ok()
             };
             let held: Vec<_> =
@@ -309,7 +315,13 @@ mod tests {
             let producers = if is_full { ADMITTED_PRODUCERS_MAX } else { SHARED_PRODUCERS_MAX };
             let occupancy = Occupancy { producers };
             budget
-                .try_charge(principal, (Uuid::ONE, index), Placement::default(), occupancy, 0)
+                .try_charge(
+                    principal,
+                    (Uuid::ONE, index),
+                    ReplicaPlacement::default(),
+                    occupancy,
+                    0,
+                )
                 .ok()
         };
         let held: Vec<_> =

@@ -14,7 +14,7 @@ use super::producer_budget::{NewProducerError, PRODUCER_BYTES};
 
 /// Where the producer state of a partition is stored. The default means only on this broker.
 #[derive(Clone, Debug, Default)]
-pub struct Placement {
+pub struct ReplicaPlacement {
     /// The replicas, without this broker.
     pub(super) others: Box<[BrokerId]>,
     /// The number of registered brokers.
@@ -22,7 +22,7 @@ pub struct Placement {
     pub(super) is_led_elsewhere: bool,
 }
 
-impl Placement {
+impl ReplicaPlacement {
     /// Returns the placement of a partition as the broker `here` sees it, or the default if the partition does not exist.
     pub fn new(image: &MetadataImage, here: BrokerId, (topic, index): (&str, i32)) -> Self {
         let partition = image.topics.by_name(topic).and_then(|topic| topic.partition(index));
@@ -56,7 +56,7 @@ impl ReplicaShares {
     pub(super) fn try_charge(
         &mut self,
         principal: &Principal,
-        placement: &Placement,
+        placement: &ReplicaPlacement,
     ) -> Result<(), NewProducerError> {
         for id in &placement.others {
             let checked = self.account(*id).check(principal, placement.weight());
@@ -69,7 +69,7 @@ impl ReplicaShares {
     }
 
     /// Undoes [`Self::try_charge`].
-    pub(super) fn release(&mut self, principal: &Principal, placement: &Placement) {
+    pub(super) fn release(&mut self, principal: &Principal, placement: &ReplicaPlacement) {
         for id in &placement.others {
             self.account(*id).release(principal, placement.weight());
         }

@@ -2,7 +2,7 @@
 
 use broker_common::principal::Principal;
 use broker_coordinator::runtime::producer_budget::NewProducerError;
-use broker_coordinator::runtime::replica_shares::Placement;
+use broker_coordinator::runtime::replica_shares::ReplicaPlacement;
 
 use crate::broker::Broker;
 
@@ -19,7 +19,7 @@ pub(super) fn reserve(
     let budget = &broker.groups().config().budget;
     let now_ms = broker.clock().monotonic_ms();
     let duration_ms = broker.config().producers.producer_id_expiration_ms;
-    let placement = || Placement::new(&broker.image(), broker.node_id(), partition);
+    let placement = || ReplicaPlacement::new(&broker.image(), broker.node_id(), partition);
     let reserved = budget.markers.lock().reserve(
         principal,
         producer_id,

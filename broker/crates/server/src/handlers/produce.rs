@@ -19,7 +19,7 @@ use broker_common::fair_semaphore::FairPermit;
 use broker_common::watchdog;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
-use broker_coordinator::runtime::replica_shares::Placement;
+use broker_coordinator::runtime::replica_shares::ReplicaPlacement;
 use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::produce_wait::DelayedProduce;
@@ -442,7 +442,7 @@ impl<'a> ProduceContext<'a> {
             broker.groups().config().budget.producers.try_charge(
                 connection.principal(),
                 key,
-                Placement::new(&broker.image(), broker.node_id(), (topic, key.1)),
+                ReplicaPlacement::new(&broker.image(), broker.node_id(), (topic, key.1)),
                 occupancy,
                 producers,
             )
