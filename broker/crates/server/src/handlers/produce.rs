@@ -19,6 +19,7 @@ use broker_common::fair_semaphore::FairPermit;
 use broker_common::watchdog;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
+use broker_coordinator::runtime::replica_shares::ReplicaPlacement;
 use broker_replication::Partition;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::produce_wait::DelayedProduce;
@@ -80,10 +81,6 @@ pub(crate) struct ProduceReply {
 impl IntoReply for ProduceReply {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         Some(&mut self.response.throttle_time_ms)
-    }
-
-    fn is_expected(&self) -> bool {
-        self.acks != 0
     }
 
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
@@ -468,9 +465,11 @@ impl<'a> ProduceContext<'a> {
         let key = (partition.topic_id(), partition.topic_partition().partition);
         let charge = || {
             let producers = broker.log_manager().producer_count();
+            let topic: &str = &partition.topic_partition().topic;
             broker.groups().config().budget.producers.try_charge(
                 connection.principal(),
                 key,
+                ReplicaPlacement::new(&broker.image(), broker.node_id(), (topic, key.1)),
                 occupancy,
                 producers,
             )
