@@ -178,11 +178,6 @@ impl Cluster {
         }))
     }
 
-    /// Returns whether both handles share their connections.
-    pub fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-
     /// Returns whether all brokers that this handle has contacted are unreachable.
     pub fn is_lost(&self) -> bool {
         let is_lost =

@@ -1,11 +1,9 @@
-//! Tests of the config file and the cluster ID check, with in-process nodes as sources.
+//! Tests of the config file. The end-to-end tests cover the connections and the cluster ID check.
 
 use std::fs;
 
 use broker_config::BrokerConfig;
-use broker_server::run::testing::TestNode;
 use storage::fs::RealFs;
-use tokio::time::{sleep, timeout};
 
 use super::*;
 
@@ -15,35 +13,24 @@ fn sources(dir: &Path) -> Sources {
     Sources::new(Arc::new(RealFs), loaded.unwrap().config.mirror_config_dir.clone())
 }
 
-async fn wait_for(source: &Source, is_expected: impl Fn(Result<Cluster, SourceError>) -> bool) {
-    let poll = async {
-        while !is_expected(source.cluster().await) {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(Duration::from_secs(120), poll).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_changed_file_is_applied_and_another_cluster_is_rejected() {
-    let (dir, node) = (tempfile::tempdir().unwrap(), TestNode::start(&[]).await);
-    let (sources, file) = (sources(dir.path()), dir.path().join("old.properties"));
-    let source = sources.open("old", None);
+#[tokio::test(start_paused = true)]
+async fn only_a_changed_file_resets_the_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = sources(dir.path()).open("old", None);
     let error = source.cluster().await.unwrap_err().to_string();
     assert!(error.contains("old.properties: cannot read the file"), "{error}");
 
-    fs::write(&file, format!("bootstrap.servers={}", node.address())).unwrap();
-    wait_for(&source, |result| result.is_ok()).await;
-    let first = source.cluster().await.unwrap();
-    source.0.state.lock().await.result = None;
-    assert!(source.cluster().await.unwrap().is_same(&first));
-
-    fs::write(&file, format!("bootstrap.servers=127.0.0.1:1, {}", node.address())).unwrap();
-    wait_for(&source, |result| result.is_ok_and(|cluster| !cluster.is_same(&first))).await;
-
-    let other = sources.open_with("old", Some("other"), ClientConfig::default());
-    let wrong = SourceError::WrongCluster { expected: "other".into(), actual: first.id().unwrap() };
-    wait_for(&other, |result| result.is_err_and(|error| error == wrong)).await;
+    for (text, expected, failures) in [
+        ("", "bootstrap.servers is missing", 1),
+        ("", "bootstrap.servers is missing", 2),
+        ("security.protocol=SASL_PLAINTEXT", "set sasl.mechanism", 1),
+    ] {
+        fs::write(dir.path().join("old.properties"), text).unwrap();
+        tokio::time::advance(RELOAD_INTERVAL).await;
+        let error = source.cluster().await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(source.0.state.lock().await.backoff, RELOAD_INTERVAL * failures);
+    }
 }
 
 #[tokio::test]
