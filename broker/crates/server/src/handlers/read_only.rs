@@ -18,6 +18,11 @@ pub(super) fn read_only(image: &MetadataImage, topic_id: Uuid) -> Option<ReadOnl
     let mirror = &topic.mirror;
     let message = if is_temporary {
         format!("The topic is read-only until the cutover of mirror {mirror} is complete")
+    } else if matches!(topic.state, MirrorState::Failed { .. }) {
+        format!(
+            "The topic is read-only, and mirror {mirror} has failed to copy it: write to the source \
+             cluster, or run `barnabas mirror describe {mirror}` for the reason"
+        )
     } else {
         format!(
             "The topic is read-only because it belongs to mirror {mirror}: write to the source \
