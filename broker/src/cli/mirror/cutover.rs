@@ -22,10 +22,10 @@ use crate::cli::style::{counted, print_done};
 pub(in crate::cli) struct PromoteArgs {
     #[command(flatten)]
     selected: TopicsArgs,
-    /// Cancel the promotion and fail if it has not completed after this time.
+    /// Fail if the promotion has not completed after this time. The promotion continues.
     #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_limit)]
     limit: Duration,
-    /// Begin the promotion and exit. It then has no time limit.
+    /// Begin the promotion and exit.
     #[arg(long, conflicts_with = "limit")]
     no_wait: bool,
     /// Cancel a promotion that still waits for the source. The writes that producers are retrying then fail.
@@ -52,8 +52,8 @@ pub(in crate::cli) struct ChangeArgs {
 impl PromoteArgs {
     pub(super) async fn promote(&self, cluster: &Cluster) -> Result<(), Failure> {
         let (mirror, topics) = (self.target.name.clone(), self.selected.selection());
-        let cancel = MirrorRequest::CancelStop { mirror: mirror.clone(), topics: topics.clone() };
         if self.cancel {
+            let cancel = MirrorRequest::CancelStop { mirror, topics };
             let count = counted(submit(cluster, &cancel).await?.len(), "topic");
             print_done(&format!("Cancelled the promotion of {count}."));
             return Ok(());
@@ -68,14 +68,11 @@ impl PromoteArgs {
         }
         let mut status = wait_for_stop(cluster, &self.target, &names, self.limit).await?;
         if status.topics.iter().any(|topic| topic.state == TopicState::Draining) {
-            let cancelled = submit(cluster, &cancel).await?.len();
-            if cancelled > 0 {
-                return Err(Failure::new(format!(
-                    "the promotion timed out and was cancelled for {cancelled} of {}: {}",
-                    counted(names.len(), "topic"),
-                    text::progress(&Summary::of(&status))
-                )));
-            }
+            // A cancellation would fail the writes that producers have buffered.
+            return Err(Failure::new(format!(
+                "the promotion is still waiting: {}; it continues until you repeat the command with --cancel",
+                text::progress(&Summary::of(&status))
+            )));
         }
         // The source was drained just before the time limit.
         if is_stopping(&status, &names) {

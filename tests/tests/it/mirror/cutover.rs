@@ -79,6 +79,8 @@ fn a_promotion_delays_new_producers_until_the_source_is_drained() {
         let error = mirror.try_run("promote --for 2s").failed();
         error.contains("busy-0 has not been idle").then_some(())
     });
+    assert!(rejected_write(destination).is_retriable());
+    mirror.run("promote --cancel");
     mirror.wait_for_state("orders", "mirroring");
 
     mirror.run("promote --no-wait");
