@@ -17,7 +17,7 @@ use broker_replication::error_mapping::ToErrorCode as _;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use bytes::Bytes;
-use controller::command::{MirrorChange, MirrorTopicChange};
+use controller::command::{Command, MirrorChange, MirrorTopicChange};
 use controller::image::mirrors::MirrorTopic;
 use controller::image::topics::TopicImage;
 use controller::{ApiError, BoxFuture, MetadataImage};
@@ -105,6 +105,14 @@ impl Context {
             partitions.order_by_key(|report| report.partition);
         }
         topics
+    }
+
+    /// Returns an image with all changes that the active controller has committed.
+    pub(crate) async fn latest_image(&self) -> Result<Arc<MetadataImage>, ApiError> {
+        match self.node.controller.submit(Command::Mirror(Vec::new())).await {
+            Ok(_) => Ok(self.node.image()),
+            Err(error) => Err(ApiError::new(error.error_code(), error.to_string())),
+        }
     }
 
     /// Submits changes to the controller, and returns the result of each.

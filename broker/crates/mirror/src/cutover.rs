@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::ClientConfig;
-use broker_client::cluster::{ClusterError, SendTo};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::call;
 use broker_client::json_api::mirror::{
     MirrorRequest, PartitionCutover, PeerRequest, Selection, StartedTopic, TopicCutover, Truncation,
@@ -144,18 +144,18 @@ pub(crate) fn points(image: &MetadataImage, topic_id: Uuid) -> Vec<PartitionCuto
     entries.collect()
 }
 
-/// Returns the stopped topics that were mirrored from a cluster.
+/// Returns the topics that are or were mirrored from a cluster.
 pub(crate) fn taken_over_from(image: &MetadataImage, cluster_id: &str) -> Vec<TopicCutover> {
     let mirrors = image.mirrors.by_name.values().filter(|it| *it.source_cluster_id == *cluster_id);
     let topics = mirrors.flat_map(|mirror| LocalTopic::all(image, &mirror.name));
-    let stopped = topics.filter(|local| local.mirrored.state == MirrorState::Stopped);
     let describe = |local: LocalTopic<'_>| TopicCutover {
         topic: local.name().to_owned(),
         topic_id: local.topic.id.to_string(),
         source_topic_id: local.mirrored.source_topic_id.to_string(),
+        is_stopped: local.mirrored.state == MirrorState::Stopped,
         partitions: points(image, local.topic.id),
     };
-    stopped.map(describe).collect()
+    topics.map(describe).collect()
 }
 
 /// Returns the log end offsets of the partitions of `topics` that this broker leads.
@@ -188,18 +188,14 @@ pub(crate) async fn restart(
     mirror: &Mirror,
     selection: &Selection,
     dry_run: bool,
+    confirmed: Option<(usize, i64)>,
 ) -> Result<Vec<StartedTopic>, ApiError> {
     // A source advertises the Mirror API only to the client IDs of Barnabas's tools.
     let config = ClientConfig { client_id: "barnabas".into(), ..client_config(&mirror.name) };
     let source = context.sources.open_with(&mirror.name, Some(&*mirror.source_cluster_id), config);
     let source = &source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))?;
-    let image = context.node.image();
-    let source_cluster_id = image.cluster_id.as_deref().unwrap_or_default().to_owned();
-    let request = MirrorRequest::Cutovers { source_cluster_id };
-    let remote: Vec<TopicCutover> = match call(source, SendTo::Any, &request).await {
-        Err(ClusterError::Unsupported { .. }) => Vec::new(),
-        result => result.map_err(source_error)?,
-    };
+    let image = context.latest_image().await?;
+    let remote = remote_cutovers(source, &image).await?;
     let prefixes = select_prefixes(&image, mirror, selection, &remote)?;
     let listed = SourceTopics::read(source, None).await?;
     let topics = prefixes.iter().map(|prefix| prefix.topic.name.to_string()).collect();
@@ -239,10 +235,49 @@ pub(crate) async fn restart(
             partitions,
         }));
     }
+    check_confirmed(&started, confirmed)?;
     if !dry_run {
         context.submit_all(changes).await?;
+        fail_cycles(context, mirror, source).await?;
     }
     Ok(started)
+}
+
+async fn remote_cutovers(
+    source: &Cluster,
+    image: &MetadataImage,
+) -> Result<Vec<TopicCutover>, ApiError> {
+    let source_cluster_id = image.cluster_id.as_deref().unwrap_or_default().to_owned();
+    match call(source, SendTo::Any, &MirrorRequest::Cutovers { source_cluster_id }).await {
+        Err(ClusterError::Unsupported { .. }) => Ok(Vec::new()),
+        result => result.map_err(source_error),
+    }
+}
+
+fn check_confirmed(plan: &[StartedTopic], confirmed: Option<(usize, i64)>) -> Result<(), ApiError> {
+    let actual = StartedTopic::totals(plan);
+    let Some((topics, offsets)) = confirmed.filter(|it| *it != actual) else { return Ok(()) };
+    Err(ApiError::invalid(format!(
+        "discarding {offsets} offset(s) of {topics} topic(s) was confirmed, but there are now {} offset(s) of {} \
+         topic(s); stop the producers of this cluster, and repeat the command",
+        actual.1, actual.0
+    )))
+}
+
+/// Fails the topics that both clusters have started at the same time. They would raise each other's epochs forever.
+async fn fail_cycles(context: &Context, mirror: &Mirror, source: &Cluster) -> Result<(), ApiError> {
+    let remote = remote_cutovers(source, &context.node.image()).await?;
+    let (image, mut changes) = (context.node.image(), Vec::new());
+    let copied: BTreeSet<&String> =
+        remote.iter().filter(|it| !it.is_stopped).map(|it| &it.source_topic_id).collect();
+    for local in LocalTopic::all(&image, &mirror.name) {
+        if local.mirrored.state.is_copying() && copied.contains(&local.topic.id.to_string()) {
+            let reason =
+                "both clusters mirror the topic from each other; fail it over in one of them";
+            changes.push(local.change(MirrorTopicChange::Fail(reason.into())));
+        }
+    }
+    context.submit_all(changes).await
 }
 
 fn select_prefixes<'a>(
@@ -278,6 +313,14 @@ fn select_prefixes<'a>(
     let matcher = Matcher::new(&selection.include, &selection.exclude)?;
     check_schedules(image, &prefixes.keys().copied().collect(), &matcher)?;
     prefixes.retain(|name, _| matcher.matches(name));
+    if let Some(copy) = remote.iter().find(|it| !it.is_stopped && prefixes.contains_key(&*it.topic))
+    {
+        return Err(ApiError::invalid(format!(
+            "the source still mirrors topic {} from this cluster; complete its promotion or failover there, or \
+             select other topics",
+            copy.topic
+        )));
+    }
     if prefixes.is_empty() {
         return Err(ApiError::invalid(
             "no selected topic is writable and has a cutover point in this cluster or in the source; complete the \
@@ -315,6 +358,14 @@ mod tests {
 
     fn cutover(first_local_epoch: i32) -> [PartitionCutover; 1] {
         [PartitionCutover { offset: 7, epoch: 3, first_local_epoch, ..Default::default() }]
+    }
+
+    #[test]
+    fn records_and_topics_that_appear_after_the_confirmation_are_not_discarded() {
+        let truncations = vec![Truncation { partition: 0, offset: 7, end_offset: 10 }];
+        let plan = [StartedTopic { topic: "a".into(), truncations }, StartedTopic::default()];
+        let accepted = [(2, 3), (2, 2), (1, 3)].map(|it| check_confirmed(&plan, Some(it)).is_ok());
+        assert_eq!(accepted, [true, false, false]);
     }
 
     #[test]

@@ -129,12 +129,14 @@ impl Mirroring {
                 let mirror = self.find(&mirror)?;
                 encode_body(&cutover::cancel(context, &mirror, &topics).await?)
             }
-            MirrorRequest::Start { mirror, topics, dry_run } => {
+            MirrorRequest::Start { mirror, topics, dry_run, confirmed } => {
                 let mirror = self.find(&mirror)?;
-                encode_body(&cutover::restart(context, &mirror, &topics, dry_run).await?)
+                encode_body(&cutover::restart(context, &mirror, &topics, dry_run, confirmed).await?)
             }
             MirrorRequest::Cutovers { source_cluster_id } => {
-                encode_body(&cutover::taken_over_from(&context.node.image(), &source_cluster_id))
+                // With stale metadata, the other cluster would truncate to an earlier cutover.
+                let image = context.latest_image().await?;
+                encode_body(&cutover::taken_over_from(&image, &source_cluster_id))
             }
             MirrorRequest::Peer(request) => self.execute_for_peer(request).await,
         }

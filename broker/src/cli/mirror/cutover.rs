@@ -103,15 +103,17 @@ impl ChangeArgs {
     }
 
     pub(super) async fn start(&self, cluster: &Cluster) -> Result<(), Failure> {
-        let request = |dry_run| MirrorRequest::Start {
+        let request = |confirmed: Option<(usize, i64)>| MirrorRequest::Start {
             mirror: self.target.name.clone(),
             topics: self.selected.selection(),
-            dry_run,
+            dry_run: confirmed.is_none(),
+            confirmed,
         };
-        let plan: Vec<StartedTopic> = mirror::call(cluster, &request(true)).await?;
+        let plan: Vec<StartedTopic> = mirror::call(cluster, &request(None)).await?;
         let prompt = "Make these topics read-only, and discard all records that the source lacks?";
         if self.confirm.confirm(&plan, &self.output, prompt)? {
-            let started: Vec<StartedTopic> = mirror::call(cluster, &request(false)).await?;
+            let request = request(Some(StartedTopic::totals(&plan)));
+            let started: Vec<StartedTopic> = mirror::call(cluster, &request).await?;
             print_done(&format!("Started to mirror {}.", counted(started.len(), "topic")));
         }
         Ok(())

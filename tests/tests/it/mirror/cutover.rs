@@ -136,6 +136,7 @@ fn a_failback_replaces_the_records_and_offsets_after_the_cutover() {
     back.run("failback --yes");
     back.wait_for_state("orders", "mirroring");
     wait_for_commit(&original.address, "billing", ("orders", 0), 12);
+    assert_contains(pair.mirror.try_run("start --yes").failed(), "still mirrors topic orders");
     back.run("promote");
     assert_eq!(original.log("orders"), standby.log("orders"));
     original.write("orders", 30..31);

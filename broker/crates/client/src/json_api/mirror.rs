@@ -36,9 +36,9 @@ pub enum MirrorRequest {
     CancelStop { mirror: String, topics: Selection },
     /// Mirrors existing topics again: stopped ones, and those that the source has taken over from this cluster
     /// (failback). Unless `dry_run` is set, it discards their records after the cutover point. Returns a
-    /// [`StartedTopic`] for each.
-    Start { mirror: String, topics: Selection, dry_run: bool },
-    /// Returns a [`TopicCutover`] for each stopped topic that was mirrored from the given cluster.
+    /// [`StartedTopic`] for each. It fails if `confirmed` is set and differs from their [`StartedTopic::totals`].
+    Start { mirror: String, topics: Selection, dry_run: bool, confirmed: Option<(usize, i64)> },
+    /// Returns a [`TopicCutover`] for each topic that is or was mirrored from the given cluster.
     Cutovers { source_cluster_id: String },
     /// A request of another broker.
     Peer(PeerRequest),
@@ -200,12 +200,14 @@ pub struct PartitionCutover {
     pub aborted_producer_ids: Vec<i64>,
 }
 
-/// The cutover points of a stopped topic, from which its former source can fail back.
+/// The cutover points of a topic, from which its former source can fail back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicCutover {
     pub topic: String,
     pub topic_id: String,
     pub source_topic_id: String,
+    /// Whether the topic is writable. Otherwise `partitions` is incomplete.
+    pub is_stopped: bool,
     pub partitions: Vec<PartitionCutover>,
 }
 
@@ -223,6 +225,15 @@ pub struct Truncation {
     pub partition: i32,
     pub offset: i64,
     pub end_offset: i64,
+}
+
+impl StartedTopic {
+    /// Returns the number of topics, and the number of offsets that they discard.
+    pub fn totals(topics: &[Self]) -> (usize, i64) {
+        let truncations = topics.iter().flat_map(|topic| &topic.truncations);
+        let offsets = truncations.map(|it| it.end_offset.saturating_sub(it.offset));
+        (topics.len(), offsets.fold(0, i64::saturating_add))
+    }
 }
 
 impl PartitionProgress {

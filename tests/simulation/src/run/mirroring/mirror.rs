@@ -96,7 +96,8 @@ impl Mirror {
         }
         let topics = self.topics_outside(&status, &[TopicState::Truncating, TopicState::Mirroring]);
         if is_failback && !topics.include.is_empty() {
-            self.send(MirrorRequest::Start { mirror, topics, dry_run: false }).await?;
+            self.send(MirrorRequest::Start { mirror, topics, dry_run: false, confirmed: None })
+                .await?;
         }
         self.check_state(&status, TopicState::Mirroring)
     }
