@@ -111,7 +111,7 @@ pub struct MirrorPartition {
     pub first_local_epoch: Option<LeaderEpoch>,
     /// Set once a leader has completed `Stopping`.
     pub cutover: Option<Cutover>,
-    /// Set until a leader has completed `Truncating`.
+    /// Set until a leader has completed `Truncating`. In `Stopping` it only limits the cutover point.
     pub truncate_to: Option<CutoverPoint>,
 }
 

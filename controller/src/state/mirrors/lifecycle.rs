@@ -14,7 +14,8 @@ use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::mirrors::{
-    Cutover, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId, is_local_config,
+    Cutover, CutoverPoint, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId,
+    is_local_config,
 };
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
@@ -69,7 +70,9 @@ impl Decision<'_> {
         for (index, partition) in topic.numbered_partitions() {
             let epoch = partition.leader_epoch.next();
             self.set_epoch((topic.id, index), partition, epoch);
-            let entry = MirrorPartition { first_local_epoch: Some(epoch), ..Default::default() };
+            let entry =
+                self.image.mirrors.partition((topic.id, index)).cloned().unwrap_or_default();
+            let entry = MirrorPartition { first_local_epoch: Some(epoch), ..entry };
             self.write(MirrorRecord::Partition((topic.id, index), entry));
         }
         self.enter(topic.id, current, MirrorState::Stopping);
@@ -199,8 +202,14 @@ impl Decision<'_> {
             (MirrorReport::Truncated, _) if entry.truncate_to.is_none() => return Ok(()),
             (MirrorReport::Stopped(Cutover { point, aborted }), MirrorState::Stopping) => {
                 let aborted = aborted.iter().take(Cutover::ABORTED_MAX).copied().collect();
-                let cutover = Some(Cutover { point: *point, aborted });
-                (MirrorPartition { cutover, ..entry }, MirrorState::Stopped)
+                // A failover keeps the records that were not truncated yet, but the source does not have them.
+                let common = entry.truncate_to.unwrap_or(*point);
+                let point = CutoverPoint {
+                    end_offset: point.end_offset.min(common.end_offset),
+                    last_epoch: point.last_epoch.min(common.last_epoch),
+                };
+                let cutover = Some(Cutover { point, aborted });
+                (MirrorPartition { cutover, truncate_to: None, ..entry }, MirrorState::Stopped)
             }
             (MirrorReport::Truncated, MirrorState::Truncating) => {
                 (MirrorPartition::default(), MirrorState::Mirroring)

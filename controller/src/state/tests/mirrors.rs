@@ -236,3 +236,18 @@ fn a_failback_cannot_truncate_uploaded_records() {
     cluster.image.replay(&MetadataRecord::Tier(record)).unwrap();
     assert_eq!(cluster.mirror(truncate(id, 1001)), ErrorCode::InvalidRequest);
 }
+
+#[test]
+fn a_failover_does_not_count_untruncated_records_as_mirrored() {
+    let mut cluster = ScenarioCluster::mirroring();
+    cluster.run("create old assign=0:1,2,3");
+    let topic_id = cluster.image.topics.by_name("old").unwrap().id;
+    assert_eq!(cluster.mirror(truncate(topic_id, 1001)), OK);
+    let failover = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::Failover };
+    assert_eq!(cluster.mirror(failover), OK);
+    let point = CutoverPoint { end_offset: Offset(20), last_epoch: Some(LeaderEpoch(3)) };
+    let report = MirrorReport::Stopped(Cutover { point, aborted: Vec::new() });
+    assert_eq!(cluster.report_mirrored((topic_id, 0), 2002, report), OK);
+    let entry = cluster.image.mirrors.partition((topic_id, 0)).unwrap();
+    assert_eq!((entry.cutover.as_ref().unwrap().point, entry.truncate_to), (POINT, None));
+}
