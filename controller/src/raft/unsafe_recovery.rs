@@ -14,6 +14,7 @@ use super::node::RaftNodeError;
 use super::start;
 use super::store::RaftStore;
 use crate::image::controllers::ControllersImage;
+use crate::image::mirrors::{MirrorRecord, MirrorState, MirrorTopic};
 use crate::image::producer_ids::ProducerIdsImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::PartitionRegistration;
@@ -23,6 +24,10 @@ use crate::image::{LogPosition, MetadataImage};
 /// The number of partition and leader epochs to skip. Running brokers may have seen later epochs than this node, and no
 /// epoch may be used twice.
 const EPOCH_GAP: i32 = 1000;
+
+/// The number of leader epochs to skip in a cluster with mirrors. One lost entry can have raised an epoch above the
+/// source's, which each restore of the source advances by a million.
+const MIRROR_EPOCH_GAP: i32 = 10_000_000;
 
 /// The number of producer IDs to skip (1,000 blocks), because brokers may hold blocks that this node has not seen.
 const PRODUCER_ID_GAP: i64 = 1_000_000;
@@ -110,7 +115,7 @@ impl UnsafeRecovery {
         let hard_state = store.hard_state();
         let last = self.image.last_applied;
         let at = LogPosition { term: last.term.max(hard_state.term), ..last }.next_history();
-        let partitions = self.partitions();
+        let records = [self.partitions(), self.cancelled_truncations()].concat();
         let voters = Arc::new(VoterSet::new(vec![self.local]));
         // The controller registrations and voter overrides belong to the old quorum.
         let controllers = ControllersImage::default();
@@ -119,8 +124,8 @@ impl UnsafeRecovery {
             ProducerId(allocated.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
         let producer_ids = ProducerIdsImage { next_producer_id, ..allocated };
         let mut image = MetadataImage { voters, controllers, producer_ids, ..self.image };
-        for partition in partitions {
-            let replayed = image.replay(&partition);
+        for record in records {
+            let replayed = image.replay(&record);
             replayed.map_err(|source| RaftNodeError::Apply { index: at.index, source })?;
         }
         // Persist the term first, because the log must never be ahead of it.
@@ -143,9 +148,27 @@ impl UnsafeRecovery {
         records
     }
 
+    /// Cancels the pending failbacks. They may have completed, and would then remove the records written since.
+    fn cancelled_truncations(&self) -> Vec<MetadataRecord> {
+        let (mirrors, mut records) = (&self.image.mirrors, Vec::new());
+        for (id, topic) in mirrors.topics.iter().filter(|(_, it)| it.state.is_copying()) {
+            let pending = mirrors.partitions_of(*id).map(|(index, _)| (*id, index));
+            records.extend(pending.map(|it| MirrorRecord::Partition(it, Default::default())));
+            if topic.state == MirrorState::Truncating {
+                let reason = "the quorum was lost during a failback; fail the topic over, or delete it to mirror it again";
+                let state = MirrorState::Failed { reason: reason.into() };
+                let failed =
+                    MirrorTopic { state, state_epoch: topic.state_epoch + 1, ..topic.clone() };
+                records.push(MirrorRecord::Topic(*id, failed));
+            }
+        }
+        records.into_iter().map(MetadataRecord::Mirror).collect()
+    }
+
     fn without_lost_voters(&self, partition: &PartitionRegistration) -> PartitionRegistration {
         let mut next = partition.clone();
-        next.leader_epoch = LeaderEpoch(next.leader_epoch.0.saturating_add(EPOCH_GAP));
+        let gap = if self.image.mirrors.by_name.is_empty() { EPOCH_GAP } else { MIRROR_EPOCH_GAP };
+        next.leader_epoch = LeaderEpoch(next.leader_epoch.0.saturating_add(gap));
         next.partition_epoch = next.partition_epoch.saturating_add(EPOCH_GAP);
         let in_sync = self.remaining(&partition.isr);
         let eligible = self.remaining(&partition.eligible_leader_replicas);

@@ -84,3 +84,12 @@ fn partition_only_on_former_voters_is_lost() {
     let lost = partition(&[1, 2], &[1, 2], &[], 1);
     assert_eq!(recover(lost), (DataLoss::Everything, 1, vec![1, 2], vec![]));
 }
+
+#[test]
+fn epochs_exceed_a_lost_raise_of_a_mirror() {
+    let mut image = MetadataImage::default();
+    image.mirrors.by_name.insert("m".into(), Arc::default());
+    let recovery = UnsafeRecovery { local: voter(3), image, lost_voters: Vec::new() };
+    let recovered = recovery.without_lost_voters(&partition(&[3], &[3], &[], 3));
+    assert!(recovered.leader_epoch > LeaderEpoch(1_001_000));
+}
