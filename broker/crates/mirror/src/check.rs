@@ -53,6 +53,7 @@ pub(crate) async fn check(
     let cluster_id = image.mirrors.get(name).map(|mirror| &*mirror.source_cluster_id);
     let source = context.sources.open(name, cluster_id).cluster().await;
     let source = source.map_err(|error| ApiError::invalid(error.to_string()))?;
+    definition::check_source(&image, &source.id().unwrap_or_default())?;
 
     let mut findings = Findings::default();
     let mut topics = list_topics(&source).await.map_err(source_error)?;

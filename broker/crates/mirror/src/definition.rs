@@ -3,8 +3,8 @@
 use broker_client::json_api::mirror::{Selection, Settings};
 use broker_config::BrokerConfig;
 use broker_config::alter::Configs;
-use controller::ApiError;
 use controller::image::mirrors::{Mirror, NameFilter};
+use controller::{ApiError, MetadataImage};
 use protocol_codec::ErrorCode;
 
 use crate::selection::Matcher;
@@ -45,6 +45,17 @@ pub(crate) fn apply(
         replication_factor: settings.replication_factor,
         ..base
     })
+}
+
+/// Rejects a source that has the ID of this cluster.
+pub(crate) fn check_source(image: &MetadataImage, cluster_id: &str) -> Result<(), ApiError> {
+    if image.cluster_id.as_deref() != Some(cluster_id) {
+        return Ok(());
+    }
+    Err(ApiError::invalid(format!(
+        "the source has this cluster's own ID {cluster_id}; correct bootstrap.servers in the mirror's config file, \
+         or use a destination with another cluster ID"
+    )))
 }
 
 pub(crate) fn settings(mirror: &Mirror) -> Settings {

@@ -175,6 +175,7 @@ impl Mirroring {
         let base = Mirror { name: name.into(), ..Default::default() };
         let mut mirror = definition::apply(base, settings, &self.context.node.config())?;
         mirror.source_cluster_id = self.connect(name, None).await?.id().unwrap_or_default().into();
+        definition::check_source(&self.context.node.image(), &mirror.source_cluster_id)?;
         self.store(None, mirror.clone()).await?;
         self.discover(&mirror).await;
         Ok(())

@@ -13,6 +13,8 @@ fn an_unusable_source_is_rejected_and_a_dry_run_changes_nothing() {
     assert_contains(mirror.run("check --json"), "orders");
     assert_contains(mirror.try_run("create --topics (orders").failed(), "(orders");
 
+    sources.set(MIRROR, &destination.address, &[]);
+    assert_contains(mirror.try_run("create").failed(), "own ID");
     let closed = format!("127.0.0.1:{}", free_port());
     sources.set(MIRROR, &closed, &[]);
     assert_contains(mirror.try_run("create").failed(), &closed);
