@@ -71,6 +71,14 @@ struct Candidate<'a> {
     local: Option<LocalTopic<'a>>,
 }
 
+impl<'a> Candidate<'a> {
+    /// Returns the mirror topic if no ID identifies its source.
+    fn without_id(&self) -> Option<LocalTopic<'a>> {
+        self.local
+            .filter(|it| it.mirrored.source_topic_id.is_zero() || self.source.topic_id.is_zero())
+    }
+}
+
 /// Syncs the topics of a mirror once. It submits nothing if nothing has changed.
 pub(crate) async fn sync(
     context: &Context,
@@ -101,6 +109,21 @@ pub(crate) async fn sync(
     // Configs are read by name. The retention of a topic that was just recreated must not delete the old records.
     let current = SourceTopics::read(source, None).await?;
     planned.retain(|(_, topic, _)| current.get(topic.name, topic.source.topic_id).is_ok());
+    // Without topic IDs, only the fetchers detect that. They report an error from the deletion on.
+    if planned.iter().any(|(_, topic, _)| topic.without_id().is_some()) {
+        let progress = context.progress(&mirror.name).await;
+        planned.retain(|(_, topic, _)| {
+            let Some(local) = topic.without_id() else { return true };
+            let reports = progress.get(topic.name).into_iter().flatten();
+            let valid = reports.filter(|it| it.error.is_none() && it.source_end_offset.is_some());
+            let is_valid = valid.count() == local.topic.partitions().len();
+            if !is_valid {
+                let reason = "the source has no topic IDs, so changes wait until all partitions are being copied";
+                report.errors.insert(topic.name.to_owned(), reason.to_owned());
+            }
+            is_valid
+        });
+    }
     if context.node.image().mirrors.get(&mirror.name).is_none_or(|it| **it != *mirror) {
         return Ok(report);
     }
