@@ -286,9 +286,10 @@ fn conflict(subject: std::fmt::Arguments<'_>) -> ApiError {
     ApiError::new(ErrorCode::InvalidUpdateVersion, message)
 }
 
-/// Excludes the stopped topics that `out` deletes from their mirrors, which would otherwise create them again.
+/// Excludes the stopped topics that `out` deletes from their mirrors, which would otherwise create them again. A
+/// mirror that loses its last topic is paused, because it would sync topics and ACLs like a new one.
 pub(super) fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
-    let mut changed: BTreeMap<&Arc<str>, Arc<Mirror>> = BTreeMap::new();
+    let mut changed: BTreeMap<&Arc<str>, (Arc<Mirror>, usize)> = BTreeMap::new();
     for record in out.iter() {
         if let MetadataRecord::RemoveTopic { topic_id } = record
             && let Some(mirrored) = image.mirrors.topic(topic_id)
@@ -296,11 +297,15 @@ pub(super) fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecor
             && let Some(mirror) = image.mirrors.get(&mirrored.mirror)
             && let Some(topic) = image.topics.by_id(topic_id)
         {
-            let mirror = changed.entry(&mirror.name).or_insert_with(|| mirror.clone());
-            Arc::make_mut(mirror).topics.exclude.push(topic.name.replace('.', r"\."));
+            let initial = || (mirror.clone(), image.mirrors.topics_of(&mirror.name).count());
+            let (mirror, remaining) = changed.entry(&mirror.name).or_insert_with(initial);
+            let mirror = Arc::make_mut(mirror);
+            *remaining = remaining.saturating_sub(1);
+            mirror.is_paused |= *remaining == 0;
+            mirror.topics.exclude.push(topic.name.replace('.', r"\."));
         }
     }
-    out.extend(changed.into_values().map(MirrorRecord::Mirror).map(MetadataRecord::Mirror));
+    out.extend(changed.into_values().map(|it| MetadataRecord::Mirror(MirrorRecord::Mirror(it.0))));
 }
 
 /// Rejects a client's request to add partitions to a mirror topic.

@@ -25,7 +25,7 @@ use protocol_codec::ErrorCode;
 use storage::fs::Fs;
 use tokio::runtime::Handle;
 
-use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic};
+use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, message};
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
 use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
@@ -96,12 +96,12 @@ impl Mirroring {
             MirrorRequest::Alter { mirror, settings } => {
                 let old = self.find(&mirror)?;
                 let new = definition::apply((*old).clone(), settings, &context.node.config())?;
-                encode_body(&self.store(Some(old), new).await?)
+                encode_body(&self.alter(old, new).await?)
             }
             MirrorRequest::SetPaused { mirror, is_paused } => {
                 let old = self.find(&mirror)?;
                 let new = Mirror { is_paused, ..(*old).clone() };
-                encode_body(&self.store(Some(old), new).await?)
+                encode_body(&self.alter(old, new).await?)
             }
             MirrorRequest::Delete { mirror } => {
                 let change = MirrorChange::DeleteMirror(self.find(&mirror)?.name.clone());
@@ -120,8 +120,8 @@ impl Mirroring {
             }
             MirrorRequest::Stop { mirror, topics, force } => {
                 let mirror = self.find(&mirror)?;
-                if !force {
-                    self.discover(&mirror).await;
+                if !force && !is_cut_over(&context.node.image(), &mirror.name) {
+                    let _reported_later = self.discover(&mirror).await;
                 }
                 encode_body(&cutover::stop(context, &mirror, &topics, force).await?)
             }
@@ -177,7 +177,21 @@ impl Mirroring {
         mirror.source_cluster_id = self.connect(name, None).await?.id().unwrap_or_default().into();
         definition::check_source(&self.context.node.image(), &mirror.source_cluster_id)?;
         self.store(None, mirror.clone()).await?;
-        self.discover(&mirror).await;
+        let _reported_later = self.discover(&mirror).await;
+        Ok(())
+    }
+
+    async fn alter(&self, old: Arc<Mirror>, new: Mirror) -> Result<(), ApiError> {
+        let selects_topics = old.topics != new.topics || old.is_paused;
+        self.store(Some(old), new.clone()).await?;
+        // The sync task of such a mirror creates no topics.
+        if selects_topics && is_cut_over(&self.context.node.image(), &new.name) {
+            self.discover(&new).await.map_err(|reason| {
+                ApiError::invalid(format!(
+                    "the mirror was changed, but cannot add topics: {reason}; pause and resume it to try again"
+                ))
+            })?;
+        }
         Ok(())
     }
 
@@ -186,19 +200,24 @@ impl Mirroring {
         self.context.submit_all(vec![change]).await
     }
 
-    /// Creates the source's new topics now, so that the operator's next step includes them. The sync task repeats this,
-    /// and reports any error.
-    async fn discover(&self, mirror: &Mirror) {
+    /// Creates the source's new topics now, so that the operator's next step includes them.
+    async fn discover(&self, mirror: &Mirror) -> Result<(), String> {
+        if mirror.is_paused {
+            return Ok(());
+        }
         let round = async {
             let source = self.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await?;
-            if mirror.syncs_acls && !is_cut_over(&self.context.node.image(), &mirror.name) {
+            if mirror.syncs_acls {
                 acls::sync(&self.context, &source).await;
             }
             topics::sync(&self.context, mirror, &source).await
         };
-        if !mirror.is_paused {
-            let _reported_later = tokio::time::timeout(DISCOVERY_TIMEOUT, round).await;
-        }
+        let result = tokio::time::timeout(DISCOVERY_TIMEOUT, round).await;
+        let mut report = result.map_err(|_| "the source does not respond")?.map_err(message)?;
+        report
+            .errors
+            .pop_first()
+            .map_or(Ok(()), |(topic, reason)| Err(format!("{topic}: {reason}")))
     }
 
     async fn describe(&self, mirror: &Mirror) -> MirrorStatus {

@@ -118,12 +118,15 @@ impl MirrorSync {
 
     async fn metadata_round(&self, mirror: &Mirror, source: &Cluster) -> Result<(), String> {
         // The ACLs come first, so that they protect a new topic from its creation.
-        let mut acls = None;
-        if mirror.syncs_acls && !is_cut_over(&self.context.node.image(), &self.name) {
+        let is_active = || !is_cut_over(&self.context.node.image(), &self.name);
+        let (mut acls, mut report) = (None, topics::Report::default());
+        if mirror.syncs_acls && is_active() {
             acls = Some(acls::sync(&self.context, source).await);
         }
         self.status.lock().acls = acls;
-        let report = topics::sync(&self.context, mirror, source).await.map_err(message)?;
+        if is_active() {
+            report = topics::sync(&self.context, mirror, source).await.map_err(message)?;
+        }
         *self.topics_synced.lock() = Some(Instant::now());
         let mut status = self.status.lock();
         for (topic, reason) in &report.errors {

@@ -152,8 +152,10 @@ fn only_a_stopped_topic_is_excluded_when_it_is_deleted() {
     assert_eq!(cluster.change_mirrored(0, Change::Failover), OK);
     assert_eq!(cluster.report_mirrored((ID, 0), 1051, stopped()), OK);
     assert_eq!(cluster.report_mirrored((ID, 1), 1001, stopped()), OK);
-    cluster.run("delete t");
     cluster.run("delete u");
+    assert!(!cluster.image.mirrors.get("m").unwrap().is_paused);
+    cluster.run("delete t");
+    assert!(cluster.image.mirrors.get("m").unwrap().is_paused);
     assert!(cluster.image.mirrors.topics.is_empty() && cluster.image.mirrors.partitions.is_empty());
     assert_eq!(cluster.image.mirrors.get("m").unwrap().topics.exclude, ["t"]);
 }

@@ -65,6 +65,12 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
     mirror.wait_for("the forgotten producer is reported", |status| {
         status["sync"]["written_after_cutover"] == json!({"orders": 3})
     });
+
+    source.run("topic create later");
+    mirror.run("promote");
+    assert!(!destination.run("topic list").contains("later"));
+    mirror.run("alter --topics later");
+    mirror.wait_for_state("later", "mirroring");
 }
 
 #[test]
