@@ -59,6 +59,18 @@ pub fn bouncy_castle() -> String {
     class_path("bouncycastle")
 }
 
+/// Returns the class path of the Kafka broker `2.8.2` or `3.9.1`, including ZooKeeper.
+#[must_use]
+pub fn old_kafka(version: &str) -> String {
+    class_path(version)
+}
+
+/// Returns the class path of MirrorMaker 2 and Kafka Connect.
+#[must_use]
+pub fn mirror_maker() -> String {
+    class_path("mirror-maker")
+}
+
 fn class_path(set: &str) -> String {
     let mut fetch = Command::new(workspace().join("tests/java/fetch-jars"));
     let output = fetch.arg(set).output().expect("bash is installed");

@@ -1,6 +1,7 @@
 //! Runs Apache Kafka 4.4.0 for comparison.
 
 mod three;
+mod zookeeper;
 
 use crate::environment::kafka_libs;
 use crate::java::temporary_files_in;
@@ -11,6 +12,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 pub use three::ThreeKafkas;
+pub use zookeeper::ZooKeeperKafka;
 
 /// A running Apache Kafka.
 #[derive(Debug)]
