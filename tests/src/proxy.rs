@@ -18,6 +18,7 @@ pub struct Proxy {
 
 #[derive(Debug)]
 struct State {
+    upstream: Mutex<String>,
     api: ApiKey,
     recorded: Mutex<Vec<Vec<u8>>>,
     withhold_next: AtomicBool,
@@ -31,12 +32,14 @@ impl Proxy {
         let address = format!("127.0.0.1:{}", crate::ports::free_port());
         let listener = TcpListener::bind(&address).expect("the port is free");
         let (recorded, withhold_next, is_stopped) = Default::default();
-        let state = Arc::new(State { api, recorded, withhold_next, is_stopped });
+        let upstream = Mutex::new(upstream);
+        let state = Arc::new(State { upstream, api, recorded, withhold_next, is_stopped });
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             let is_running = |_: &_| !shared.is_stopped.load(Ordering::SeqCst);
             for client in listener.incoming().take_while(is_running).flatten() {
-                let (state, upstream) = (Arc::clone(&shared), upstream.clone());
+                let state = Arc::clone(&shared);
+                let upstream = state.upstream.lock().expect("no thread has panicked").clone();
                 thread::spawn(move || {
                     // An error means that one side has closed the connection.
                     let _ = state.forward(&client, &upstream);
@@ -51,6 +54,11 @@ impl Proxy {
     #[must_use]
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Forwards new connections to another broker, like a changed DNS record.
+    pub fn switch_to(&self, upstream: String) {
+        *self.state.upstream.lock().expect("no thread has panicked") = upstream;
     }
 
     /// Makes the proxy record the next request without forwarding it, and close its connection.

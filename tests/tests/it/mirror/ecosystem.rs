@@ -1,5 +1,9 @@
 //! Slow tests of mirroring, most of them with three nodes in a cluster.
 
+mod clients;
+mod kafka;
+mod migration;
+
 use rustix::process::Signal;
 use tests::barnabas::Node;
 use tests::cluster::{Cluster, NODES, wait_until};

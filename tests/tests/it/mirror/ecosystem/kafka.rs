@@ -1,0 +1,134 @@
+//! Mirrors and the CLI with several releases of Apache Kafka as the source.
+
+use serde_json::{Value, json};
+use tests::barnabas::Node;
+use tests::cluster::wait_until;
+use tests::kafka::{Kafka, ZooKeeperKafka};
+use tests::mirror::{Mirror, Sources, read_log, wait_for_commit, wait_until_identical};
+use tests::tool::{kcat, run_kcat};
+
+use crate::commands::{run_cli, run_cli_until};
+use crate::mirror::{MIRROR, Site, assert_contains, lines};
+
+const ORDERS: (&str, i32) = ("orders", 0);
+
+/// A broker default that differs from the destination's.
+const KEEP_FOREVER: (&str, &str) = ("log.retention.ms", "-1");
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn mirrors_kafka_2_8_and_converts_old_message_formats() {
+    let kafka = ZooKeeperKafka::start("2.8.2", 1, &[KEEP_FOREVER]);
+    migrate(&kafka.bootstrap());
+    migrate_old_formats(&kafka.bootstrap());
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn mirrors_kafka_3_9() {
+    let kafka = ZooKeeperKafka::start("3.9.1", 1, &[KEEP_FOREVER]);
+    migrate(&kafka.bootstrap());
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn mirrors_kafka_4_4() {
+    let kafka = Kafka::start(&[
+        KEEP_FOREVER,
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+    ]);
+    migrate(&kafka.bootstrap());
+}
+
+fn start_destination(sources: &Sources, source: &str) -> (Site, Mirror) {
+    sources.set(MIRROR, source, &[]);
+    let destination = Site::start(Node::new(), sources);
+    let mirror = Mirror::new(MIRROR, &destination.address);
+    (destination, mirror)
+}
+
+fn migrate(source: &str) {
+    let sources = Sources::default();
+    let (destination, mirror) = start_destination(&sources, source);
+    fill(source);
+    assert_contains(run_cli(source, "cluster status").ok(), source);
+    assert_contains(run_cli(source, "group describe billing").ok(), "orders");
+    let _ = run_cli(source, "doctor").ok();
+
+    let report: Value = serde_json::from_str(&mirror.run("check --json")).unwrap();
+    let topics = report["topics"].as_array().unwrap().iter();
+    let topics: Value = topics.map(|topic| json!([topic["name"], topic["records"]])).collect();
+    assert_eq!(topics, json!([["orders", 11], ["trimmed", 0]]), "{report}");
+    assert!(report["groups"] == 1 && report["bytes"].as_u64() > Some(0), "{report}");
+    assert!(report["estimated_seconds"].is_u64(), "{report}");
+    assert!(!destination.run("topic list").contains("orders"));
+
+    mirror.run("create");
+    wait_until_identical(source, &destination.address, ORDERS, 0);
+    wait_for_commit(&destination.address, "billing", ORDERS, 3);
+    let alter = "topic alter orders --partitions 2 --set cleanup.policy=compact,delete --yes";
+    let _ = run_cli(source, alter).ok();
+    let _ = read_log(source, ("orders", 1), 0);
+    let _ = kcat(source, "-P -t orders -p 1 -k key", "late\n");
+    wait_until_identical(source, &destination.address, ("orders", 1), 0);
+    let described = run_cli_until(&destination.address, "topic describe orders", "compact,delete");
+    assert_contains(described, "retention.ms");
+
+    mirror.run("promote --for 3m");
+    destination.write("orders", 11..12);
+    destination.write("trimmed", 5..6);
+    assert_eq!(destination.run("consume orders -p 0"), lines(0..10) + "11\n");
+}
+
+/// Writes ten records and a transaction marker to `orders`, commits an offset, and empties `trimmed` at offset 5.
+fn fill(source: &str) {
+    let _ = run_cli(source, "topic create orders trimmed").ok();
+    let _ = kcat(source, "-P -t orders -k key -X enable.idempotence=true", &lines(0..5));
+    let _ = kcat(source, "-P -t orders -k key -X transactional.id=writer", &lines(5..10));
+    wait_until("the marker", || {
+        (read_log(source, ORDERS, 0).last_stable_offset == 11).then_some(())
+    });
+    let consumed = run_cli(source, "consume orders --group billing --from start -n 3");
+    assert_eq!(consumed.ok(), lines(0..3));
+    let _ = kcat(source, "-P -t trimmed", &lines(0..5));
+    let _ = run_cli(source, "topic trim trimmed --before end --yes").ok();
+}
+
+fn migrate_old_formats(source: &str) {
+    const TOPICS: [(&str, &str); 2] = [("format-0", "0.9.0"), ("format-1", "0.10.2")];
+    let sources = Sources::default();
+    let (destination, mirror) = start_destination(&sources, source);
+    // librdkafka compresses only if that saves space. The second record has a null key, and the third a null value.
+    let records = format!("key:{0}\n:{0}\ntombstone:\n", "v".repeat(200));
+    for (topic, version) in TOPICS {
+        let create = format!("topic create {topic} --set message.format.version={version}");
+        let _ = run_cli(source, &create).ok();
+        for codec in ["none", "gzip", "snappy", "lz4"] {
+            let _ = kcat(source, &format!("-P -t {topic} -K: -Z -z {codec}"), &records);
+        }
+    }
+    assert_contains(mirror.run("check --topics format-."), "formats 0 and 1");
+    mirror.run("create --topics format-.");
+    mirror.run("wait --for 3m");
+
+    for (topic, _) in TOPICS {
+        let raise = format!("topic alter {topic} --set message.format.version=2.8 --yes");
+        let _ = run_cli(source, &raise).ok();
+        // The old formats reject idempotent producers.
+        let produce = format!("-P -t {topic} -X enable.idempotence=true");
+        wait_until("format 2", || run_kcat(source, &produce, "new\n").success.then_some(()));
+    }
+    mirror.run("promote --for 3m");
+    for (topic, _) in TOPICS {
+        // librdkafka reports the missing timestamp of format 0 as 0, and that of format 2 as -1.
+        let timestamp = if topic == "format-0" { "" } else { "%T" };
+        let read =
+            format!("-C -q -e -t {topic} -X check.crcs=true -f %o,%K,%k,%S,%s,{timestamp}\\n");
+        let expected = kcat(source, &read, "");
+        assert_eq!(expected.lines().count(), 13);
+        assert_eq!(kcat(&destination.address, &read, ""), expected);
+        let consume = format!("consume {topic} --format %o,%k,%s,%T\\n");
+        assert_eq!(run_cli(source, &consume).ok(), destination.run(&consume));
+    }
+}
