@@ -39,7 +39,12 @@ impl Figures {
 
 /// Prints a Markdown table with the median, range and ratio of each measurement.
 pub fn print_table(ours: &Figures, theirs: &Figures) {
-    println!("| measurement | unit | Barnabas | Kafka 4.4.0 | ratio |\n|---|---|---|---|---|");
+    print_comparison(ours, "Kafka 4.4.0", theirs);
+}
+
+/// Like [`print_table`], with another heading for the column of `theirs`.
+pub fn print_comparison(ours: &Figures, heading: &str, theirs: &Figures) {
+    println!("| measurement | unit | Barnabas | {heading} | ratio |\n|---|---|---|---|---|");
     let rows = if ours.0.is_empty() { theirs } else { ours };
     for row in &rows.0 {
         let (our, their) = (ours.find(row.name, row.unit), theirs.find(row.name, row.unit));

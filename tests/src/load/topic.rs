@@ -88,7 +88,8 @@ pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -
 }
 
 /// Returns the end offset of each of these partitions, or `None` if the node does not lead all of them.
-pub(super) fn end_offsets(
+#[must_use]
+pub fn end_offsets(
     connection: &mut Connection,
     topic: &str,
     partitions: &[i32],
