@@ -12,6 +12,9 @@ use broker_client::json_api::mirror::{
 use broker_client::json_api::{JsonResponse as _, encode_request};
 use broker_common::sort::OrderBy as _;
 use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::share::coordinator::event::StateSummary;
+use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::transaction::TransactionCoordinator;
 use broker_replication::ReplicaManager;
 use broker_replication::error_mapping::ToErrorCode as _;
 use broker_replication::inter_broker::client_on;
@@ -32,6 +35,10 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Starts creating the internal topic with the given name.
 pub type CreateTopic = Arc<dyn Fn(&str) + Send + Sync>;
 
+/// Reads the summary of a share partition from its coordinator.
+pub type SummarizeShare =
+    Box<dyn Fn(ShareKey) -> BoxFuture<Result<StateSummary, ApiError>> + Send + Sync>;
+
 /// Handles a request that a broker addresses to itself, because it has no connection to its own listener.
 pub(crate) type LocalPeer =
     Box<dyn Fn(PeerRequest) -> BoxFuture<Result<Bytes, ApiError>> + Send + Sync>;
@@ -41,6 +48,8 @@ pub(crate) struct Context {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) groups: GroupCoordinator,
+    pub(crate) transactions: TransactionCoordinator,
+    pub(crate) summarize_share: SummarizeShare,
     pub(crate) sources: Sources,
     pub(crate) create_topic: CreateTopic,
     pub(crate) local: LocalPeer,

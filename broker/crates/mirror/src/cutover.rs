@@ -16,6 +16,7 @@ use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::context::{Context, LocalTopic, source_error};
+use crate::rewind;
 use crate::selection::Matcher;
 use crate::source::client_config;
 use crate::topics::SourceTopics;
@@ -237,6 +238,7 @@ pub(crate) async fn restart(
     }
     check_confirmed(&started, confirmed)?;
     if !dry_run {
+        rewind::prepare(context, &changes).await?;
         context.submit_all(changes).await?;
         fail_cycles(context, mirror, source).await?;
     }

@@ -13,6 +13,7 @@
 //! | `topics.rs`, `offsets.rs`, `acls.rs` | the sync of topics, committed offsets and ACLs |
 //! | `promotion.rs` | deciding when a draining topic can stop |
 //! | `cutover.rs` | beginning a promotion, a failover or a failback |
+//! | `rewind.rs` | preparing groups and transactions for a failback |
 //! | `check.rs` | the dry run |
 //! | `sync.rs` | the tasks that one broker runs for each mirror |
 //! | `service.rs` | the component, and the requests of the Mirror API |
@@ -27,11 +28,12 @@ mod definition;
 mod fetcher;
 mod offsets;
 mod promotion;
+mod rewind;
 mod selection;
 mod service;
 mod source;
 mod sync;
 mod topics;
 
-pub use context::CreateTopic;
+pub use context::{CreateTopic, SummarizeShare};
 pub use service::Mirroring;

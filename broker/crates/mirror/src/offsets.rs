@@ -23,7 +23,7 @@ use crate::context::Context;
 use crate::selection::Matcher;
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.
-const OFFSETS_PER_COMMIT: usize = 200;
+pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
 
 /// Syncs the committed offsets of one mirror.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ impl OffsetSync {
     ) -> Result<(), String> {
         let now_ms = context.node.clock.wall_ms();
         let mut round = Round { is_final: !final_for.is_empty(), ..Round::default() };
-        let image = context.node.image();
+        let (image, mut stable) = (context.node.image(), BTreeMap::new());
         for (id, state) in image.mirrors.topics_of(mirror) {
             if state.state.is_fetching()
                 && (!round.is_final || final_for.contains(&id))
@@ -74,6 +74,9 @@ impl OffsetSync {
                 let (source_id, since_ms) = (state.source_topic_id, state.since_ms);
                 let target = Target { source_id, since_ms, partitions: Vec::new() };
                 round.targets.insert(topic.name.to_string(), target);
+                if round.is_final {
+                    stable.insert(topic.name.to_string(), topic.partition_count());
+                }
             }
         }
         if let Some(definition) = image.mirrors.get(mirror)
@@ -82,7 +85,7 @@ impl OffsetSync {
             match Matcher::new(&definition.groups.include, &definition.groups.exclude) {
                 Ok(matcher) => {
                     let (known, error) = (&mut self.known, &mut round.status.error);
-                    let groups = read::groups(source, &matcher, round.is_final, known, error).await;
+                    let groups = read::groups(source, &matcher, &stable, known, error).await;
                     round.copy(context, mirror, source, &groups).await;
                 }
                 Err(error) => round.fail(error.to_string()),

@@ -14,6 +14,7 @@ use broker_common::prometheus::exposition::Exposition;
 use broker_common::task::TaskSet;
 use broker_component::Component;
 use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::transaction::TransactionCoordinator;
 use broker_replication::ReplicaManager;
 use broker_replication::node::NodeContext;
 use bytes::Bytes;
@@ -25,11 +26,11 @@ use protocol_codec::ErrorCode;
 use storage::fs::Fs;
 use tokio::runtime::Handle;
 
-use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, message};
+use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, SummarizeShare, message};
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
 use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
-use crate::{acls, check, cutover, definition, offsets, topics};
+use crate::{acls, check, cutover, definition, offsets, rewind, topics};
 
 /// How long a request waits for the source's new topics.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,6 +58,8 @@ impl Mirroring {
         node: Arc<NodeContext>,
         replicas: Arc<ReplicaManager>,
         groups: GroupCoordinator,
+        transactions: TransactionCoordinator,
+        summarize_share: SummarizeShare,
         fs: Arc<dyn Fs>,
         create_topic: CreateTopic,
     ) -> Arc<Self> {
@@ -67,8 +70,16 @@ impl Mirroring {
                 Some(own) => own.handle(MirrorRequest::Peer(request)),
                 None => Box::pin(async { Err(ApiError::bare(ErrorCode::BrokerNotAvailable)) }),
             });
-            let context =
-                Arc::new(Context { node, replicas, groups, sources, create_topic, local });
+            let context = Arc::new(Context {
+                node,
+                replicas,
+                groups,
+                transactions,
+                summarize_share,
+                sources,
+                create_topic,
+                local,
+            });
             Self { fetchers: Fetchers::new(context.clone()), context, tasks: Mutex::default() }
         })
     }
@@ -151,6 +162,10 @@ impl Mirroring {
             }
             PeerRequest::EndOffsets { topics } => {
                 encode_body(&cutover::end_offsets(&self.context, &topics))
+            }
+            PeerRequest::PrepareFailback { topics, validate_only } => {
+                rewind::handle(&self.context, &topics, validate_only).await?;
+                encode_body(&())
             }
             PeerRequest::CommitOffsets(commits) => {
                 encode_body(&offsets::commit(&self.context, &commits).await)

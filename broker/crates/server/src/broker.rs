@@ -42,8 +42,8 @@ use crate::auto_topics::AutoTopicCreator;
 use crate::controller_authorizer::{self, ControllerAuthorizer};
 use crate::net::NetContext;
 use crate::readiness::{NotReady, Readiness};
-use crate::share::ShareManager;
 use crate::share::context::ShareContext;
+use crate::share::{ShareManager, persister};
 use crate::transaction::blocked_readers::BlockedReaders;
 use crate::transaction::context::TransactionContext;
 
@@ -162,11 +162,16 @@ impl Broker {
             held_back: BlockedReaders::default(),
         });
         let controller_authorizer = ControllerAuthorizer::new(&parts.config.load());
-        let auto_topics = parts.auto_topics.clone();
+        let (auto_topics, shares) = (parts.auto_topics.clone(), share_context.clone());
         let mirroring = Mirroring::new(
             node.clone(),
             parts.replicas.clone(),
             parts.groups.clone(),
+            parts.transactions.clone(),
+            Box::new(move |key| {
+                let shares = shares.clone();
+                Box::pin(async move { persister::summarize(&shares, &key).await })
+            }),
             fs,
             Arc::new(move |name: &str| auto_topics.create([name], None)),
         );

@@ -130,6 +130,7 @@ fn a_failback_replaces_the_records_and_offsets_after_the_cutover() {
     pair.mirror.run("failover --yes");
     original.write("orders", 10..17);
     original.run("consume orders --group billing --from start -n 17");
+    original.commit("local", 15);
     standby.write("orders", 10..30);
     standby.commit("billing", 12);
 
@@ -139,7 +140,17 @@ fn a_failback_replaces_the_records_and_offsets_after_the_cutover() {
     assert_contains(back.run("failback --dry-run --json"), "17");
     let _ = back.try_run("failback").failed();
     assert_eq!(original.log("orders").high_watermark, 17);
-    back.run("failback --yes");
+    let mut producer = begin(original, ("orders", &[0]));
+    wait_until("the open transaction prevents the failback", || {
+        back.try_run("failback --yes")
+            .failed()
+            .contains("app has an open transaction")
+            .then_some(())
+    });
+    assert_eq!(committed_offset(&original.address, "local", ("orders", 0)), Some(15));
+    assert_eq!(producer.end(&mut original.client(), 3, false), 0);
+    wait_until("the failback begins", || back.try_run("failback --yes").success.then_some(()));
+    assert_eq!(committed_offset(&original.address, "local", ("orders", 0)), Some(10));
     back.wait_for_state("orders", "mirroring");
     wait_for_commit(&original.address, "billing", ("orders", 0), 12);
     assert_contains(pair.mirror.try_run("start --yes").failed(), "still mirrors topic orders");

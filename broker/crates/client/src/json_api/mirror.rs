@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol_codec::messages::mirror;
 use serde::{Deserialize, Serialize};
 
-use self::groups::{AclsStatus, GroupCommit, OffsetsStatus};
+use self::groups::{AclsStatus, FailbackTopic, GroupCommit, OffsetsStatus};
 use super::JsonRequest;
 
 /// The body of a Mirror request. `Describe` and `Cutovers` need Describe on the cluster, `Peer` needs ClusterAction, and
@@ -56,6 +56,9 @@ pub enum PeerRequest {
     EndOffsets { topics: Vec<String> },
     /// Writes mirrored offsets of groups that the broker coordinates, and returns an error code for each commit.
     CommitOffsets(Vec<GroupCommit>),
+    /// Fails if a group or a transaction that the broker coordinates prevents the truncation of these topics. Unless
+    /// `validate_only` is set, it also rewinds their committed offsets.
+    PrepareFailback { topics: BTreeMap<String, FailbackTopic>, validate_only: bool },
 }
 
 impl JsonRequest for MirrorRequest {

@@ -163,15 +163,14 @@ impl GroupCoordinator {
         }
     }
 
-    /// Writes the offsets that a group has committed in another cluster, unless it has used this one since `since_ms`
-    /// (milliseconds since the Unix epoch). Each topic must exist and have both its name and its ID set.
+    /// Writes the offsets that a group has committed in another cluster, unless it has used this one. Each topic must
+    /// exist and have both its name and its ID set.
     ///
-    /// Returns the first error code, or 0. It is `NON_EMPTY_GROUP` if the group has members, and `ILLEGAL_GENERATION`
-    /// if it has had members or has committed offsets.
-    pub async fn copy_offsets(&self, since_ms: i64, request: offset_commit::Request) -> i16 {
+    /// Returns the first error code, or 0. It is `NON_EMPTY_GROUP` if the group has members. Unless `force` is set, it is
+    /// `ILLEGAL_GENERATION` if the group has had members or has committed offsets since the last copy.
+    pub async fn copy_offsets(&self, force: bool, request: offset_commit::Request) -> i16 {
         let group_id = request.group_id.clone();
-        let waiter =
-            self.submit(&group_id, |token| Event::CopyOffsets { token, since_ms, request });
+        let waiter = self.submit(&group_id, |token| Event::CopyOffsets { token, force, request });
         let reply = timeout(self.config().offsets_commit_timeout, await_reply(waiter)).await;
         match reply.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
             Ok(GroupResponse::OffsetCommit(response)) => {

@@ -64,7 +64,7 @@ pub enum Event {
     /// Offsets from another cluster. See [`super::GroupCoordinator::copy_offsets`].
     CopyOffsets {
         token: Token,
-        since_ms: i64,
+        force: bool,
         request: offset_commit::Request,
     },
     /// Topics have a name, and an ID if the client sent one.

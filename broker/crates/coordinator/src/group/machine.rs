@@ -220,8 +220,8 @@ impl GroupMachine {
             Event::OffsetCommit(token, version, request) => {
                 self.commit(now, &mut out, token, version, &request);
             }
-            Event::CopyOffsets { token, since_ms, request } => {
-                self.copy_offsets(now, &mut out, token, since_ms, request);
+            Event::CopyOffsets { token, force, request } => {
+                self.copy_offsets(now, &mut out, token, force, request);
             }
             Event::TxnOffsetCommit(token, commit) => {
                 return self.commit_in_transaction(now, token, &commit);

@@ -31,11 +31,12 @@ pub(super) struct SourceGroup {
 /// Returns the selected groups whose offsets can be read, and stores the first failure in `error`.
 ///
 /// No broker lists a group whose coordinator is moving or offline. The `known` groups are therefore read until their
-/// coordinator confirms that they have no offsets.
+/// coordinator confirms that they have no offsets. `stable` has the partition counts of the topics that are being
+/// promoted, for which a pending transactional commit yields an error code.
 pub(super) async fn groups(
     source: &Cluster,
     matcher: &Matcher,
-    require_stable: bool,
+    stable: &BTreeMap<String, i32>,
     known: &mut BTreeSet<String>,
     error: &mut Option<String>,
 ) -> BTreeMap<String, SourceGroup> {
@@ -58,7 +59,7 @@ pub(super) async fn groups(
         }
         let mut fetches = Vec::new();
         for (name, group) in &chunk {
-            fetches.push(fetch(source, name, group.coordinator, require_stable));
+            fetches.push(fetch_all(source, name, group.coordinator, stable));
         }
         let results = join_all(fetches).await;
         for ((name, group), result) in chunk.into_iter().zip(results) {
@@ -103,15 +104,53 @@ async fn list(
     result
 }
 
+async fn fetch_all(
+    source: &Cluster,
+    group: &str,
+    coordinator: Option<i32>,
+    stable: &BTreeMap<String, i32>,
+) -> Result<Vec<offset_fetch::OffsetFetchResponseTopic>, String> {
+    let mut topics = fetch(source, group, coordinator, None, !stable.is_empty()).await?;
+    // The response omits a partition whose first commit is pending.
+    let omitted = omitted(&topics, stable);
+    if !omitted.is_empty() {
+        for mut topic in fetch(source, group, coordinator, Some(omitted), true).await? {
+            topic.partitions.retain(|it| it.error_code != 0 || it.committed_offset >= 0);
+            topics.extend((!topic.partitions.is_empty()).then_some(topic));
+        }
+    }
+    Ok(topics)
+}
+
+/// Returns the partitions without an offset in the topics that a group uses, or in all topics if it has no offsets.
+fn omitted(
+    found: &[offset_fetch::OffsetFetchResponseTopic],
+    counts: &BTreeMap<String, i32>,
+) -> Vec<offset_fetch::OffsetFetchRequestTopic> {
+    let topics = counts.iter().filter_map(|(name, count)| {
+        let present: BTreeSet<i32> = match found.iter().find(|topic| *topic.name == **name) {
+            Some(topic) => topic.partitions.iter().map(|it| it.partition_index).collect(),
+            None if found.is_empty() => BTreeSet::new(),
+            None => return None,
+        };
+        let partition_indexes = (0..*count).filter(|index| !present.contains(index)).collect();
+        Some(offset_fetch::OffsetFetchRequestTopic {
+            name: name.as_str().into(),
+            partition_indexes,
+        })
+    });
+    topics.filter(|topic| !topic.partition_indexes.is_empty()).collect()
+}
+
 async fn fetch(
     source: &Cluster,
     group: &str,
     coordinator: Option<i32>,
+    topics: Option<Vec<offset_fetch::OffsetFetchRequestTopic>>,
     require_stable: bool,
 ) -> Result<Vec<offset_fetch::OffsetFetchResponseTopic>, String> {
     let group_id = group.into();
-    let request =
-        offset_fetch::Request { group_id, topics: None, require_stable, ..Default::default() };
+    let request = offset_fetch::Request { group_id, topics, require_stable, ..Default::default() };
     let unlisted = SendTo::Coordinator(CoordinatorKeyType::Group, group);
     let to = coordinator.map_or(unlisted, SendTo::Broker);
     let attempt = || async {
@@ -131,5 +170,21 @@ async fn fetch(
         }
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err(format!("its coordinator was not available within {TIMEOUT:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_the_partitions_whose_first_commit_may_be_pending() {
+        let counts = BTreeMap::from([("a".to_owned(), 2), ("b".to_owned(), 1)]);
+        let indexes = |found: &[offset_fetch::OffsetFetchResponseTopic]| -> Vec<Vec<i32>> {
+            omitted(found, &counts).into_iter().map(|topic| topic.partition_indexes).collect()
+        };
+        assert_eq!(indexes(&[]), [vec![0, 1], vec![0]]);
+        let (name, partitions) = ("a".into(), vec![Default::default()]);
+        assert_eq!(indexes(&[offset_fetch::OffsetFetchResponseTopic { name, partitions }]), [[1]]);
     }
 }

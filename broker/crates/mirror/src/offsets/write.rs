@@ -98,7 +98,7 @@ async fn commit_one(context: &Context, commit: &GroupCommit) -> i16 {
     let name = commit.topic.as_str().into();
     let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
     let request = Request { group_id: commit.group.as_str().into(), topics, ..Request::default() };
-    context.groups.copy_offsets(commit.since_ms, request).await
+    context.groups.copy_offsets(false, request).await
 }
 
 fn request_partition(commit: &PartitionCommit) -> OffsetCommitRequestPartition {

@@ -43,6 +43,15 @@ pub struct GroupCommit {
     pub partitions: Vec<PartitionCommit>,
 }
 
+/// A topic that a failback is about to truncate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailbackTopic {
+    /// Fences a delayed request. `None` if the topic has no mirror state.
+    pub state_epoch: Option<u64>,
+    /// The truncation offset of each partition, in index order.
+    pub offsets: Vec<i64>,
+}
+
 /// A committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionCommit {

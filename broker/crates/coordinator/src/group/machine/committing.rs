@@ -46,20 +46,22 @@ impl GroupMachine {
         now: Now,
         out: &mut Outcome,
         token: Token,
-        since_ms: i64,
+        force: bool,
         mut request: offset_commit::Request,
     ) {
         let group = self.groups.get(&request.group_id);
-        let admitted = offsets::copy::admit(group, &self.offsets, since_ms, &request);
-        if admitted.is_ok() {
+        let admitted = offsets::copy::admit(group, &self.offsets, force, &request);
+        // The clock of an earlier coordinator may have been ahead, and the copy must not seem to precede its members.
+        let copied_ms = now.wall_ms.max(group.and_then(Group::empty_since_ms).unwrap_or(0));
+        if admitted.is_ok() && !force {
             // Rewriting old offsets keeps them from expiring while the other cluster has them.
             let fresh_ms = now.wall_ms.saturating_sub(self.config.offsets_retention_ms / 10);
-            offsets::copy::remove_unchanged(&self.offsets, fresh_ms.max(since_ms), &mut request);
+            offsets::copy::remove_unchanged(&self.offsets, fresh_ms, &mut request);
         }
         let response = self.write_offsets(now, out, admitted, &request);
         for record in &mut out.records {
             if let GroupRecord::Offset { value: Some(value), .. } = record {
-                value.barnabas_copied = true;
+                (value.barnabas_copied, value.commit_timestamp) = (true, copied_ms);
             }
         }
         out.reply(token, GroupResponse::OffsetCommit(response));

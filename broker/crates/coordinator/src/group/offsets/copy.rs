@@ -7,11 +7,11 @@ use super::Offsets;
 use crate::group::kind::Group;
 use crate::group::record::STRING_BYTES_MAX;
 
-/// Checks that the group has not used this cluster since `since_ms`, when the copying of the request's topics began.
+/// Checks that the group is idle and, unless `force` is set, has not used this cluster since the last copy.
 pub(crate) fn admit(
     group: Option<&Group>,
     offsets: &Offsets,
-    since_ms: i64,
+    force: bool,
     request: &Request,
 ) -> Result<(), ErrorCode> {
     if request.group_id.len() > STRING_BYTES_MAX {
@@ -21,20 +21,18 @@ pub(crate) fn admit(
     if !group.is_idle() || offsets.pending_of(group.id()).next().is_some() {
         return Err(ErrorCode::NonEmptyGroup);
     }
-    let committed = offsets.group(group.id());
-    let existing = || {
-        let topics = request.topics.iter().filter_map(move |topic| committed?.get(&topic.name));
-        topics.flat_map(|partitions| partitions.values())
-    };
-    // Consumers with a manual assignment commit without being members.
-    let has_committed = existing().any(|it| !it.is_copied && it.commit_timestamp_ms >= since_ms);
-    // The sessions of members from before a failback may expire after it. Such a group still has its old offsets, or
-    // has received copies since it became empty.
-    let had_members = group.empty_since_ms().is_some_and(|empty_ms| {
-        empty_ms >= since_ms
-            && existing().all(|it| (since_ms..=empty_ms).contains(&it.commit_timestamp_ms))
-    });
-    if has_committed || had_members { Err(ErrorCode::IllegalGeneration) } else { Ok(()) }
+    let Some(committed) = offsets.group(group.id()).filter(|_| !force) else { return Ok(()) };
+    for topic in &request.topics {
+        let Some(partitions) = committed.get(&topic.name) else { continue };
+        let mut existing = partitions.values().filter(|it| it.is_for(topic.topic_id));
+        let latest_ms = existing.clone().map(|it| it.commit_timestamp_ms).max();
+        let had_members = latest_ms.is_some() && latest_ms < group.empty_since_ms();
+        // Consumers with a manual assignment commit without being members.
+        if had_members || existing.any(|it| !it.is_copied) {
+            return Err(ErrorCode::IllegalGeneration);
+        }
+    }
+    Ok(())
 }
 
 /// Removes the partitions for which the same values were copied at or after `fresh_ms`.

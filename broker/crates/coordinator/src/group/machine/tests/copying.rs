@@ -14,7 +14,6 @@ use crate::group::machine::GroupMachine;
 use crate::group::record::GroupRecord;
 use crate::runtime::StateMachine;
 
-const SINCE_MS: i64 = 100;
 const MOVED: Result<usize, ErrorCode> = Err(ErrorCode::IllegalGeneration);
 
 fn machine() -> GroupMachine {
@@ -33,8 +32,7 @@ fn request(committed_offset: i64) -> Request {
 
 /// Returns the number of records that were written.
 fn copy(machine: &mut GroupMachine, ms: i64, offset: i64) -> Result<usize, ErrorCode> {
-    let event =
-        Event::CopyOffsets { token: Token(1), since_ms: SINCE_MS, request: request(offset) };
+    let event = Event::CopyOffsets { token: Token(1), force: false, request: request(offset) };
     let out = machine.handle(Now::exact(ms, ms), event);
     let GroupResponse::OffsetCommit(response) = &out.replies[0].1 else { panic!("not a commit") };
     match response.topics[0].partitions.first().map_or(0, |partition| partition.error_code) {
@@ -80,10 +78,14 @@ fn a_member_that_committed_nothing_ends_the_copying() {
 
 #[test]
 fn a_failback_replaces_old_offsets_and_keeps_them_from_expiring() {
-    for empty_ms in [SINCE_MS - 1, SINCE_MS + 1] {
+    // The second time is from a coordinator whose clock was ahead.
+    for empty_ms in [60, 900] {
         let mut machine = machine();
         commit(&mut machine, 50, 9);
         last_member_leaves(&mut machine, empty_ms);
+        assert_eq!(copy(&mut machine, 90, 5), MOVED);
+        let rewind = Event::CopyOffsets { token: Token(1), force: true, request: request(9) };
+        machine.handle(Now::exact(100, 100), rewind);
         assert_eq!(copy(&mut machine, 200, 5), Ok(1));
         let later_ms = 2 * machine.config.offsets_retention_ms;
         assert_eq!(copy(&mut machine, later_ms, 5), Ok(1));

@@ -1,0 +1,195 @@
+//! Prepares the coordinators for a failback, after which the offsets beyond the cutover point belong to other records.
+//!
+//! It runs before the truncation. If the failback then fails, groups repeat records, but skip none.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_client::json_api::mirror::PeerRequest;
+use broker_client::json_api::mirror::groups::FailbackTopic;
+use broker_common::internal_topics::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker_coordinator::group::event::OffsetFetch;
+use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::transaction::view::TransactionFilter;
+use controller::ApiError;
+use controller::command::MirrorChange;
+use futures_util::future::join_all;
+use protocol_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
+};
+use protocol_codec::{ErrorCode, StrBytes};
+
+use crate::context::Context;
+use crate::offsets::OFFSETS_PER_COMMIT;
+
+type Topics = BTreeMap<String, FailbackTopic>;
+
+/// Checks the truncations in `changes` with all coordinators, and then rewinds the committed offsets.
+pub(crate) async fn prepare(context: &Context, changes: &[MirrorChange]) -> Result<(), ApiError> {
+    let (image, mut topics) = (context.node.image(), Topics::new());
+    for change in changes {
+        if let MirrorChange::Truncate(change) = change
+            && let Some(topic) = image.topics.by_id(&change.topic_id)
+        {
+            let offsets = change.partitions.iter().map(|it| it.point.end_offset.0).collect();
+            let entry = FailbackTopic { state_epoch: change.state_epoch, offsets };
+            topics.insert(topic.name.to_string(), entry);
+        }
+    }
+    let mut coordinators = BTreeSet::new();
+    for name in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
+        let Some(topic) = image.topics.by_name(name) else { continue };
+        for (_, partition) in topic.numbered_partitions() {
+            let offline = || unavailable(ErrorCode::CoordinatorNotAvailable);
+            coordinators.insert(partition.leader.ok_or_else(offline)?);
+        }
+    }
+    for validate_only in [true, false] {
+        for broker in &coordinators {
+            let request = PeerRequest::PrepareFailback { topics: topics.clone(), validate_only };
+            context.call::<()>(*broker, request).await?;
+        }
+    }
+    // No broker may have listed the groups of a coordinator that has moved.
+    let latest = context.node.image();
+    if latest.topics.by_name(OFFSETS_TOPIC) != image.topics.by_name(OFFSETS_TOPIC) {
+        return Err(unavailable(ErrorCode::NotCoordinator));
+    }
+    Ok(())
+}
+
+/// Handles [`PeerRequest::PrepareFailback`].
+pub(crate) async fn handle(
+    context: &Context,
+    topics: &Topics,
+    validate_only: bool,
+) -> Result<(), ApiError> {
+    check_transactions(context, topics).await?;
+    let (listed, mut commits) = (context.groups.list_groups().await, Vec::new());
+    check(listed.error_code)?;
+    for group in listed.groups {
+        let (id, before) = (&group.group_id, commits.len());
+        let uses_topics = if &*group.protocol_type == "share" {
+            check_share_group(context, id, topics).await?
+        } else {
+            commits.extend(plan(context, id, topics).await?);
+            commits.len() > before
+        };
+        if uses_topics && &*group.group_state != "Empty" {
+            return Err(ApiError::invalid(format!(
+                "group {id} has members in this cluster, which could skip records after the truncation; stop them and retry"
+            )));
+        }
+    }
+    if validate_only {
+        return Ok(());
+    }
+    let mut writes = Vec::new();
+    for commit in commits {
+        writes.push(context.groups.copy_offsets(true, commit));
+    }
+    join_all(writes).await.into_iter().try_for_each(check)
+}
+
+/// Returns a group's offsets, capped at the truncation offsets. The lower ones are included, because the sync replaces
+/// only offsets that are marked as copies.
+async fn plan(
+    context: &Context,
+    group: &StrBytes,
+    topics: &Topics,
+) -> Result<Vec<Request>, ApiError> {
+    let fetch = OffsetFetch { group_id: group.clone(), member_epoch: -1, ..Default::default() };
+    let fetched = context.groups.offset_fetch(vec![fetch]).await.pop().unwrap_or_default();
+    check(fetched.error_code)?;
+    let (image, mut commits) = (context.node.image(), Vec::new());
+    for topic in fetched.topics {
+        let name = topic.name;
+        let Some(target) = topics.get(&*name) else { continue };
+        let topic_id = image.topics.by_name(&name).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
+        if image.mirrors.topic(&topic_id).map(|it| it.state_epoch) != target.state_epoch {
+            return Err(ApiError::invalid(format!("the state of topic {name} has changed; retry")));
+        }
+        for chunk in topic.partitions.chunks(OFFSETS_PER_COMMIT) {
+            let partitions = chunk.iter().map(|old| {
+                let end = end_of(target, old.partition_index);
+                let keeps_epoch = old.committed_offset < end;
+                OffsetCommitRequestPartition {
+                    partition_index: old.partition_index,
+                    committed_offset: old.committed_offset.min(end),
+                    committed_leader_epoch: if keeps_epoch {
+                        old.committed_leader_epoch
+                    } else {
+                        -1
+                    },
+                    committed_metadata: old.metadata.clone(),
+                }
+            });
+            let (name, partitions) = (name.clone(), partitions.collect());
+            let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
+            commits.push(Request { group_id: group.clone(), topics, ..Request::default() });
+        }
+    }
+    Ok(commits)
+}
+
+/// Returns whether a share group has state for the topics, or an error if it may have completed a discarded record.
+async fn check_share_group(
+    context: &Context,
+    group: &StrBytes,
+    topics: &Topics,
+) -> Result<bool, ApiError> {
+    let states = context.groups.share_states(group, false).await;
+    let (_, states) = states.map_err(|_| unavailable(ErrorCode::CoordinatorNotAvailable))?;
+    let mut uses_topics = false;
+    for (topic_id, topic) in states.initialized {
+        let Some(target) = topics.get(&*topic.name) else { continue };
+        uses_topics = true;
+        for index in topic.partitions {
+            let state = (context.summarize_share)(ShareKey::new(group, topic_id, index)).await?;
+            let offset = state.start_offset.min(end_of(target, index));
+            if offset < state.start_offset || state.complete_count > 0 {
+                return Err(ApiError::invalid(format!(
+                    "share group {group} could skip records after the truncation; rewind it with `barnabas group seek \
+                     GROUP --topic {}:{index} --to {offset}`, or delete it",
+                    topic.name
+                )));
+            }
+        }
+    }
+    Ok(uses_topics)
+}
+
+/// A read-only topic accepts no marker, so a transaction that includes it could not complete before the next cutover.
+async fn check_transactions(context: &Context, topics: &Topics) -> Result<(), ApiError> {
+    let filter = TransactionFilter { states: None, producer_ids: Vec::new(), longer_than_ms: -1 };
+    let mut listed = context.transactions.list(filter).await.map_err(unavailable)?;
+    listed.retain(|it| !it.transaction_state.starts_with("Complete"));
+    let ids = listed.into_iter().map(|it| it.transactional_id).collect();
+    for state in context.transactions.describe(ids).await {
+        check(state.error_code)?;
+        if let Some(topic) = state.topics.iter().find(|it| topics.contains_key(&*it.topic)) {
+            return Err(ApiError::invalid(format!(
+                "transactional ID {} has an open transaction in topic {}; stop its producer, and run `barnabas txn abort`",
+                state.transactional_id, topic.topic
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the truncation offset of a partition. One that was added since has nothing in common with the source.
+fn end_of(topic: &FailbackTopic, index: i32) -> i64 {
+    usize::try_from(index).ok().and_then(|index| topic.offsets.get(index)).copied().unwrap_or(0)
+}
+
+fn check(code: i16) -> Result<(), ApiError> {
+    match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code => Err(unavailable(code)),
+    }
+}
+
+fn unavailable(code: ErrorCode) -> ApiError {
+    ApiError::invalid(format!(
+        "a coordinator of this cluster is not ready for the failback ({code}); retry, or run `barnabas doctor`"
+    ))
+}
