@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker_admin::groups;
+use broker_admin::groups;
 use broker_admin::mirror::Summary;
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::{MirrorStatus, TopicState};
@@ -69,6 +70,15 @@ impl WaitArgs {
                 "the source reports no offsets of group {group} for the mirrored topics; check \
                  the name, and that the mirror's user has Describe on the group"
             )));
+        }
+        if let Some(group) = &self.group {
+            let described = groups::describe(cluster, group).await?;
+            if groups::committed(cluster, &described).await?.is_empty() {
+                return Err(Failure::new(format!(
+                    "the source shows no offsets of group {group} for the mirrored topics; check the name, and that \
+                     the mirror's user has Describe on the group"
+                )));
+            }
         }
         print_done(&match &self.group {
             Some(group) => format!("The offsets of group {group} are synced."),

@@ -50,6 +50,7 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     assert_contains(&produce(new, &[], "early\n").failed(), "kafka");
 
     assert_contains(&cli("mirror wait kafka --group billing").failed(), "reports no offsets");
+    assert_contains(&cli("mirror wait kafka --group billing").failed(), "shows no offsets");
     let _ = run_cli(old, "group seek billing --topic orders --to 2 --yes").ok();
     assert_contains(&cli("mirror wait kafka --group other").failed(), "does not select it");
     let _ = cli("mirror wait kafka --group billing").ok();
