@@ -157,6 +157,12 @@ impl Summary {
                 abbreviate(&offsets.active_in_both)
             ));
         }
+        if let Some(count @ 1..) = acls.map(|acls| acls.local_only) {
+            self.notes.push(format!(
+                "{count} ACL(s) exist only in this cluster; a mirror does not copy revocations, so \
+                 compare the output of barnabas acl list for both clusters"
+            ));
+        }
         if let Some(acls) = acls.filter(|acls| !acls.missing_users.is_empty()) {
             self.notes.push(format!(
                 "these users exist only on the source: {}; create them with barnabas user add",
