@@ -22,7 +22,7 @@ mod reporter;
 mod router;
 mod task;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
 
@@ -107,7 +107,7 @@ impl LocalMirror {
 
     fn update_leaders(&self, context: &Context, mirror: &Mirror, image: &MetadataImage) {
         let (mut previous, mut leaders) = (BTreeMap::clone(&self.leaders()), BTreeMap::new());
-        let (hosted, mut fetching_brokers) = (context.replicas.topics(), BTreeSet::new());
+        let (hosted, mut fetched, mut fetched_here) = (context.replicas.topics(), 0_u64, 0_u64);
         for (topic_id, state) in image.mirrors.topics_of(&mirror.name) {
             let Some(topic) = image.topics.by_id(&topic_id) else { continue };
             for (index, registration) in topic.numbered_partitions() {
@@ -115,8 +115,9 @@ impl LocalMirror {
                 let Some(phase) = Phase::of(mirror, state, image.mirrors.partition(id)) else {
                     break;
                 };
-                fetching_brokers.extend(registration.leader.filter(|_| phase == Phase::Fetch));
                 let is_led = registration.leader == Some(context.node.node_id);
+                fetched += u64::from(phase == Phase::Fetch && registration.leader.is_some());
+                fetched_here += u64::from(phase == Phase::Fetch && is_led);
                 let partition = hosted.by_id(&topic_id).and_then(|topic| topic.partition(index));
                 let Some(partition) = partition.filter(|_| is_led) else { continue };
                 let Some(log) = partition.log() else { continue };
@@ -139,8 +140,8 @@ impl LocalMirror {
             }
         }
         previous.values().for_each(|leader| leader.retire());
-        let brokers = fetching_brokers.len().max(1) as u64;
-        self.shared.limit.lock().set(mirror.rate_limit.map(|limit| limit / brokers));
+        let share = |limit: u64| limit.saturating_mul(fetched_here) / fetched.max(1);
+        self.shared.limit.lock().set(mirror.rate_limit.map(share));
         self.leaders.send_replace(Arc::new(leaders));
         self.shared.needs_routing.notify_one();
         self.shared.needs_report.notify_one();

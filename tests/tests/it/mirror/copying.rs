@@ -111,8 +111,31 @@ fn records_that_the_source_deleted_during_a_pause_are_reported() {
     assert_eq!(pair.destination.run("consume orders --from 30"), lines(30..40));
 }
 
+/// Kafka Streams purges its repartition topics, which have transactions, every 30 seconds.
 #[test]
-fn a_compacted_topic_that_has_missed_a_tombstone_fails() {
+fn a_deleted_transaction_marker_does_not_block_consumers() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    let client = &mut pair.source.client();
+    let mut producer = Producer::start(client, "app");
+    let records = [(now_ms(), b"purged".to_vec())];
+    assert_eq!(retry_transient(|| producer.append(client, 12, "orders", &records)), 0);
+    let wait_for_end = |site: &Site, end| {
+        wait_until("the log grows", || (site.log("orders").high_watermark == end).then_some(()));
+    };
+    wait_for_end(&pair.destination, 11);
+    pair.pause();
+    assert_eq!(retry_transient(|| producer.end(client, 5, true)), 0);
+    wait_for_end(&pair.source, 12);
+    pair.source.write("orders", 12..20);
+    pair.source.run("topic trim orders --before 12 --yes");
+    pair.mirror.run("resume");
+    pair.mirror.wait_for("no transaction is open", |status| {
+        topic_status(status, "orders")["partitions"][0]["last_stable_offset"] == 20
+    });
+}
+
+#[test]
+fn a_compacted_topic_that_may_have_missed_a_tombstone_waits_for_the_operator() {
     let mut pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
     pair.source.run(&format!("{CREATE_GAPS} --set delete.retention.ms=1"));
     let mut gaps = PartitionClient::new(&pair.source.address, "gaps");
@@ -125,8 +148,11 @@ fn a_compacted_topic_that_has_missed_a_tombstone_fails() {
     gaps.write(&[Record::new("kept").key("b")]);
     wait_for_gap(&pair.source);
     pair.mirror.run("resume");
-    assert_contains(
-        &pair.mirror.wait_for_state("gaps", "failed")["failure"],
-        "delete.retention.ms",
-    );
+    pair.mirror.wait_for("the partition stalls", |status| {
+        let error = topic_status(status, "gaps")["partitions"][0]["error"].to_string();
+        error.contains("delete.retention.ms")
+    });
+    assert_eq!(pair.destination.log("gaps").high_watermark, 1);
+    pair.mirror.run("alter --config delete.retention.ms=86400000");
+    run_cli_until(&pair.destination.address, "consume gaps", "kept");
 }

@@ -4,9 +4,12 @@ use std::fmt::Display;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_replication::partition::copying::CopyError;
+use bytes::Bytes;
 use protocol_codec::Offset;
-use protocol_codec::records::BatchHeader;
+use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
 use storage::ReadError;
+use storage::log::confirmed_start::PrefixRetention;
 use storage::log::follow::FollowerAppendError;
 use tokio::time::Instant;
 
@@ -64,6 +67,7 @@ pub(super) fn append(
             return Err(local_error("it has changed during the fetch"));
         }
         if !was_empty {
+            check_skip(leader, accepted)?;
             check_tombstones(leader, accepted)?;
         }
         write(leader, accepted)?;
@@ -81,10 +85,10 @@ pub(super) fn append(
     let Some(mut status) = assignment.status() else { return Ok(()) };
     status.missed_offsets += missed;
     status.source = Some(accepted.source.clone());
-    status.note_fetch(sent_at, offsets.end);
     if was_empty {
-        status.complete_at = Some(sent_at);
+        (status.complete_at, status.target) = (Some(sent_at), None);
     }
+    status.note_fetch(sent_at, offsets.end);
     if !accepted.records.is_empty() {
         let copied = offsets.end - offsets.start - accepted.skipped;
         status.throughput.record(accepted.records.len(), copied, sent_at);
@@ -94,13 +98,10 @@ pub(super) fn append(
 
 fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
     let (partition, offsets) = (&leader.partition, &accepted.offsets);
-    if accepted.skipped > 0 && leader.log.has_open_transaction() {
-        return Err(Problem::Fatal(format!(
-            "the source deleted {} offsets from offset {} on before they were mirrored, so the outcome of an open transaction is unknown",
-            accepted.skipped, offsets.start
-        )));
-    }
     let now_ms = leader.shared.node.clock.wall_ms();
+    if accepted.skipped > 0 && leader.log.has_open_transaction() {
+        abort_deleted_transactions(leader, accepted, now_ms)?;
+    }
     if accepted.records.is_empty() {
         return partition.skip_to(leader.epoch, offsets.end, None, now_ms).map_err(local_error);
     }
@@ -120,24 +121,89 @@ fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
     }
 }
 
+/// Writes abort markers at the skipped offsets, which may have held the markers of the open transactions.
+///
+/// The source has deleted all records that they abort. If a transaction is still open there, its next batch reopens it.
+fn abort_deleted_transactions(
+    leader: &Leader,
+    accepted: &Accepted,
+    now_ms: i64,
+) -> Result<(), Problem> {
+    let producers = leader.log.active_producers_unless_hung();
+    let mut open = producers.ok_or_else(|| local_error("its disk does not respond"))?;
+    open.retain(|it| it.current_txn_first_offset().is_some());
+    if open.len() as i64 > accepted.skipped {
+        return Err(Problem::Fatal(format!(
+            "the source deleted {} offsets from offset {} on before they were mirrored, so the outcome of an open transaction is unknown",
+            accepted.skipped, accepted.offsets.start
+        )));
+    }
+    // Replicas compare only epochs, so every leader must put the same marker at an offset.
+    open.sort_unstable_by_key(|producer| producer.producer_id());
+    let mut markers = Vec::new();
+    for (producer, base_offset) in open.iter().zip(accepted.offsets.start.0..) {
+        let coordinator_epoch = producer.coordinator_epoch().max(0);
+        let marker = EndTransactionMarker { committed: false, coordinator_epoch };
+        let batch = marker.to_batch(0, producer.producer_id().0, producer.producer_epoch());
+        let batch = batch.map_err(local_error)?;
+        let header = BatchHeader::read(&batch).map_err(local_error)?;
+        markers
+            .extend(BatchHeader { base_offset, partition_leader_epoch: -1, ..header }.to_bytes());
+        markers.extend_from_slice(batch.get(BATCH_OVERHEAD..).unwrap_or_default());
+    }
+    leader
+        .partition
+        .append_copied(leader.epoch, &Bytes::from(markers), now_ms)
+        .map_err(local_error)?;
+    Ok(())
+}
+
+/// Fails if the source's log starts after the local one ends, and neither a topic ID nor retention shows that it is the
+/// same topic. Following its start offset would delete all local records.
+fn check_skip(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
+    let (log, end) = (&leader.log, accepted.offsets.start);
+    if accepted.skipped == 0
+        || !leader.source_topic_id.is_zero()
+        || log.config().retention_bytes >= 0
+    {
+        return Ok(());
+    }
+    let retention = log.retention_before(end, Some(leader.shared.node.clock.estimate_ms()));
+    if !matches!(retention.map_err(local_error)?, PrefixRetention::Retained { .. }) {
+        return Ok(());
+    }
+    Err(Problem::Diverged(format!(
+        "the source was emptied or recreated: it starts at offset {}, but the local records before offset {end} have not expired",
+        accepted.source.start
+    )))
+}
+
 /// Fails if the records that the source has compacted may include the tombstone or the marker of a local record.
 ///
 /// The source keeps those for `delete.retention.ms` after it has first cleaned them. That happened after the local
-/// record was copied, after the log was last complete, and after the preceding batch was written.
+/// record was copied, after the log was last complete, and after the preceding batch was written. Only a leader that
+/// has caught up before knows how far it is behind. Any other stalls the partition, which a config change can resume.
 fn check_tombstones(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
     let Some(written_ms) = accepted.compacted_after_ms else { return Ok(()) };
     let (config, now_ms) = (leader.log.config(), leader.shared.node.clock.estimate_ms());
-    let complete_at = leader.status.lock().complete_at;
-    let incomplete_ms = complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
+    let status = leader.status.lock();
+    let incomplete_ms = status.complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
     let behind_ms =
         now_ms.saturating_sub(written_ms.max(leader.copied_since_ms)).min(incomplete_ms);
     if !config.cleanup_policy.compact || behind_ms <= config.delete_retention_ms {
         return Ok(());
     }
-    Err(Problem::Fatal(format!(
+    let error = format!(
         "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={}, and the source has compacted its log after offset {}, so tombstones or transaction markers may be missing",
         config.delete_retention_ms, accepted.offsets.start
-    )))
+    );
+    Err(if status.has_caught_up {
+        Problem::Fatal(error)
+    } else {
+        Problem::Retriable(format!(
+            "{error}. To accept that and continue, raise delete.retention.ms on the source or with `barnabas mirror alter --config`"
+        ))
+    })
 }
 
 fn local_error(error: impl Display) -> Problem {

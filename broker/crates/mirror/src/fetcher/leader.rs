@@ -2,7 +2,7 @@
 //!
 //! Invariant: at most one [`Assignment`] of a partition is current, and only that one can change its status.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -124,13 +124,19 @@ pub(super) struct Status {
     pub(super) divergence: Option<String>,
     /// The number of consecutive Metadata responses that have supported a divergence.
     pub(super) confirmations: u32,
+    /// The brokers of the source that have sent those responses.
+    pub(super) witnesses: BTreeSet<i32>,
     /// The change that the controller has yet to accept.
     pub(super) change: Option<Box<MirrorChange>>,
     /// The source's log start offset and high watermark.
     pub(super) source: Option<Range<Offset>>,
     pub(super) fetched_at: Option<Instant>,
-    /// The last time at which the log was empty or had all records of the source.
+    /// The last time at which the log was empty, or at which the source had only records that are copied by now.
     pub(super) complete_at: Option<Instant>,
+    /// The next value of `complete_at`, and the source's end offset at that time.
+    pub(super) target: Option<(Instant, Offset)>,
+    /// Whether this broker has reached an end offset of the source.
+    pub(super) has_caught_up: bool,
     pub(super) throughput: Throughput,
     pub(super) missed_offsets: u64,
 }
@@ -153,8 +159,10 @@ impl Status {
     /// Records a successful fetch that was sent at `sent_at`, after which the log ends at `end`.
     pub(super) fn note_fetch(&mut self, sent_at: Instant, end: Offset) {
         (self.fetched_at, self.failures, self.error) = (Some(sent_at), 0, None);
-        if self.source.as_ref().is_some_and(|source| end >= source.end) {
-            self.complete_at = Some(sent_at);
+        let Some(latest) = self.source.as_ref().map(|source| (sent_at, source.end)) else { return };
+        let target = *self.target.get_or_insert(latest);
+        if let Some((at, _)) = [latest, target].into_iter().find(|it| end >= it.1) {
+            (self.complete_at, self.target, self.has_caught_up) = (Some(at), Some(latest), true);
         }
     }
 }
@@ -197,6 +205,7 @@ impl Leader {
         old.retire();
         let (old, mut status) = (old.status.lock(), self.status.lock());
         (status.complete_at, status.missed_offsets) = (old.complete_at, old.missed_offsets);
+        status.has_caught_up = old.has_caught_up;
     }
 
     /// Makes all tasks drop this partition.
@@ -315,6 +324,22 @@ impl Drop for Assignment {
         if let Some(mut status) = self.status() {
             status.revoke();
             self.leader.shared.needs_routing.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_constant_lag_does_not_accumulate() {
+        let (mut status, start) = (Status::default(), Instant::now());
+        let at = |hour: i64| start + Duration::from_secs(3600 * hour.unsigned_abs());
+        for hour in 0..48 {
+            status.source = Some(Offset::ZERO..Offset(hour + 1));
+            status.note_fetch(at(hour), Offset(hour));
+            assert_eq!(status.complete_at, (hour > 0).then(|| at(hour - 1)));
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Every assignment first fetches the last local batch again and compares it. Unlike leader epochs, this also detects a
 //! recreated topic without an ID, and records that were replaced within one epoch. If either log no longer has that
-//! batch, the source validates its epoch instead (KIP-595). Later fetches need no check, because they use the same
+//! batch, the source validates its epoch instead (KIP-320). Later fetches need no check, because they use the same
 //! connection and name the same leader epoch.
 
 #[cfg(test)]
@@ -17,9 +17,6 @@ use protocol_codec::{LeaderEpoch, Offset};
 use simulation_hooks::Defect;
 
 use super::leader::Problem;
-
-/// The first Fetch version with `last_fetched_epoch`.
-const EPOCH_CHECK_VERSION: i16 = 12;
 
 /// The check that must pass before records are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +45,8 @@ pub(super) struct Fetched {
     /// Whether the source stores some of them in an older format, which has no epochs.
     pub(super) is_converted: bool,
     pub(super) is_compacted: bool,
+    /// Whether compaction has removed all batches from the fetch offset to the high watermark.
+    pub(super) is_exhausted: bool,
 }
 
 /// A response that continues the local log.
@@ -82,28 +81,29 @@ impl Position {
         self.end
     }
 
-    /// Returns whether the source validates the epoch. A fetch session would not report a success.
-    pub(super) fn checks_epoch(&self) -> bool {
-        matches!(self.check, Check::Epoch(_))
+    /// Returns the epoch whose end offset [`Self::validate_epoch`] needs before records are accepted.
+    pub(super) fn unvalidated_epoch(&self) -> Option<LeaderEpoch> {
+        if let Check::Epoch(epoch) = self.check { Some(epoch) } else { None }
+    }
+
+    /// Handles the result of OffsetForLeaderEpoch. It is negative for a log in an older format, which has no epochs.
+    pub(super) fn validate_epoch(&mut self, epoch: i32, end_offset: i64) -> Result<(), Problem> {
+        let Check::Epoch(ours) = self.check else { return Ok(()) };
+        if (0..ours.0).contains(&epoch) || (0..self.end.0).contains(&end_offset) {
+            return Err(self.diverged(end_offset.min(self.end.0 - 1)));
+        }
+        self.check = Check::Passed;
+        Ok(())
     }
 
     /// Returns the partition of the next request, without its index and the current leader epoch.
-    pub(super) fn request(&self, version: i16, max_bytes: i32) -> FetchPartition {
-        let (offset, last_fetched_epoch, partition_max_bytes) = match self.check {
+    pub(super) fn request(&self, max_bytes: i32) -> FetchPartition {
+        let (offset, partition_max_bytes) = match self.check {
             // The batch may be larger in an older format.
-            Check::Batch(last) => (self.end - 1, -1, last.batch_length.saturating_mul(2)),
-            Check::Epoch(epoch) if version >= EPOCH_CHECK_VERSION => {
-                (self.next, epoch.0, max_bytes)
-            }
-            Check::Epoch(_) | Check::Passed => (self.next, -1, max_bytes),
+            Check::Batch(last) => (self.end - 1, last.batch_length.saturating_mul(2)),
+            Check::Epoch(_) | Check::Passed => (self.next, max_bytes),
         };
-        let fetch_offset = offset.0;
-        FetchPartition {
-            fetch_offset,
-            last_fetched_epoch,
-            partition_max_bytes,
-            ..Default::default()
-        }
+        FetchPartition { fetch_offset: offset.0, partition_max_bytes, ..Default::default() }
     }
 
     /// Handles a response without an error code. Returns `None` while the logs have not been compared.
@@ -112,9 +112,6 @@ impl Position {
         data: &PartitionData,
         fetched: Fetched,
     ) -> Result<Option<Accepted>, Problem> {
-        if data.diverging_epoch.end_offset >= 0 {
-            return Err(self.diverged(data.diverging_epoch.end_offset.min(self.end.0 - 1)));
-        }
         let source = Offset(data.log_start_offset.max(0))..Offset(data.high_watermark);
         if source.end < self.end {
             // The high watermark of a new leader can be behind for a moment.
@@ -123,9 +120,10 @@ impl Position {
                 source.end, self.end
             )));
         }
-        let Check::Batch(ours) = self.check else {
-            self.check = Check::Passed;
-            return self.accept(fetched.records, source).map(Some);
+        let ours = match self.check {
+            Check::Batch(ours) => ours,
+            Check::Epoch(_) => return Ok(None),
+            Check::Passed => return self.accept(fetched, source).map(Some),
         };
         let check_epoch = Check::Epoch(LeaderEpoch(ours.partition_leader_epoch));
         self.check = match headers(&fetched.records).next().transpose()? {
@@ -134,15 +132,18 @@ impl Position {
             // In the older formats, compaction also changes the offset range of a batch.
             Some(_) if fetched.is_converted && fetched.is_compacted => check_epoch,
             Some(_) => return Err(self.diverged(ours.base_offset)),
-            None if fetched.is_compacted && source.end == self.end => check_epoch,
+            None if fetched.is_exhausted || fetched.is_compacted && source.end == self.end => {
+                check_epoch
+            }
             None => self.check,
         };
         // With more to copy, only the next append shows whether the partition makes progress.
         let is_complete = self.check == Check::Passed && source.end == self.end;
-        is_complete.then(|| self.accept(Bytes::new(), source)).transpose()
+        is_complete.then(|| self.accept(Fetched::default(), source)).transpose()
     }
 
-    fn accept(&mut self, mut records: Bytes, source: Range<Offset>) -> Result<Accepted, Problem> {
+    fn accept(&mut self, fetched: Fetched, source: Range<Offset>) -> Result<Accepted, Problem> {
+        let mut records = fetched.records;
         let (from, mut first) = (self.end, self.next);
         let (mut bytes, mut compacted_after_ms) = (0, None);
         for header in headers(&records) {
@@ -164,6 +165,9 @@ impl Position {
             self.end = Offset(header.next_offset());
             (self.next, self.timestamp_ms) = (self.end, header.max_timestamp);
         }
+        if fetched.is_exhausted && source.end > self.next {
+            (self.next, compacted_after_ms) = (source.end, Some(self.timestamp_ms));
+        }
         if source.end == self.next {
             // No batch will arrive for an empty log.
             self.end = self.next;
@@ -181,9 +185,7 @@ impl Position {
             Check::Batch(last) if source.start == self.end => {
                 Check::Epoch(LeaderEpoch(last.partition_leader_epoch))
             }
-            // A log in an older format knows no epoch.
-            Check::Epoch(_) => Check::Passed,
-            Check::Batch(_) | Check::Passed => {
+            Check::Batch(_) | Check::Epoch(_) | Check::Passed => {
                 return Err(Problem::Retriable(format!(
                     "the source cannot read offset {}, although its log has the offsets {} to {}",
                     self.next, source.start, source.end

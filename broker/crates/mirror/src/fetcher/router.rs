@@ -1,7 +1,7 @@
 //! Finds the source's leader of each partition, and assigns the partition to the fetch task for that broker.
 //!
 //! An isolated broker of the source has stale metadata, and may serve a log that its successor has replaced. The router
-//! therefore queries the brokers in turn, and fails a topic only after several responses have shown no newer leader.
+//! therefore queries the brokers in turn, and fails a topic only after most of them have shown no newer leader.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -45,6 +45,15 @@ struct Lane {
     has_topic_ids: bool,
     /// A hung disk blocks only its own tasks.
     dir: PathBuf,
+}
+
+/// The origin of a Metadata response.
+#[derive(Clone, Copy)]
+struct Witness {
+    /// `None` for a bootstrap server.
+    broker: Option<i32>,
+    /// The number of brokers that it considers live.
+    cluster_size: usize,
 }
 
 struct Router {
@@ -91,9 +100,10 @@ fn is_routable(status: &Status) -> bool {
 impl Router {
     async fn route(&mut self, due: &[Arc<Leader>]) {
         match self.metadata(due).await {
-            Ok((cluster, metadata)) => {
+            Ok((cluster, broker, metadata)) => {
+                let witness = Witness { broker, cluster_size: metadata.brokers.len() };
                 self.inboxes.retain(|_, inbox| inbox.strong_count() > 0);
-                for (lane, assignments) in assign(due, metadata) {
+                for (lane, assignments) in assign(due, metadata, witness) {
                     self.deliver(&cluster, lane, assignments);
                 }
             }
@@ -111,18 +121,18 @@ impl Router {
     async fn metadata(
         &mut self,
         due: &[Arc<Leader>],
-    ) -> Result<(Cluster, metadata::Response), String> {
+    ) -> Result<(Cluster, Option<i32>, metadata::Response), String> {
         let cluster = self.source.cluster().await.map_err(|error| error.to_string())?;
         let mut topics: Vec<&str> = due.iter().map(|leader| leader.topic()).collect();
         topics.dedup();
         // The bootstrap server takes a turn too, because all known addresses may have changed.
         let brokers = cluster.brokers();
-        let to = brokers.get(self.round % (brokers.len() + 1)).copied();
-        let to = to.map_or(SendTo::Any, SendTo::Broker);
+        let broker = brokers.get(self.round % (brokers.len() + 1)).copied();
+        let to = broker.map_or(SendTo::Any, SendTo::Broker);
         self.round += 1;
         let response = timeout(METADATA_TIMEOUT, cluster.metadata_from(to, Some(&topics))).await;
         match response {
-            Ok(Ok(response)) => Ok((cluster, response)),
+            Ok(Ok(response)) => Ok((cluster, broker, response)),
             Ok(Err(error)) => Err(format!("cannot read the source's metadata: {error}")),
             Err(_) => Err(format!("the source has not responded within {METADATA_TIMEOUT:?}")),
         }
@@ -152,6 +162,7 @@ impl Router {
 fn assign(
     due: &[Arc<Leader>],
     mut metadata: metadata::Response,
+    witness: Witness,
 ) -> BTreeMap<Lane, Vec<Assignment>> {
     for topic in &mut metadata.topics {
         topic.partitions.order_by_key(|partition| partition.partition_index);
@@ -163,7 +174,7 @@ fn assign(
         let topic = topics.get(leader.topic()).copied();
         let found = find_leader(topic, leader.source_topic_id, leader.index());
         let mut status = leader.status.lock();
-        match decide(&mut status, leader.epoch, found) {
+        match decide(&mut status, leader.epoch, found, witness) {
             Ok(None) => {}
             Ok(Some(broker)) => {
                 let has_topic_ids = !leader.source_topic_id.is_zero();
@@ -204,6 +215,7 @@ fn decide(
     status: &mut Status,
     local: LeaderEpoch,
     found: SourceLeader,
+    witness: Witness,
 ) -> Result<Option<i32>, Problem> {
     let divergence = match (found, status.divergence.clone()) {
         _ if !is_routable(status) => return Ok(None),
@@ -220,11 +232,14 @@ fn decide(
         }
         (Ok((broker, epoch)), _) => {
             (status.source_epoch, status.divergence, status.confirmations) = (epoch, None, 0);
+            status.witnesses.clear();
             return Ok(Some(broker));
         }
     };
     status.confirmations += 1;
-    let is_confirmed = status.confirmations >= CONFIRMATIONS;
+    status.witnesses.extend(witness.broker);
+    let is_confirmed =
+        status.confirmations >= CONFIRMATIONS && status.witnesses.len() > witness.cluster_size / 2;
     Err(if is_confirmed { Problem::Fatal(divergence) } else { Problem::Retriable(divergence) })
 }
 
@@ -238,7 +253,12 @@ mod tests {
     }
 
     fn see_epoch(status: &mut Status, epoch: i32) -> Result<Option<i32>, Problem> {
-        decide(status, LeaderEpoch(1005), Ok((2, Some(LeaderEpoch(epoch)))))
+        hear_from(status, 1, epoch)
+    }
+
+    fn hear_from(status: &mut Status, broker: i32, epoch: i32) -> Result<Option<i32>, Problem> {
+        let witness = Witness { broker: Some(broker), cluster_size: 3 };
+        decide(status, LeaderEpoch(1005), Ok((2, Some(LeaderEpoch(epoch)))), witness)
     }
 
     #[test]
@@ -251,13 +271,13 @@ mod tests {
     }
 
     #[test]
-    fn divergence_is_fatal_unless_a_newer_leader_appears() {
+    fn divergence_is_fatal_once_most_brokers_know_no_newer_leader() {
         for (epoch, expected) in [(5, Err(Problem::Fatal("x".into()))), (6, Ok(Some(2)))] {
             let mut status = Status { divergence: Some("x".into()), ..fetching_in_epoch_5() };
-            for _ in 1..CONFIRMATIONS {
+            for _ in 0..2 * CONFIRMATIONS {
                 assert_eq!(see_epoch(&mut status, 5), Err(Problem::Retriable("x".into())));
             }
-            assert_eq!(see_epoch(&mut status, epoch), expected);
+            assert_eq!(hear_from(&mut status, 2, epoch), expected);
         }
     }
 

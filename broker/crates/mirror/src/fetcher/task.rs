@@ -14,7 +14,12 @@ use broker_common::blocking;
 use broker_replication::replica_manager::fetcher::session::FetchSessionHandler;
 use parking_lot::Mutex;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
-use protocol_codec::messages::fetch::{FetchPartition, PartitionData, Request, Response};
+use protocol_codec::messages::fetch::{
+    FetchPartition, FetchTopic, PartitionData, Request, Response,
+};
+use protocol_codec::messages::offset_for_leader_epoch::{
+    self, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use protocol_codec::records::legacy;
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
@@ -41,6 +46,15 @@ const HOLD_UNCHECKED_MAX: Duration = Duration::from_secs(5);
 /// How long a leader may stay ahead of its in-sync followers. They would leave the ISR if they never caught up.
 const UNCOMMITTED_MAX: Duration = Duration::from_secs(1);
 
+/// A partition that is behind but has received nothing for this long is *probed*: it gets a request of its own.
+const STARVED_AFTER: Duration = Duration::from_secs(5);
+
+/// The longest wait of a probe. Kafka 3.6 and 3.7 abandon a read from tiered storage when the wait ends.
+const PROBE_WAIT_MS: i32 = 2000;
+
+/// The number of consecutive empty probes which show that compaction has removed the end of a log.
+const EMPTY_PROBES: u32 = 3;
+
 /// A larger response is appended in a blocking context, so that another thread can read the next one.
 const APPEND_INLINE_MAX: usize = 256 << 10;
 
@@ -66,6 +80,12 @@ pub(super) struct FetchTask {
     held: HashMap<Key, Instant>,
     /// Whether the next response must also list the partitions that have not changed.
     needs_full_fetch: bool,
+    /// The partition to probe next.
+    starved: Option<Key>,
+    /// Whether the latest request is a probe, which is outside the session.
+    is_probing: bool,
+    /// Barnabas also returns nothing while a read is slow, so its empty responses prove nothing.
+    is_barnabas: bool,
     throttled_until: Instant,
     swept_at: Instant,
 }
@@ -76,6 +96,9 @@ struct Entry {
     /// Whether a response has been accepted, so that a session's silence means that nothing has changed.
     is_established: bool,
     uncommitted_since: Option<Instant>,
+    /// The time of the last records or probe, unless the partition has caught up.
+    starved_since: Option<Instant>,
+    empty_probes: u32,
 }
 
 impl FetchTask {
@@ -96,6 +119,9 @@ impl FetchTask {
             ids: HashMap::new(),
             held: HashMap::new(),
             needs_full_fetch: false,
+            starved: None,
+            is_probing: false,
+            is_barnabas: false,
             throttled_until: Instant::now(),
             swept_at: Instant::now(),
         }
@@ -113,6 +139,7 @@ impl FetchTask {
 
     async fn fetch(&mut self, newest: i16) -> Result<(), ClusterError> {
         let version = self.broker.version(ApiKey::Fetch, newest).await?;
+        self.is_barnabas = self.broker.version(ApiKey::Tier, i16::MAX).await.is_ok();
         let mut link = self.broker.client().link();
         link.mark_unchanged();
         let mut in_flight = self.send(version)?;
@@ -132,8 +159,11 @@ impl FetchTask {
             }
             check(response.error_code, None)?;
             // A throttled response omits partitions that have changed.
-            let is_complete = response.throttle_time_ms == 0;
-            let (appends, out_of_range) = self.inspect(response);
+            let is_complete = response.throttle_time_ms == 0 && !self.is_probing;
+            let (appends, out_of_range, unvalidated) = self.inspect(response);
+            if !unvalidated.is_empty() {
+                self.validate_epochs(&unvalidated).await?;
+            }
             if !out_of_range.is_empty() {
                 self.reposition(&out_of_range).await?;
             }
@@ -170,18 +200,26 @@ impl FetchTask {
         if std::mem::take(&mut self.needs_full_fetch) {
             self.session.reset(self.entries.keys().copied());
         }
-        let request = self.session.next_request(|key| {
+        let position = |key: &Key| {
             let entry = self.entries.get(key).filter(|_| !self.held.contains_key(key))?;
             let current_leader_epoch = LeaderEpoch::to_wire(entry.assignment.source_epoch);
-            let position = entry.position.request(version, self.response_bytes_max);
-            Some(FetchPartition { current_leader_epoch, ..position })
+            let position = entry.position.request(self.response_bytes_max);
+            Some(FetchPartition { partition: key.1, current_leader_epoch, ..position })
+        };
+        let probe = self.starved.take().and_then(|key| {
+            let partitions = vec![position(&key)?];
+            let topics = vec![FetchTopic { topic_id: key.0, partitions, ..Default::default() }];
+            Some(Request { topics, ..Default::default() })
         });
+        self.is_probing = probe.is_some();
+        let request = probe.or_else(|| self.session.next_request(position));
         let Some(mut request) = request else { return Ok(None) };
         let name = |id: Uuid| self.names.get(&id).cloned().unwrap_or_default();
         request.topics.iter_mut().for_each(|it| it.topic = name(it.topic_id));
         request.forgotten_topics_data.iter_mut().for_each(|it| it.topic = name(it.topic_id));
         request.min_bytes = 1;
-        request.max_wait_ms = self.max_wait().as_millis() as i32;
+        request.max_wait_ms =
+            if self.is_probing { PROBE_WAIT_MS } else { self.max_wait().as_millis() as i32 };
         request.max_bytes =
             self.shared.limit.lock().response_bytes_max().min(self.response_bytes_max);
         Ok(Some((self.broker.client().try_send(version, &request)?, now)))
@@ -207,8 +245,14 @@ impl FetchTask {
         self.needs_full_fetch |= self.session.contains(&key);
         self.session.touch(key);
         let assignment = Arc::new(assignment);
-        let mut entry =
-            Entry { assignment, position, is_established: false, uncommitted_since: None };
+        let mut entry = Entry {
+            assignment,
+            position,
+            is_established: false,
+            uncommitted_since: None,
+            starved_since: None,
+            empty_probes: 0,
+        };
         let now = Instant::now();
         match entry.hold_reason(now) {
             Some(_) => self.held.insert(key, now),
@@ -233,11 +277,14 @@ impl FetchTask {
         self.held.shrink_to(2 * self.held.len());
     }
 
-    /// Advances the positions. Returns the records to append, and the partitions whose offset is out of range.
-    fn inspect(&mut self, response: Response) -> (Appends, Vec<Key>) {
-        let (mut appends, mut out_of_range) = (Vec::new(), Vec::new());
+    /// Advances the positions. Returns the records to append, the partitions whose offset is out of range, and those
+    /// whose epoch must be validated.
+    fn inspect(&mut self, response: Response) -> (Appends, Vec<Key>, Vec<Key>) {
+        let (mut appends, mut out_of_range, mut unvalidated) = (Vec::new(), Vec::new(), Vec::new());
         let (now, mut bytes) = (Instant::now(), 0);
-        self.session.on_response(response.session_id);
+        if !self.is_probing {
+            self.session.on_response(response.session_id);
+        }
         let throttle_ms = u64::try_from(response.throttle_time_ms).unwrap_or(0);
         self.throttled_until = now + Duration::from_millis(throttle_ms);
         for topic in response.responses {
@@ -251,12 +298,12 @@ impl FetchTask {
                     out_of_range.push(key);
                     continue;
                 }
-                match entry.advance(&data) {
+                match entry.advance(&data, self.is_probing && throttle_ms == 0, now) {
                     Ok(Some(accepted)) => {
                         entry.is_established = true;
                         appends.push((entry.assignment.clone(), accepted));
                     }
-                    Ok(None) => self.needs_full_fetch |= entry.position.checks_epoch(),
+                    Ok(None) => unvalidated.extend(entry.position.unvalidated_epoch().map(|_| key)),
                     Err(problem) => entry.assignment.interrupt(problem),
                 }
                 if !entry.assignment.is_current() {
@@ -267,7 +314,40 @@ impl FetchTask {
             }
         }
         self.shared.limit.lock().record(bytes, now);
-        (appends, out_of_range)
+        (appends, out_of_range, unvalidated)
+    }
+
+    async fn validate_epochs(&mut self, keys: &[Key]) -> Result<(), ClusterError> {
+        let query = |key: &Key| {
+            let entry = self.entries.get(key)?;
+            Some(OffsetForLeaderPartition {
+                partition: key.1,
+                current_leader_epoch: LeaderEpoch::to_wire(entry.assignment.source_epoch),
+                leader_epoch: entry.position.unvalidated_epoch()?.0,
+            })
+        };
+        let mut topics: HashMap<Uuid, OffsetForLeaderTopic> = HashMap::new();
+        for key in keys {
+            let topic = topics.entry(key.0).or_default();
+            topic.topic = self.names.get(&key.0).cloned().unwrap_or_default();
+            topic.partitions.extend(query(key));
+        }
+        let topics = topics.into_values().collect();
+        let request = offset_for_leader_epoch::Request { replica_id: -1, topics };
+        for topic in self.broker.call(&request).await?.topics {
+            let Some(&id) = self.ids.get(&*topic.topic) else { continue };
+            for end in topic.partitions {
+                let Some(entry) = self.entries.get_mut(&(id, end.partition)) else { continue };
+                let result = check(end.error_code, None).map_err(source_error);
+                let validate = |()| entry.position.validate_epoch(end.leader_epoch, end.end_offset);
+                if let Err(problem) = result.and_then(validate) {
+                    entry.assignment.interrupt(problem);
+                }
+            }
+        }
+        // A session would not report the partitions that have nothing to copy.
+        self.needs_full_fetch = true;
+        Ok(())
     }
 
     /// Looks up the source's offsets, which a response with `OFFSET_OUT_OF_RANGE` does not have.
@@ -354,14 +434,30 @@ impl FetchTask {
             }
             true
         });
+        // Only a response of the session allows another probe, so that probes cannot displace the session.
+        if fetched_at.is_some() && !self.is_barnabas {
+            let fetched = self.entries.iter().filter(|(key, _)| !self.held.contains_key(*key));
+            let longest = fetched.filter_map(|(key, it)| Some((it.starved_since?, *key))).min();
+            self.starved = longest.filter(|it| now - it.0 > STARVED_AFTER).map(|it| it.1);
+        }
     }
 }
 
 impl Entry {
-    fn advance(&mut self, data: &PartitionData) -> Result<Option<Accepted>, Problem> {
+    fn advance(
+        &mut self,
+        data: &PartitionData,
+        is_probe: bool,
+        now: Instant,
+    ) -> Result<Option<Accepted>, Problem> {
         check(data.error_code, None).map_err(source_error)?;
         let records = data.records.as_ref().and_then(|records| records.in_memory());
         let mut records = records.cloned().unwrap_or_default();
+        self.empty_probes =
+            if records.is_empty() { self.empty_probes + u32::from(is_probe) } else { 0 };
+        if is_probe || !records.is_empty() || self.starved_since.is_none() {
+            self.starved_since = Some(now);
+        }
         let is_converted = legacy::contains_legacy(&records);
         if is_converted {
             // The log gives a batch without an epoch that of its predecessor.
@@ -370,7 +466,27 @@ impl Entry {
             })?;
         }
         let is_compacted = self.assignment.leader.log.config().cleanup_policy.compact;
-        self.position.advance(data, Fetched { records, is_converted, is_compacted })
+        let is_exhausted = is_probe
+            && is_compacted
+            && self.empty_probes >= EMPTY_PROBES
+            && self.has_source_policy();
+        let fetched = Fetched { records, is_converted, is_compacted, is_exhausted };
+        let accepted = self.position.advance(data, fetched)?;
+        if accepted.as_ref().is_some_and(|it| it.offsets.end >= it.source.end) {
+            (self.starved_since, self.empty_probes) = (None, 0);
+        }
+        Ok(accepted)
+    }
+
+    /// Returns whether the cleanup policy is the source's. Kafka does not tier a compacted topic, so its empty responses
+    /// cannot be due to a slow bucket.
+    fn has_source_policy(&self) -> bool {
+        let shared = &self.assignment.leader.shared;
+        let image = shared.node.image();
+        image
+            .mirrors
+            .get(&shared.name)
+            .is_some_and(|it| !it.config_overrides.contains_key("cleanup.policy"))
     }
 
     /// Returns the reason why no further records may be fetched now.

@@ -107,6 +107,15 @@ impl Partition {
             && self.check_followers_have_space().is_ok()
     }
 
+    /// Returns whether this follower must leave its remaining disk space to producers. Its leader then waits for it as
+    /// for any slow follower. A failover or a truncation never waits for this space.
+    pub(crate) fn must_defer_copy(&self, log: &Log) -> bool {
+        let is_fetching = |mode: WriteMode| {
+            mode.first_local_epoch == LeaderEpoch(i32::MAX) && mode.common_end.is_none()
+        };
+        self.is_read_only() && is_fetching(*self.write_mode.lock()) && !log.dir().admit_deferrable()
+    }
+
     /// Calls [`Log::append_copied`] as the leader of `epoch`, and wakes the followers.
     ///
     /// # Errors

@@ -39,8 +39,7 @@ fn respond(
 }
 
 fn requested(position: &Position) -> (i64, i32) {
-    let request = position.request(12, 1000);
-    (request.fetch_offset, request.last_fetched_epoch)
+    (position.request(1000).fetch_offset, LeaderEpoch::to_wire(position.unvalidated_epoch()))
 }
 
 #[test]
@@ -73,11 +72,27 @@ fn the_epoch_is_checked_if_the_source_has_removed_the_last_batch() {
     deleted.out_of_range(Offset(10)..Offset(30)).unwrap();
     assert_eq!([requested(&compacted), requested(&deleted)], [(10, 3); 2]);
 
-    let mut data = PartitionData { high_watermark: 30, ..Default::default() };
-    data.diverging_epoch.end_offset = 8;
-    assert!(matches!(deleted.advance(&data, Fetched::default()), Err(Problem::Diverged(_))));
+    for (epoch, end_offset) in [(3, 8), (2, 15)] {
+        assert!(matches!(deleted.validate_epoch(epoch, end_offset), Err(Problem::Diverged(_))));
+        assert_eq!(respond(&mut deleted, &[batch(10)], 30), Ok(None));
+    }
+    deleted.validate_epoch(-1, -1).unwrap();
+    compacted.validate_epoch(3, 10).unwrap();
     let accepted = respond(&mut compacted, &[batch(10), batch(30)], 40).unwrap().unwrap();
     assert_eq!((accepted.skipped, accepted.compacted_after_ms), (0, Some(1010)));
+}
+
+#[test]
+fn a_compacted_tail_is_skipped_only_after_the_logs_are_compared() {
+    let data = PartitionData { high_watermark: 30, ..Default::default() };
+    let exhausted = || Fetched { is_exhausted: true, ..Fetched::default() };
+    let mut position = after_first_batch();
+    assert_eq!(position.advance(&data, exhausted()), Ok(None));
+    position.validate_epoch(3, 30).unwrap();
+    assert!(respond(&mut position, &[], 30).unwrap().unwrap().offsets.is_empty());
+    let accepted = position.advance(&data, exhausted()).unwrap().unwrap();
+    assert_eq!(accepted.offsets, Offset(10)..Offset(30));
+    assert_eq!((accepted.skipped, accepted.compacted_after_ms), (0, Some(1000)));
 }
 
 #[test]

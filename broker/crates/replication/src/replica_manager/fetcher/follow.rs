@@ -98,7 +98,8 @@ impl Partition {
                 let followup = self.append_from_leader(log, epoch, &records, now_ms);
                 // A full disk may have rejected the records, and only these offsets let it delete older ones.
                 if !matches!(followup, Followup::Backoff(_))
-                    || log.dir().is_full() && self.leadership().epoch == epoch
+                    || (log.dir().is_full() || self.must_defer_copy(log))
+                        && self.leadership().epoch == epoch
                 {
                     log.set_committed(CommitLimit::UpTo(high_watermark));
                     self.follow_log_start(log, log_start_offset, leader.tags);
@@ -259,6 +260,9 @@ impl Partition {
         }
         if records.is_empty() {
             return Followup::UpToDate;
+        }
+        if self.must_defer_copy(log) {
+            return Followup::Backoff(WRITE_FAILURE_BACKOFF);
         }
         self.note_initial_copy(log);
         match log.append_as_follower(records, epoch, now_ms) {
