@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use broker_admin::groups;
-use broker_admin::groups;
 use broker_admin::mirror::Summary;
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::{MirrorStatus, TopicState};
@@ -63,14 +62,6 @@ impl WaitArgs {
             )));
         }
         // The status does not list a misspelled or hidden group as behind, but its members would reset their offsets.
-        if let Some(group) = &self.group
-            && !groups::list(cluster).await?.iter().any(|listed| listed.group == *group)
-        {
-            return Err(Failure::new(format!(
-                "the source reports no offsets of group {group} for the mirrored topics; check \
-                 the name, and that the mirror's user has Describe on the group"
-            )));
-        }
         if let Some(group) = &self.group {
             let described = groups::describe(cluster, group).await?;
             if groups::committed(cluster, &described).await?.is_empty() {
