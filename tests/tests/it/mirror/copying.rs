@@ -14,9 +14,9 @@ use crate::commands::run_cli_until;
 const CREATE_GAPS: &str = "topic create gaps --set cleanup.policy=compact --set segment.ms=1 \
      --set min.cleanable.dirty.ratio=0";
 
-/// Appends new keys to `gaps` until compaction has removed the batch at offset 1.
-fn wait_for_gap(site: &Site) {
-    let mut gaps = PartitionClient::new(&site.address, "gaps");
+/// Appends new keys until compaction has removed the batch at offset 1. `gaps` must be the producer of that
+/// batch, because the cleaner retains the headers of each producer's last five batches.
+fn wait_for_gap(site: &Site, gaps: &mut PartitionClient) {
     wait_until("compaction leaves a gap", || {
         let key = gaps.end_offset();
         gaps.write(&[Record::new("filler").key(key)]);
@@ -41,7 +41,7 @@ fn batches_are_identical_across_restarts_of_both_clusters() {
     for key in ["first", "twice", "twice"] {
         gaps.write(&[Record::new(key).key(key)]);
     }
-    wait_for_gap(&pair.source);
+    wait_for_gap(&pair.source, &mut gaps);
     pair.mirror.run("create");
     for is_committed in [false, true] {
         for codec in [
@@ -144,9 +144,8 @@ fn a_compacted_topic_that_may_have_missed_a_tombstone_waits_for_the_operator() {
     pair.wait_for_copy("gaps");
     pair.pause();
     gaps.write(&[Record::tombstone("a")]);
-    // The cleaner retains the last batch of a producer.
     gaps.write(&[Record::new("kept").key("b")]);
-    wait_for_gap(&pair.source);
+    wait_for_gap(&pair.source, &mut gaps);
     pair.mirror.run("resume");
     pair.mirror.wait_for("the partition stalls", |status| {
         let error = topic_status(status, "gaps")["partitions"][0]["error"].to_string();
