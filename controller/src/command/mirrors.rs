@@ -5,6 +5,7 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
+use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
 use crate::image::mirrors::{Cutover, CutoverPoint, Mirror, PartitionId};
 
@@ -16,6 +17,10 @@ pub enum MirrorChange {
     SetMirror { expected: Option<Arc<Mirror>>, mirror: Arc<Mirror> },
     /// Removes a mirror whose topics are all stopped, with their cutover points.
     DeleteMirror(Arc<str>),
+    /// Creates the missing ACLs as [owned](Mirror::owns_acl) by the mirror. Fails if any is invalid.
+    AddAcls { mirror: Arc<str>, acls: Vec<AclBinding> },
+    /// Removes those of the ACLs that the mirror owns. Has no effect once the cutover of any of its topics has begun.
+    RemoveAcls { mirror: Arc<str>, ids: Vec<Uuid> },
     /// Creates a topic in the state `Mirroring`.
     CreateTopic(NewMirrorTopic),
     /// Makes an existing writable topic a mirror topic in the state `Truncating`.

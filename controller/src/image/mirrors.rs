@@ -44,6 +44,21 @@ pub struct Mirror {
     pub is_paused: bool,
 }
 
+impl Mirror {
+    /// Returns whether this mirror created the ACL with this ID.
+    pub fn owns_acl(&self, id: Uuid) -> bool {
+        self.acl_id(id) == id
+    }
+
+    /// Replaces the first half of a random ID with the mark of this mirror. The mark is stored, so it must not change.
+    pub fn acl_id(&self, random: Uuid) -> Uuid {
+        let hash = |text: &str| u128::from(crc32c::crc32c(text.as_bytes()));
+        let mark = (hash(&self.name) << 96) | (hash(&self.source_cluster_id) << 64);
+        let rest = u128::from_be_bytes(*random.as_bytes()) & u128::from(u64::MAX);
+        Uuid::from_bytes((mark | rest).to_be_bytes())
+    }
+}
+
 /// The state of a mirror topic. Clients can write only in [`MirrorState::Stopped`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MirrorState {
@@ -172,6 +187,12 @@ pub struct MirrorsImage {
 }
 
 impl MirrorsImage {
+    /// Returns whether any topic of the mirror is draining, stopping or stopped.
+    pub fn has_begun_cutover(&self, mirror: &str) -> bool {
+        use MirrorState::{Draining, Stopped, Stopping};
+        self.topics_of(mirror).any(|(_, it)| matches!(it.state, Draining | Stopping | Stopped))
+    }
+
     /// Returns the mirror with this name.
     pub fn get(&self, name: &str) -> Option<&Arc<Mirror>> {
         self.by_name.get(name)

@@ -51,6 +51,16 @@ pub(super) fn create(
     results
 }
 
+impl AclBinding {
+    /// Checks that a cluster with this metadata can store the ACL.
+    ///
+    /// # Errors
+    /// The error that CreateAcls would return.
+    pub fn validate(&self, image: &MetadataImage) -> Result<(), ApiError> {
+        check(image, self)
+    }
+}
+
 /// Validates an ACL with Kafka's checks, in the same order and with the same messages.
 fn check(image: &MetadataImage, acl: &AclBinding) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));

@@ -1,7 +1,7 @@
 //! Cluster mirroring: the definitions of mirrors, the creation of their topics, and the changes that clients must not
 //! make to those topics. [`lifecycle`] has the changes to existing mirror topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
@@ -11,6 +11,7 @@ use super::limits::MetadataUsage;
 use super::random::{RESERVED_IDS, SeededRandom};
 use super::schedule::{self, DELIVER_TO};
 use super::{DecisionContext, producer_ids, restore, topic_name};
+use crate::acl::AclBinding;
 use crate::command::{MirrorChange, NewMirrorTopic, RestoredPartition, RestoredTopic};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -19,6 +20,7 @@ use crate::image::configs::ConfigResourceType;
 use crate::image::features::MIRROR_VERSION;
 use crate::image::mirrors::{Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config};
 use crate::image::record::MetadataRecord;
+use crate::image::security::AccessControlEntry;
 use crate::image::topics::TopicImage;
 
 mod lifecycle;
@@ -68,6 +70,8 @@ impl Decision<'_> {
                 self.set_mirror(expected.as_ref(), mirror)
             }
             MirrorChange::DeleteMirror(name) => self.delete_mirror(name),
+            MirrorChange::AddAcls { mirror, acls } => self.add_acls(mirror, acls),
+            MirrorChange::RemoveAcls { mirror, ids } => self.remove_acls(mirror, ids),
             MirrorChange::CreateTopic(topic) => self.create_topic(topic),
             MirrorChange::Truncate(request) => self.truncate(request),
             MirrorChange::Topic { topic_id, state_epoch, change } => {
@@ -116,6 +120,37 @@ impl Decision<'_> {
         }
         enable(self.image, self.random, &mut self.out)?;
         self.write(MirrorRecord::Mirror(mirror.clone()));
+        Ok(())
+    }
+
+    fn acl_owner(&self, name: &str) -> Result<Arc<Mirror>, ApiError> {
+        let mirror = self.image.mirrors.get(name).filter(|mirror| mirror.syncs_acls);
+        mirror.cloned().ok_or_else(|| conflict(format_args!("Mirror {name}")))
+    }
+
+    fn add_acls(&mut self, name: &str, acls: &[AclBinding]) -> Result<(), ApiError> {
+        let mirror = self.acl_owner(name)?;
+        let mut missing: BTreeSet<&AclBinding> = acls.iter().collect();
+        for entry in self.image.acls.iter() {
+            missing.remove(&entry.binding);
+        }
+        for acl in missing {
+            acl.validate(self.image)?;
+            let id = mirror.acl_id(self.random.topic_id());
+            let entry = AccessControlEntry { id, binding: acl.clone() };
+            self.out.push(MetadataRecord::AccessControlEntry(entry));
+        }
+        Ok(())
+    }
+
+    fn remove_acls(&mut self, name: &str, ids: &[Uuid]) -> Result<(), ApiError> {
+        let (mirror, image) = (self.acl_owner(name)?, self.image);
+        if !image.mirrors.has_begun_cutover(name) {
+            let owned: BTreeSet<Uuid> =
+                ids.iter().copied().filter(|id| mirror.owns_acl(*id)).collect();
+            let found = image.acls.iter().map(|entry| entry.id).filter(|id| owned.contains(id));
+            self.out.extend(found.map(|id| MetadataRecord::RemoveAccessControlEntry { id }));
+        }
         Ok(())
     }
 

@@ -223,7 +223,7 @@ impl Mirroring {
         let round = async {
             let source = self.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await?;
             if mirror.syncs_acls {
-                acls::sync(&self.context, &source).await;
+                acls::sync(&self.context, mirror, &source).await;
             }
             topics::sync(&self.context, mirror, &source).await
         };

@@ -121,7 +121,7 @@ impl MirrorSync {
         let is_active = || !is_cut_over(&self.context.node.image(), &self.name);
         let (mut acls, mut report) = (None, topics::Report::default());
         if mirror.syncs_acls && is_active() {
-            acls = Some(acls::sync(&self.context, source).await);
+            acls = Some(acls::sync(&self.context, mirror, source).await);
         }
         self.status.lock().acls = acls;
         if is_active() {

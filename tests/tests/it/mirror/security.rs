@@ -106,4 +106,10 @@ fn acls_are_copied_only_on_request_and_local_ones_are_kept() {
         let acls = &status["sync"]["acls"];
         acls["missing_users"] == json!(["dave"]) && acls["local_only"] == 1
     });
+
+    let grant = "--user erin --operation Read --topic orders";
+    run_as(&admin, source, &format!("acl add {grant}"), "");
+    wait_until("the grant is copied", || (acls(destination) != expected).then_some(()));
+    run_as(&admin, source, &format!("acl remove {grant} --yes"), "");
+    wait_until("the grant is revoked", || (acls(destination) == expected).then_some(()));
 }

@@ -159,7 +159,7 @@ impl Summary {
         }
         if let Some(count @ 1..) = acls.map(|acls| acls.local_only) {
             self.notes.push(format!(
-                "{count} ACL(s) exist only in this cluster; a mirror does not copy revocations, so \
+                "{count} ACL(s) exist only in this cluster; a mirror does not copy every removal, so \
                  compare the output of barnabas acl list for both clusters"
             ));
         }

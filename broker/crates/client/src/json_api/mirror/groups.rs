@@ -26,7 +26,7 @@ pub struct OffsetsStatus {
 pub struct AclsStatus {
     /// The number of the source's ACLs that this cluster has.
     pub copied: usize,
-    /// The number of ACLs that only this cluster has, including those that the source has removed since they were copied.
+    /// The number of ACLs that only this cluster has, including copies that the mirror cannot remove safely.
     pub local_only: usize,
     /// The source's SCRAM users that have no credential in this cluster.
     pub missing_users: Vec<String>,
