@@ -36,6 +36,7 @@ use tokio::time::{Instant, Sleep};
 use self::pending::InFlightRequests;
 use crate::broker::Broker;
 use crate::dispatch;
+use crate::dispatch::backlog::BacklogWait;
 use crate::net::NetContext;
 use crate::net::open_connections::ConnectionPermit;
 use crate::response::Fault;
@@ -135,14 +136,14 @@ pub async fn serve(
         is_first_frame: true,
         requests_until_yield: REQUESTS_PER_YIELD,
         muted_until: None,
+        backlog: BacklogWait::default(),
         idle,
         last_activity: Instant::now(),
         timer: Box::pin(tokio::time::sleep(idle)),
     };
-    connection.mute(dispatch::charge_cpu_time(broker, &info));
     let task = connection.watched.task();
     let reason = task.run(pin!(connection.run())).await.unwrap_or(CloseReason::HungDisk);
-    dispatch::charge_cpu_time(broker, &info);
+    connection.backlog.close(broker, &info);
     close_log::log_close(&info, &reason);
     if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
         connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
@@ -191,6 +192,7 @@ struct Connection<'a> {
     requests_until_yield: usize,
     /// While throttled, nothing is read or started before this time.
     muted_until: Option<Instant>,
+    backlog: BacklogWait,
     idle: Duration,
     last_activity: Instant,
     /// Fires no later than the next timeout check. See [`Connection::deadline`].
@@ -248,7 +250,6 @@ impl Connection<'_> {
             if self.auth_deadline.is_some() && !self.info.is_unauthenticated() {
                 self.auth_deadline = None;
                 self.permit.mark_authenticated();
-                self.mute(dispatch::charge_cpu_time(self.broker, self.info));
                 let frame_bytes_max = self.net.settings().frame_bytes_max;
                 self.input.set_limits(self.net.budget.share_of(self.info), frame_bytes_max);
             }
@@ -306,6 +307,11 @@ impl Connection<'_> {
         self.is_blocked = arrived.is_some_and(|frame| !self.pending.may_start(frame));
         if self.is_blocked {
             return Ok(None);
+        }
+        let delay = self.backlog.check(self.broker, self.info, &self.transport, arrived);
+        self.mute(delay.ok_or(CloseReason::ByClient)?);
+        if self.muted_until.is_some() {
+            return self.check_timeouts(false).map(|()| None);
         }
         let frame = self.input.next_frame()?;
         if frame.is_some() && self.input.is_within_frame() {
@@ -564,7 +570,7 @@ impl Connection<'_> {
         } else {
             self.deadline(may_read)
         };
-        if next > now {
+        if next > now || self.muted_until.is_some() {
             let next = self.cap_to_auth_deadline(next);
             self.timer.as_mut().reset(next);
             return Ok(());

@@ -11,6 +11,7 @@ use std::any::Any;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use broker_coordinator::runtime::owned::owned_str;
@@ -33,6 +34,7 @@ use crate::response::CompletedRequest;
 use crate::response::Fault;
 use crate::response::IntoReply;
 
+pub(crate) mod backlog;
 mod cost;
 pub(crate) mod running;
 
@@ -109,9 +111,9 @@ pub(crate) fn start<'a>(
         && let Some(row) = find(ApiKey::ApiVersions)
     {
         let trace = running::RequestTrace::new(&context);
-        let throttle = charge_cpu_time(broker, connection);
-        let response = handlers::api_versions::unsupported_version(&context)
-            .map(|reply| CompletedRequest { throttle, ..CompletedRequest::from(reply) });
+        backlog::charge_cpu_time(broker, connection, &backlog::client_id(&frame));
+        let response =
+            handlers::api_versions::unsupported_version(&context).map(CompletedRequest::from);
         let future = Box::pin(std::future::ready(response));
         return Ok(InFlightRequest::new(row, frame.len(), broker.metrics(), trace, future));
     }
@@ -258,36 +260,17 @@ fn record_usage(
         throttle = throttle.max(Duration::from_millis(u64::try_from(*throttle_ms).unwrap_or(0)));
         *throttle_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
     }
-    if usage.is_inter_broker {
-        return throttle;
+    if quotas.wants_cpu_time() {
+        // Nodes also send requests such as ApiVersions, possibly as the same principal as clients.
+        let is_client = !usage.is_inter_broker && !cost::is_from_node(broker, context);
+        context
+            .connection
+            .extensions
+            .get::<backlog::IsClient>()
+            .0
+            .store(is_client, Ordering::Relaxed);
     }
-    let backlog = quotas.cpu_backlog(usage.connection, usage.client_id);
-    // Nodes also send requests such as ApiVersions, possibly as the same principal as clients.
-    if backlog > throttle && !cost::is_from_node(broker, context) { backlog } else { throttle }
-}
-
-/// Charges the CPU time that no request has recorded to the user's quota, and returns how long to mute the connection.
-/// Otherwise, a client could avoid its quota with requests that fail, or with a new connection for each request.
-pub(crate) fn charge_cpu_time(broker: &Broker, connection: &Arc<ConnectionInfo>) -> Duration {
-    let (quotas, api) = (broker.client_quotas(), ApiKey::ApiVersions);
-    if !quotas.wants_cpu_time() || connection.is_unauthenticated() {
-        return Duration::ZERO;
-    }
-    let context =
-        RequestContext { connection: connection.clone(), ..RequestContext::internal(api, 0) };
-    // Without a client ID, only its permissions identify a node.
-    if broker.would_allow(&context, Operation::ClusterAction, Resource::Cluster) {
-        return Duration::ZERO;
-    }
-    quotas.record(&Usage {
-        connection,
-        client_id: "",
-        api,
-        request_bytes: 0,
-        acquired_bytes: 0,
-        is_inter_broker: false,
-    });
-    quotas.cpu_backlog(connection, "")
+    throttle
 }
 
 /// Returns whether the client ID is one that brokers use, such as `broker-1-fetcher`. Any client can claim such an ID.

@@ -308,3 +308,52 @@ async fn cpu_backlog_delays_new_connections_and_unacknowledged_requests() {
     assert!(start.elapsed() >= 2 * backlog, "responded after {:?}", start.elapsed());
     node.stop().await;
 }
+
+/// Reports an hour of backlog until it is lifted, and keeps the client IDs of the queries.
+#[derive(Debug, Default)]
+struct LongBacklog {
+    is_lifted: Mutex<bool>,
+    client_ids: Mutex<Vec<String>>,
+    queried: tokio::sync::Notify,
+}
+
+impl Quota for LongBacklog {
+    fn record(&self, _: &Usage<'_>) -> Duration {
+        Duration::ZERO
+    }
+
+    fn cpu_backlog(&self, _: &ConnectionInfo, client_id: &str) -> Duration {
+        let seconds = if *self.is_lifted.lock() { 0 } else { 3600 };
+        self.client_ids.lock().push(client_id.to_owned());
+        self.queried.notify_one();
+        Duration::from_secs(seconds)
+    }
+
+    fn wants_cpu_time(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cpu_backlog_wait_ends_with_the_client_or_the_quota() {
+    let quota = Arc::new(LongBacklog::default());
+    let denied =
+        RequestGuards { authorizer: Arc::new(DenyAll::default()), ..RequestGuards::default() };
+    let guards = RequestGuards { quota: Some(quota.clone()), ..denied };
+    let node = TestNode::start_guarded(&[], guards).await;
+    let mut producer = Client::connect(&node).await;
+    producer.send(9, &produce::Request { acks: 0, ..Default::default() }).await;
+    producer.send(4, &api_versions::Request::default()).await;
+    producer.0.shutdown().await.unwrap();
+    quota.queried.notified().await;
+
+    let mut impatient = Client::connect(&node).await;
+    impatient.send(9, &produce::Request { acks: 1, ..Default::default() }).await;
+    impatient.0.shutdown().await.unwrap();
+    assert!(impatient.0.read_u8().await.is_err());
+
+    *quota.is_lifted.lock() = true;
+    producer.receive::<api_versions::Request>(4).await;
+    assert!(!quota.client_ids.lock().iter().any(String::is_empty));
+    node.stop().await;
+}
