@@ -79,6 +79,12 @@ impl ReplicaManager {
         }
     }
 
+    /// Waits until [`Self::retry_resets`] has work, which requires tiered storage or a mirror.
+    pub async fn wait_for_postponed_reset(&self) {
+        self.reset_postponed.notified().await;
+        self.reset_postponed.notify_one();
+    }
+
     /// Retries the resets that a hung or full disk has prevented, until the process ends.
     pub async fn retry_resets(&self, node: &NodeContext) {
         loop {

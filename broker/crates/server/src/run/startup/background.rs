@@ -114,8 +114,14 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     let (reset_node, reset_replicas) = (node.clone(), replicas.clone());
-    spawn(async move { reset_replicas.retry_resets(&reset_node).await });
-    spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
+    let start_retries = async move {
+        reset_replicas.wait_for_postponed_reset().await;
+        // A retry can block, so it needs its own task.
+        spawn(async move { reset_replicas.retry_resets(&reset_node).await });
+    };
+    spawn(async move {
+        tokio::join!(replicas.fetchers().run(node, replicas.clone()), start_retries);
+    });
 }
 
 /// Reloads the listeners' keys and certificates: immediately on a config change, and periodically from their files.
