@@ -58,6 +58,7 @@ impl PromoteArgs {
             print_done(&format!("Cancelled the promotion of {count}."));
             return Ok(());
         }
+        self.reject_missing_topics(&mirror::describe(cluster, &mirror).await?)?;
         let names = submit(cluster, &MirrorRequest::Stop { mirror, topics, force: false }).await?;
         print_done(&format!(
             "Promoting {}. Move the producers to this cluster now.",
@@ -80,6 +81,23 @@ impl PromoteArgs {
                 wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
         }
         show_cutover(&status, &self.output)
+    }
+
+    /// Fails if the mirror could not create a selected topic, whose clients would move without their records.
+    fn reject_missing_topics(&self, status: &MirrorStatus) -> Result<(), Failure> {
+        let selection = self.selected.selection();
+        // The errors can be older than the last change of the mirror's selection.
+        let (is_selected, is_in_mirror) = (matcher(&selection)?, matcher(&status.settings.topics)?);
+        for (name, reason) in status.sync.iter().flat_map(|sync| &sync.topic_errors) {
+            let exists = status.topics.iter().any(|entry| entry.topic == *name);
+            if !exists && is_selected(name) && is_in_mirror(name) {
+                return Err(Failure::new(format!(
+                    "topic {name} is not mirrored ({reason}); to promote only the other topics, omit it with \
+                     --exclude"
+                )));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -49,7 +49,6 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     assert_contains(&cli("mirror describe kafka --partitions").ok(), "orders 0 3 3 0");
     assert_contains(&produce(new, &[], "early\n").failed(), "kafka");
 
-    assert_contains(&cli("mirror wait kafka --group billing").failed(), "reports no offsets");
     assert_contains(&cli("mirror wait kafka --group billing").failed(), "shows no offsets");
     let _ = run_cli(old, "group seek billing --topic orders --to 2 --yes").ok();
     assert_contains(&cli("mirror wait kafka --group other").failed(), "does not select it");
@@ -69,6 +68,24 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     run_cli_until(new, "doctor", "problem: mirror kafka: orders: the source has 1 offset(s)");
     let _ = cli("mirror delete kafka --yes").ok();
     assert_eq!(cli("consume orders").ok(), "1\n2\n3\n4\n");
+}
+
+#[test]
+fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
+    let sources = Sources::default();
+    let (source, destination) = nodes(&sources);
+    let _brokers = (source.start(), destination.start());
+    let (old, new) = (&source.bootstrap(), &destination.bootstrap());
+    let cli = |args: &str| run_cli(new, args);
+    let _ = run_cli(old, "topic create orders taken --partitions 1").ok();
+    let _ = cli("topic create taken").ok();
+    let _ = cli("mirror create kafka").ok();
+    run_cli_until(new, "mirror describe kafka", "already exists");
+    run_cli_until(new, "mirror describe kafka", "mirroring");
+
+    assert_contains(&cli("mirror promote kafka").failed(), "topic taken is not mirrored");
+    assert_contains(&cli("mirror describe kafka").ok(), "orders mirroring");
+    let _ = cli("mirror promote kafka --exclude taken --no-wait").ok();
 }
 
 #[test]
