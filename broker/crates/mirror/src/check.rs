@@ -65,7 +65,19 @@ pub(crate) async fn check(
     topics.retain(|topic| !topic.is_internal && topic_matcher.matches_topic(name_of(topic)));
     topics.order_by(|a, b| name_of(a).cmp(name_of(b)));
     if topics.is_empty() {
-        findings.warning(Source, "no topic is selected; check the patterns", "");
+        let advice = "no topic is selected; check the patterns, which are regular expressions for the whole \
+                      name, such as 'orders|payments' or 'test-.*'";
+        findings.warning(Source, advice, "");
+    }
+    let brokers = image.brokers.iter().filter(|it| image.brokers.accepts_replicas(it.id)).count();
+    if let Some(factor) = settings.replication_factor
+        && usize::from(factor.unsigned_abs()) > brokers
+    {
+        let advice = format!(
+            "the replication factor is {factor}, but only {brokers} broker(s) of this cluster accept replicas; \
+             lower --replicas, or add brokers"
+        );
+        findings.blocker(Config, &advice, "");
     }
     for topic in &topics {
         check_topic(&image, name, topic, &mut findings);

@@ -41,6 +41,11 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
 
     assert_contains(&cli("mirror check other").failed(), "other.properties");
     assert_contains(&cli("mirror check kafka").ok(), "orders 1 3");
+    assert_contains(&cli("mirror check kafka --replicas 2").failed(), "only 1 broker(s)");
+    assert_contains(
+        &cli("mirror check kafka --replicas 1 --topics a,b").ok(),
+        "regular expressions",
+    );
     assert_eq!(cli("mirror list --json").ok(), "[]\n");
     let _ = cli("mirror create kafka --groups billing").ok();
     let _ = cli("mirror alter kafka --rate-limit 1MiB").ok();
