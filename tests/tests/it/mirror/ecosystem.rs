@@ -4,6 +4,8 @@ mod clients;
 mod kafka;
 mod migration;
 
+use std::collections::BTreeSet;
+
 use rustix::process::Signal;
 use tests::barnabas::Node;
 use tests::cluster::{Cluster, NODES, wait_until};
@@ -171,7 +173,14 @@ fn thousands_of_partitions_resume_beside_a_local_producer() {
     pair.mirror.run("resume");
     (0..100).for_each(|offset| pair.destination.write("local", offset..offset + 1));
     pair.mirror.run("promote");
-    remote.check(&pair.destination.address);
+    // `NumberedProducer::check` reads one partition at a time, which would take minutes.
+    let copied = pair.destination.run("consume orders --format %p:%o:%s\\n");
+    assert_eq!(copied.lines().count(), remote.acked());
+    let copied: BTreeSet<_> = copied.lines().collect();
+    for number in 0..remote.acked() {
+        let record = format!("{}:{}:record-{number}", number % 5_000, number / 5_000);
+        assert!(copied.contains(record.as_str()), "{record} is missing");
+    }
 }
 
 #[test]
