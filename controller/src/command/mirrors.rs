@@ -23,7 +23,9 @@ pub enum MirrorChange {
     RemoveAcls { mirror: Arc<str>, ids: Vec<Uuid> },
     /// Creates a topic in the state `Mirroring`.
     CreateTopic(NewMirrorTopic),
-    /// Makes an existing writable topic a mirror topic in the state `Truncating`.
+    /// Validates the truncation of a writable topic, and changes its state to `Fenced`.
+    Fence(TruncateTopic),
+    /// Changes `Fenced` to `Truncating`.
     Truncate(TruncateTopic),
     /// Changes a mirror topic. Fails with `INVALID_UPDATE_VERSION` unless `state_epoch` is current.
     Topic { topic_id: Uuid, state_epoch: u64, change: MirrorTopicChange },
@@ -89,6 +91,8 @@ pub enum MirrorTopicChange {
     Drain,
     /// Changes `Draining` back to `Mirroring`.
     CancelDrain,
+    /// Changes `Fenced` to `Stopped`. The topic keeps its cutover points, if it has any.
+    Unfence,
     /// Changes `Draining` to `Stopping`.
     Promote,
     /// Changes any state before `Stopping` to `Stopping`.

@@ -38,7 +38,7 @@ fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorCha
     for change in changes {
         weight += match &change {
             MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),
-            MirrorChange::Truncate(topic) => topic.partitions.len(),
+            MirrorChange::Fence(topic) | MirrorChange::Truncate(topic) => topic.partitions.len(),
             MirrorChange::Topic { topic_id, .. } => {
                 image.topics.by_id(topic_id).map_or(1, |topic| topic.partitions().len())
             }

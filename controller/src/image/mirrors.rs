@@ -62,6 +62,8 @@ impl Mirror {
 /// The state of a mirror topic. Clients can write only in [`MirrorState::Stopped`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MirrorState {
+    /// A failback checks what it would discard, and can still be cancelled. Clients can neither write nor read.
+    Fenced,
     /// The leaders remove the records that the source does not have. `Mirroring` follows the last report.
     Truncating,
     /// The leaders fetch from the source.
@@ -79,7 +81,7 @@ pub enum MirrorState {
 impl MirrorState {
     /// Returns whether the leaders append only batches of the source. It never changes within a leader epoch.
     pub fn is_copying(&self) -> bool {
-        !matches!(self, Self::Stopping | Self::Stopped)
+        !matches!(self, Self::Fenced | Self::Stopping | Self::Stopped)
     }
 
     /// Returns whether the leaders fetch from the source, unless the mirror is paused.
@@ -90,6 +92,7 @@ impl MirrorState {
     /// Returns the name of the state in lowercase.
     pub fn name(&self) -> &'static str {
         match self {
+            Self::Fenced => "fenced",
             Self::Truncating => "truncating",
             Self::Mirroring => "mirroring",
             Self::Draining => "draining",
@@ -122,7 +125,7 @@ pub struct MirrorTopic {
 /// The progress of one partition through a cutover or a failback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorPartition {
-    /// Set in `Stopping` and `Stopped`. Batches with this epoch or a higher one were written by this cluster.
+    /// Set from `Stopping` until `Truncating`. Batches with this epoch or a higher one were written by this cluster.
     pub first_local_epoch: Option<LeaderEpoch>,
     /// Set once a leader has completed `Stopping`.
     pub cutover: Option<Cutover>,

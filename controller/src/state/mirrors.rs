@@ -73,6 +73,7 @@ impl Decision<'_> {
             MirrorChange::AddAcls { mirror, acls } => self.add_acls(mirror, acls),
             MirrorChange::RemoveAcls { mirror, ids } => self.remove_acls(mirror, ids),
             MirrorChange::CreateTopic(topic) => self.create_topic(topic),
+            MirrorChange::Fence(request) => self.fence(request),
             MirrorChange::Truncate(request) => self.truncate(request),
             MirrorChange::Topic { topic_id, state_epoch, change } => {
                 self.change_topic(*topic_id, *state_epoch, change)

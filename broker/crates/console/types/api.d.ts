@@ -185,7 +185,7 @@ declare namespace Api {
 
   interface MirrorTopic extends MirrorProgress {
     topic: string;
-    state: "mirroring" | "draining" | "stopping" | "stopped" | "failed" | "truncating";
+    state: "mirroring" | "draining" | "stopping" | "stopped" | "failed" | "fenced" | "truncating";
     partition_count: number;
   }
 

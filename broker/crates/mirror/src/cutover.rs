@@ -19,13 +19,11 @@ use crate::context::{Context, LocalTopic, source_error};
 use crate::rewind;
 use crate::selection::Matcher;
 use crate::source::client_config;
+use crate::sync::has_cutover;
 use crate::topics::SourceTopics;
 
 /// An attempt fails if a topic changes its state at the same time.
 const STOP_ATTEMPTS: usize = 3;
-
-/// A topic name, a partition index and its log end offset.
-type EndOffset = (String, i32, i64);
 
 /// Begins a promotion, or a failover if `force` is set, and returns the selected topics.
 pub(crate) async fn stop(
@@ -55,6 +53,7 @@ async fn try_stop(
     for local in &selected {
         match &local.mirrored.state {
             MirrorState::Stopping | MirrorState::Stopped => {}
+            MirrorState::Fenced if force => changes.push(local.change(MirrorTopicChange::Unfence)),
             _ if force => changes.push(local.change(MirrorTopicChange::Failover)),
             _ if mirror.is_paused => {
                 return Err(ApiError::invalid(format!(
@@ -63,7 +62,8 @@ async fn try_stop(
             }
             MirrorState::Mirroring => changes.push(local.change(MirrorTopicChange::Drain)),
             MirrorState::Draining => {}
-            state @ (MirrorState::Truncating | MirrorState::Failed { .. }) => {
+            state
+            @ (MirrorState::Fenced | MirrorState::Truncating | MirrorState::Failed { .. }) => {
                 return Err(ApiError::invalid(format!(
                     "topic {} has the state {}, but a promotion needs the state mirroring; see `barnabas mirror \
                      describe {name}`, or select other topics",
@@ -159,19 +159,26 @@ pub(crate) fn taken_over_from(image: &MetadataImage, cluster_id: &str) -> Vec<To
     topics.map(describe).collect()
 }
 
-/// Returns the log end offsets of the partitions of `topics` that this broker leads.
-pub(crate) fn end_offsets(context: &Context, topics: &[String]) -> Vec<EndOffset> {
-    let (image, mut ends) = (context.node.image(), Vec::new());
-    for topic in image.topics.iter().filter(|topic| topics.iter().any(|it| **it == *topic.name)) {
-        for index in 0..topic.partition_count() {
-            if let Some(partition) = context.replicas.partition(&topic.name, index)
-                && let Some(log) = partition.log().filter(|_| partition.is_leader())
+/// Handles [`PeerRequest::PlanTruncations`].
+pub(crate) async fn plan_truncations(
+    context: &Context,
+    topics: &BTreeMap<String, Vec<PartitionCutover>>,
+) -> Result<Vec<(String, Truncation)>, ApiError> {
+    // A leader that has not seen the fence could still append.
+    let (image, mut planned) = (context.latest_image().await?, Vec::new());
+    for (name, points) in topics {
+        let Some(topic) = image.topics.by_name(name) else { continue };
+        for (partition, registration) in topic.numbered_partitions() {
+            let point = truncation_target(points, partition, false).point;
+            if let Some(replica) = context.replicas.partition(&topic.name, partition)
+                && let Some((Offset(offset), Offset(end_offset))) =
+                    replica.plan_truncation(registration.leader_epoch, point)
             {
-                ends.push((topic.name.to_string(), index, log.log_end_offset().0));
+                planned.push((name.clone(), Truncation { partition, offset, end_offset }));
             }
         }
     }
-    ends
+    Ok(planned)
 }
 
 /// The latest cutover between a writable topic and the source's topic of the same name.
@@ -195,13 +202,59 @@ pub(crate) async fn restart(
     let config = ClientConfig { client_id: "barnabas".into(), ..client_config(&mirror.name) };
     let source = context.sources.open_with(&mirror.name, Some(&*mirror.source_cluster_id), config);
     let source = &source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let (started, topics) = plan(context, mirror, selection, source).await?;
+    check_confirmed(&started, confirmed)?;
+    if dry_run {
+        return Ok(started);
+    }
+    // These checks are repeated behind the fence. Here they keep a mistaken request from interrupting the clients.
+    rewind::prepare(context, &topics, true).await?;
+    let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.topic_id).collect();
+    let truncate = async {
+        context.submit_all(topics.into_iter().map(MirrorChange::Fence).collect()).await?;
+        let (started, topics) = plan(context, mirror, selection, source).await?;
+        check_confirmed(&started, confirmed)?;
+        rewind::prepare(context, &topics, false).await?;
+        context.submit_all(topics.into_iter().map(MirrorChange::Truncate).collect()).await?;
+        Ok::<_, ApiError>(started)
+    };
+    let result = Box::pin(truncate).await;
+    unfence(context, &ids).await?;
+    let started = result?;
+    fail_cycles(context, mirror, source).await?;
+    Ok(started)
+}
+
+/// Makes those of the topics writable whose truncation has not begun.
+async fn unfence(context: &Context, ids: &BTreeSet<Uuid>) -> Result<(), ApiError> {
+    let (image, mut changes) = (context.latest_image().await?, Vec::new());
+    for &topic_id in ids {
+        if let Some(topic) = image.mirrors.topic(&topic_id)
+            && topic.state == MirrorState::Fenced
+        {
+            let (state_epoch, change) = (topic.state_epoch, MirrorTopicChange::Unfence);
+            changes.push(MirrorChange::Topic { topic_id, state_epoch, change });
+        }
+    }
+    context.submit_all(changes).await
+}
+
+/// Returns the records that a failback would discard now, and its requests to the controller.
+async fn plan(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+    source: &Cluster,
+) -> Result<(Vec<StartedTopic>, Vec<TruncateTopic>), ApiError> {
     let image = context.latest_image().await?;
     let remote = remote_cutovers(source, &image).await?;
     let prefixes = select_prefixes(&image, mirror, selection, &remote)?;
     let listed = SourceTopics::read(source, None).await?;
-    let topics = prefixes.iter().map(|prefix| prefix.topic.name.to_string()).collect();
-    let ends = context.gather::<EndOffset>(PeerRequest::EndOffsets { topics }).await;
-    let ends: BTreeMap<_, _> = ends.iter().map(|it| ((it.0.as_str(), it.1), it.2)).collect();
+    let topics = prefixes.iter().map(|it| (it.topic.name.to_string(), it.points.clone())).collect();
+    let ranges: Vec<(String, Truncation)> =
+        context.gather(PeerRequest::PlanTruncations { topics }).await;
+    let ranges: BTreeMap<_, _> =
+        ranges.iter().map(|(name, range)| ((name.as_str(), range.partition), range)).collect();
     let (mut started, mut changes) = (Vec::new(), Vec::new());
     for prefix in &prefixes {
         let (topic, name) = (prefix.topic, &*prefix.topic.name);
@@ -215,34 +268,24 @@ pub(crate) async fn restart(
         }
         let (mut truncations, mut partitions) = (Vec::new(), Vec::new());
         for partition in 0..topic.partition_count() {
-            let end_offset = *ends.get(&(name, partition)).ok_or_else(|| {
+            let range = *ranges.get(&(name, partition)).ok_or_else(|| {
                 reject(format!("partition {partition} has no available leader; retry when it has"))
             })?;
-            let target = truncation_target(&prefix.points, partition, prefix.is_failback);
-            let offset = target.point.end_offset.0;
-            truncations.extend((offset < end_offset).then_some(Truncation {
-                partition,
-                offset,
-                end_offset,
-            }));
+            let mut target = truncation_target(&prefix.points, partition, prefix.is_failback);
+            target.point.end_offset = Offset(range.offset);
+            truncations.extend((range.offset < range.end_offset).then(|| range.clone()));
             partitions.push(target);
         }
         started.push(StartedTopic { topic: name.to_owned(), truncations });
-        changes.push(MirrorChange::Truncate(TruncateTopic {
+        changes.push(TruncateTopic {
             mirror: mirror.name.clone(),
             topic_id: topic.id,
             state_epoch: image.mirrors.topic(&topic.id).map(|it| it.state_epoch),
             source_topic_id: prefix.source_topic_id,
             partitions,
-        }));
+        });
     }
-    check_confirmed(&started, confirmed)?;
-    if !dry_run {
-        rewind::prepare(context, &changes).await?;
-        context.submit_all(changes).await?;
-        fail_cycles(context, mirror, source).await?;
-    }
-    Ok(started)
+    Ok((started, changes))
 }
 
 async fn remote_cutovers(
@@ -289,7 +332,9 @@ fn select_prefixes<'a>(
     remote: &[TopicCutover],
 ) -> Result<Vec<CommonPrefix<'a>>, ApiError> {
     let mut prefixes: BTreeMap<&str, CommonPrefix<'a>> = BTreeMap::new();
-    for (topic_id, mirrored) in image.mirrors.topics_of(&mirror.name) {
+    for (topic_id, mirrored) in
+        image.mirrors.topics_of(&mirror.name).filter(|it| has_cutover(image, it.0))
+    {
         let Some(topic) = image.topics.by_id(&topic_id) else { continue };
         let (source_topic_id, points) = (mirrored.source_topic_id, points(image, topic_id));
         prefixes.insert(
@@ -311,7 +356,9 @@ fn select_prefixes<'a>(
             );
         }
     }
-    prefixes.retain(|_, prefix| image.mirrors.read_only(&prefix.topic.id).is_none());
+    prefixes.retain(|_, prefix| {
+        image.mirrors.read_only(&prefix.topic.id).is_none_or(|it| it.state == MirrorState::Fenced)
+    });
     let matcher = Matcher::new(&selection.include, &selection.exclude)?;
     check_schedules(image, &prefixes.keys().copied().collect(), &matcher)?;
     prefixes.retain(|name, _| matcher.matches(name));

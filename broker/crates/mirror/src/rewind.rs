@@ -11,7 +11,7 @@ use broker_coordinator::group::event::OffsetFetch;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::transaction::view::TransactionFilter;
 use controller::ApiError;
-use controller::command::MirrorChange;
+use controller::command::TruncateTopic;
 use futures_util::future::join_all;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
@@ -23,13 +23,16 @@ use crate::offsets::OFFSETS_PER_COMMIT;
 
 type Topics = BTreeMap<String, FailbackTopic>;
 
-/// Checks the truncations in `changes` with all coordinators, and then rewinds the committed offsets.
-pub(crate) async fn prepare(context: &Context, changes: &[MirrorChange]) -> Result<(), ApiError> {
+/// Checks the truncations in `changes` with all coordinators, and then rewinds the committed offsets unless
+/// `check_only` is set.
+pub(crate) async fn prepare(
+    context: &Context,
+    changes: &[TruncateTopic],
+    check_only: bool,
+) -> Result<(), ApiError> {
     let (image, mut topics) = (context.node.image(), Topics::new());
     for change in changes {
-        if let MirrorChange::Truncate(change) = change
-            && let Some(topic) = image.topics.by_id(&change.topic_id)
-        {
+        if let Some(topic) = image.topics.by_id(&change.topic_id) {
             let offsets = change.partitions.iter().map(|it| it.point.end_offset.0).collect();
             let entry = FailbackTopic { state_epoch: change.state_epoch, offsets };
             topics.insert(topic.name.to_string(), entry);
@@ -48,6 +51,9 @@ pub(crate) async fn prepare(context: &Context, changes: &[MirrorChange]) -> Resu
             let request = PeerRequest::PrepareFailback { topics: topics.clone(), validate_only };
             context.call::<()>(*broker, request).await?;
         }
+        if check_only {
+            return Ok(());
+        }
     }
     // No broker may have listed the groups of a coordinator that has moved.
     let latest = context.node.image();
@@ -63,6 +69,8 @@ pub(crate) async fn handle(
     topics: &Topics,
     validate_only: bool,
 ) -> Result<(), ApiError> {
+    // A coordinator that has seen the fence adds the topics to no further transaction.
+    context.latest_image().await?;
     check_transactions(context, topics).await?;
     let (listed, mut commits) = (context.groups.list_groups().await, Vec::new());
     check(listed.error_code)?;

@@ -160,8 +160,8 @@ impl Mirroring {
                 let sync = self.tasks.lock().running.get(mirror.as_str()).map(|it| it.0.clone());
                 encode_body(&sync.map(|sync| sync.status()))
             }
-            PeerRequest::EndOffsets { topics } => {
-                encode_body(&cutover::end_offsets(&self.context, &topics))
+            PeerRequest::PlanTruncations { topics } => {
+                encode_body(&cutover::plan_truncations(&self.context, &topics).await?)
             }
             PeerRequest::PrepareFailback { topics, validate_only } => {
                 rewind::handle(&self.context, &topics, validate_only).await?;
@@ -246,6 +246,7 @@ impl Mirroring {
         let mut topics = Vec::new();
         for local in LocalTopic::all(&image, &mirror.name) {
             let (state, failure) = match &local.mirrored.state {
+                MirrorState::Fenced => (TopicState::Fenced, None),
                 MirrorState::Truncating => (TopicState::Truncating, None),
                 MirrorState::Mirroring => (TopicState::Mirroring, None),
                 MirrorState::Draining => (TopicState::Draining, None),

@@ -42,8 +42,14 @@ pub(crate) fn syncing_broker(image: &MetadataImage) -> Option<BrokerId> {
 
 /// Returns whether the cutover of all topics has begun. The source may then be gone, which is no error.
 pub(crate) fn is_cut_over(image: &MetadataImage, mirror: &str) -> bool {
-    let mut topics = image.mirrors.topics_of(mirror).peekable();
-    topics.peek().is_some() && topics.all(|(_, topic)| !topic.state.is_copying())
+    let topics = || image.mirrors.topics_of(mirror);
+    topics().all(|(_, topic)| !topic.state.is_copying())
+        && topics().any(|(id, _)| has_cutover(image, id))
+}
+
+/// Returns false for a stopped topic that joined its mirror only through a cancelled failback.
+pub(crate) fn has_cutover(image: &MetadataImage, topic_id: Uuid) -> bool {
+    image.mirrors.partition((topic_id, 0)).is_some()
 }
 
 /// The state of one mirror's task.
@@ -252,6 +258,7 @@ impl MirrorSync {
         for local in LocalTopic::all(image, &self.name) {
             let (topic, known) = (local.name(), previous.get(local.name()).copied());
             if local.mirrored.state == MirrorState::Stopped
+                && has_cutover(image, local.topic.id)
                 && let Some(offsets @ 1..) = ends.after_cutover(image, local.topic.id).or(known)
             {
                 if known.is_none() {
@@ -269,7 +276,9 @@ impl MirrorSync {
     pub(crate) fn collect(&self, out: &mut Exposition) {
         let (image, status) = (self.context.node.image(), self.status.lock());
         let label = ("mirror", &*self.name);
-        for state in ["mirroring", "draining", "stopping", "stopped", "failed", "truncating"] {
+        for state in
+            ["mirroring", "draining", "stopping", "stopped", "failed", "fenced", "truncating"]
+        {
             let topics = image.mirrors.topics_of(&self.name);
             let count = topics.filter(|(_, topic)| topic.state.name() == state).count();
             let help = "Topics of the mirror in each state.";

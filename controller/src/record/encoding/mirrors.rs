@@ -113,6 +113,7 @@ fn encode_topic(topic: &MirrorTopic, w: &mut FieldWriter<'_>) {
             w.u8(5);
             w.string(reason);
         }
+        MirrorState::Fenced => w.u8(6),
     }
     w.u64(topic.state_epoch);
     w.i64(topic.state_since_ms);
@@ -132,6 +133,7 @@ fn decode_topic(r: &mut FieldReader<'_>) -> Result<MirrorTopic, WireError> {
             3 => MirrorState::Stopping,
             4 => MirrorState::Stopped,
             5 => MirrorState::Failed { reason: r.string()? },
+            6 => MirrorState::Fenced,
             other => return Err(WireError::BadFlag(other)),
         },
         state_epoch: r.u64()?,

@@ -28,13 +28,14 @@ impl Decision<'_> {
         state_epoch: u64,
         change: &MirrorTopicChange,
     ) -> Result<(), ApiError> {
-        use MirrorState::{Draining, Failed, Mirroring, Stopped, Stopping};
+        use MirrorState::{Draining, Failed, Fenced, Mirroring, Stopped, Stopping};
         use MirrorTopicChange as Change;
 
         let (topic, current) = find(self.image, topic_id)?;
         match (change, &current.state) {
             (Change::Drain, Draining)
             | (Change::CancelDrain, Mirroring)
+            | (Change::Unfence, Stopped)
             | (Change::Promote | Change::Failover, Stopping | Stopped)
             | (Change::Fail(_), Failed { .. }) => {}
             _ if state_epoch != current.state_epoch => {
@@ -49,7 +50,11 @@ impl Decision<'_> {
             (Change::Drain, Mirroring) => self.enter(topic_id, current, Draining),
             (Change::CancelDrain, Draining) => self.enter(topic_id, current, Mirroring),
             (Change::Promote, Draining) => self.stop(topic, current),
-            (Change::Failover, _) => {
+            (Change::Unfence, Fenced) => {
+                self.advance_epochs(topic);
+                self.enter(topic_id, current, Stopped);
+            }
+            (Change::Failover, state) if state.is_copying() => {
                 self.stop(topic, &MirrorTopic { is_forced: true, ..current.clone() });
             }
             (Change::Fail(reason), state) if state.is_copying() => {
@@ -76,6 +81,13 @@ impl Decision<'_> {
             self.write(MirrorRecord::Partition((topic.id, index), entry));
         }
         self.enter(topic.id, current, MirrorState::Stopping);
+    }
+
+    /// Makes the logs reject the appends that are in progress, and restarts the tasks of their leaders.
+    fn advance_epochs(&mut self, topic: &TopicImage) {
+        for (index, partition) in topic.numbered_partitions() {
+            self.set_epoch((topic.id, index), partition, partition.leader_epoch.next());
+        }
     }
 
     fn set_epoch(
@@ -126,38 +138,41 @@ impl Decision<'_> {
         self.check_limits()
     }
 
-    pub(super) fn truncate(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
+    pub(super) fn fence(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
         let image = self.image;
         let topic = image.topics.by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
         if let Some(current) = image.mirrors.read_only(&topic.id) {
+            let is_repeated = current.state == MirrorState::Fenced;
+            return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
+        }
+        check_truncation(image, topic, request)?;
+        self.advance_epochs(topic);
+        // Existing cutover points belong to the topic's previous mirror.
+        let current = image.mirrors.topic(&topic.id).unwrap_or(&initial);
+        self.enter(topic.id, current, MirrorState::Fenced);
+        Ok(())
+    }
+
+    pub(super) fn truncate(&mut self, request: &TruncateTopic) -> Result<(), ApiError> {
+        let (topic, current) = find(self.image, request.topic_id)?;
+        let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
+        if current.state != MirrorState::Fenced {
             let is_repeated = current.mirror == request.mirror
                 && matches!(current.state, MirrorState::Truncating | MirrorState::Mirroring);
             return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
         }
-        if image.mirrors.topic(&topic.id).map(|it| it.state_epoch) != request.state_epoch
-            || topic.partitions().len() != request.partitions.len()
-        {
-            return Err(conflict(format_args!("Topic {}", topic.name)));
-        }
+        check_truncation(self.image, topic, request)?;
         for ((index, partition), requested) in topic.numbered_partitions().zip(&request.partitions)
         {
             let TruncatePartition { point, source_first_epoch } = *requested;
             let (id, local) = ((topic.id, index), partition.leader_epoch);
-            let uploaded = image.tier.pointer(id).end_offset;
-            if uploaded > point.end_offset {
-                return Err(ApiError::invalid(format!(
-                    "Partition {}-{index} cannot be truncated to offset {}, because it is in tiered storage up to offset \
-                     {uploaded}. Delete the topic on this cluster to mirror it from the start.",
-                    topic.name, point.end_offset
-                )));
-            }
             let source = source_first_epoch.max(point.last_epoch).unwrap_or(LeaderEpoch(0));
             self.set_epoch(id, partition, raised(source)?.max(local.next()));
             let entry = MirrorPartition { truncate_to: Some(point), ..Default::default() };
             self.write(MirrorRecord::Partition(id, entry));
         }
-        let state_epoch = request.state_epoch.unwrap_or(0);
+        let state_epoch = current.state_epoch;
         let previous = MirrorTopic { state_epoch, is_restarted: true, ..initial };
         self.enter(topic.id, &previous, MirrorState::Truncating);
         Ok(())
@@ -222,6 +237,29 @@ impl Decision<'_> {
         }
         Ok(())
     }
+}
+
+fn check_truncation(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    request: &TruncateTopic,
+) -> Result<(), ApiError> {
+    if image.mirrors.topic(&topic.id).map(|it| it.state_epoch) != request.state_epoch
+        || topic.partitions().len() != request.partitions.len()
+    {
+        return Err(conflict(format_args!("Topic {}", topic.name)));
+    }
+    for (index, requested) in (0..).zip(&request.partitions) {
+        let uploaded = image.tier.pointer((topic.id, index)).end_offset;
+        if uploaded > requested.point.end_offset {
+            return Err(ApiError::invalid(format!(
+                "Partition {}-{index} cannot be truncated to offset {}, because it is in tiered storage up to offset \
+                 {uploaded}. Delete the topic on this cluster to mirror it from the start.",
+                topic.name, requested.point.end_offset
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether all other partitions have reported. Reports mostly arrive in index order, so the search starts

@@ -40,15 +40,23 @@ fn stopped() -> MirrorReport {
     MirrorReport::Stopped(Cutover { point: POINT, aborted: Vec::new() })
 }
 
-fn truncate(topic_id: Uuid, source_first_epoch: i32) -> MirrorChange {
-    let source_first_epoch = Some(LeaderEpoch(source_first_epoch));
-    MirrorChange::Truncate(TruncateTopic {
+fn truncation(topic_id: Uuid, state_epoch: Option<u64>) -> TruncateTopic {
+    let source_first_epoch = Some(LeaderEpoch(1001));
+    TruncateTopic {
         mirror: "m".into(),
         topic_id,
-        state_epoch: None,
+        state_epoch,
         source_topic_id: topic_id,
         partitions: vec![TruncatePartition { point: POINT, source_first_epoch }],
-    })
+    }
+}
+
+fn fence(topic_id: Uuid) -> MirrorChange {
+    MirrorChange::Fence(truncation(topic_id, None))
+}
+
+fn truncate(topic_id: Uuid) -> MirrorChange {
+    MirrorChange::Truncate(truncation(topic_id, Some(1)))
 }
 
 impl ScenarioCluster {
@@ -219,13 +227,30 @@ fn a_failback_raises_the_epoch_and_mirrors_after_the_report() {
     let mut cluster = ScenarioCluster::mirroring();
     cluster.run("create old assign=0:1,2,3");
     let id = cluster.image.topics.by_name("old").unwrap().id;
-    assert_eq!(cluster.mirror(truncate(id, 1001)), OK);
+    assert_eq!([fence(id), truncate(id)].map(|it| cluster.mirror(it)), [OK; 2]);
     assert_eq!(cluster.mirrored(id), ("truncating", vec![2001]));
     assert_eq!(cluster.report_mirrored((id, 0), 2001, MirrorReport::Truncated), OK);
     // A delayed request must not truncate the records that were mirrored since.
-    assert_eq!(cluster.mirror(truncate(id, 1001)), OK);
+    assert_eq!(cluster.mirror(truncate(id)), OK);
     assert_eq!(cluster.mirrored(id), ("mirroring", vec![2001]));
     assert_eq!(cluster.image.mirrors.partition((id, 0)), None);
+}
+
+#[test]
+fn a_truncation_needs_the_fence_under_which_it_was_checked() {
+    let mut cluster = ScenarioCluster::mirroring();
+    cluster.run("create old assign=0:1,2,3");
+    let topic_id = cluster.image.topics.by_name("old").unwrap().id;
+    assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::UnknownTopicId);
+    assert_eq!(cluster.mirror(fence(topic_id)), OK);
+    assert_eq!(cluster.mirrored(topic_id), ("fenced", vec![1]));
+    let unfence = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::Unfence };
+    assert_eq!(cluster.mirror(unfence), OK);
+    assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidRequest);
+    assert_eq!(cluster.mirror(fence(topic_id)), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(cluster.mirrored(topic_id), ("stopped", vec![2]));
+    assert_eq!(cluster.mirror(MirrorChange::Fence(truncation(topic_id, Some(2)))), OK);
+    assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidUpdateVersion);
 }
 
 #[test]
@@ -236,7 +261,7 @@ fn a_failback_cannot_truncate_uploaded_records() {
     let pointer = ManifestPointer { end_offset: Offset(10), ..ManifestPointer::default() };
     let record = TierRecord::Pointer { partition: (id, 0), pointer };
     cluster.image.replay(&MetadataRecord::Tier(record)).unwrap();
-    assert_eq!(cluster.mirror(truncate(id, 1001)), ErrorCode::InvalidRequest);
+    assert_eq!(cluster.mirror(fence(id)), ErrorCode::InvalidRequest);
 }
 
 #[test]
@@ -244,8 +269,8 @@ fn a_failover_does_not_count_untruncated_records_as_mirrored() {
     let mut cluster = ScenarioCluster::mirroring();
     cluster.run("create old assign=0:1,2,3");
     let topic_id = cluster.image.topics.by_name("old").unwrap().id;
-    assert_eq!(cluster.mirror(truncate(topic_id, 1001)), OK);
-    let failover = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::Failover };
+    assert_eq!([fence(topic_id), truncate(topic_id)].map(|it| cluster.mirror(it)), [OK; 2]);
+    let failover = MirrorChange::Topic { topic_id, state_epoch: 2, change: Change::Failover };
     assert_eq!(cluster.mirror(failover), OK);
     let point = CutoverPoint { end_offset: Offset(20), last_epoch: Some(LeaderEpoch(3)) };
     let report = MirrorReport::Stopped(Cutover { point, aborted: Vec::new() });

@@ -1,5 +1,7 @@
 //! Promotion, failover and failback.
 
+use std::time::Duration;
+
 use protocol_codec::ErrorCode;
 use protocol_codec::records::BatchBuilder;
 use serde_json::json;
@@ -121,6 +123,39 @@ fn a_failover_aborts_and_lists_open_transactions() {
     }
     pair.destination.write("orders", 2..3);
     assert_eq!(pair.destination.run("consume orders"), lines(2..3));
+}
+
+#[test]
+fn a_failback_discards_only_the_confirmed_records_of_a_running_producer() {
+    let pair = Pair::mirroring(&["orders"]);
+    pair.mirror.run("failover --yes");
+    pair.source.write("orders", 10..11);
+    pair.sources.set("back", &pair.destination.address, &[]);
+    let back = Mirror::new("back", &pair.source.address);
+    back.run("create");
+    let mut client = pair.source.client();
+    // The pauses grow, so that the writes hit different steps of the attempts until one succeeds.
+    let producer = std::thread::spawn(move || {
+        let (mut end, mut pause) = (11, Duration::from_millis(2));
+        loop {
+            let records = [(now_ms(), vec![0])];
+            let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
+            let result = client.call(9, &request).responses.remove(0).partition_responses.remove(0);
+            match ErrorCode::from_code(result.error_code).unwrap() {
+                ErrorCode::None => end = result.base_offset + 1,
+                ErrorCode::PolicyViolation => return end,
+                code => assert!(code.is_retriable(), "{code}"),
+            }
+            pause += pause / 4;
+            std::thread::sleep(pause);
+        }
+    });
+    let output = wait_until("the failback begins", || {
+        Some(back.try_run("failback --yes --json")).filter(|output| output.success)
+    });
+    let plan: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
+    let confirmed = plan[0]["truncations"][0]["end_offset"].as_i64().unwrap();
+    assert!(producer.join().unwrap() <= confirmed, "{plan}");
 }
 
 #[test]

@@ -200,6 +200,9 @@ fn topic_problems(status: &MirrorStatus) -> Vec<String> {
         } else if let Some(error) = partitions.iter().find_map(|entry| entry.error.as_deref()) {
             reasons.add(name, error);
         }
+        if topic.state == TopicState::Fenced {
+            reasons.add(name, "an incomplete failback blocks the clients; repeat it, or fail over");
+        }
         if is_fetching(topic) && lacks_leaders(topic) {
             reasons.add(name, "a partition has no available leader; run barnabas cluster status");
         }

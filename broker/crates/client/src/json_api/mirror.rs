@@ -52,8 +52,9 @@ pub enum PeerRequest {
     Progress { mirror: String },
     /// Returns the [`SyncStatus`], or `null` if the broker does not sync the mirror.
     SyncStatus { mirror: String },
-    /// Returns the topic, index and log end offset of each partition of these topics that the broker leads.
-    EndOffsets { topics: Vec<String> },
+    /// Returns the topic name and the [`Truncation`] for each partition of these topics that the broker leads, given their
+    /// cutover points. The range of a truncation can be empty.
+    PlanTruncations { topics: BTreeMap<String, Vec<PartitionCutover>> },
     /// Writes mirrored offsets of groups that the broker coordinates, and returns an error code for each commit.
     CommitOffsets(Vec<GroupCommit>),
     /// Fails if a group or a transaction that the broker coordinates prevents the truncation of these topics. Unless
@@ -139,6 +140,7 @@ pub enum TopicState {
     Stopping,
     Stopped,
     Failed,
+    Fenced,
     Truncating,
 }
 
@@ -255,6 +257,7 @@ impl TopicState {
             Self::Stopping => "stopping",
             Self::Stopped => "stopped",
             Self::Failed => "failed",
+            Self::Fenced => "fenced",
             Self::Truncating => "truncating",
         }
     }

@@ -18,6 +18,7 @@ const STATES = {
   stopping: ["warning", "The topic is about to become writable."],
   stopped: ["ok", "The topic is writable and no longer mirrored."],
   failed: ["critical", "The topic is read-only and no longer mirrored."],
+  fenced: ["warning", "A failback blocks the clients while it checks the topic."],
   truncating: ["warning", "The topic discards the records that the source lacks."],
 };
 

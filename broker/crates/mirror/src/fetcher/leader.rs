@@ -59,14 +59,14 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    /// Returns `None` for a stopped topic.
+    /// Returns `None` for a stopped or fenced topic.
     pub(super) fn of(
         mirror: &Mirror,
         topic: &MirrorTopic,
         partition: Option<&MirrorPartition>,
     ) -> Option<Self> {
         Some(match (&topic.state, partition) {
-            (MirrorState::Stopped, _) => return None,
+            (MirrorState::Stopped | MirrorState::Fenced, _) => return None,
             (MirrorState::Stopping, Some(partition)) if partition.cutover.is_none() => {
                 partition.first_local_epoch.map_or(Self::Idle, Self::Stop)
             }

@@ -18,10 +18,12 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         self.check_not_suspended()?;
-        self.log_for_follower(current_leader_epoch)
+        let found = self.log_for_follower(current_leader_epoch)?;
+        self.check_not_fenced()?;
+        Ok(found)
     }
 
-    /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended.
+    /// Returns the same as [`Partition::leader_log`], but also while this leader is suspended or its topic is fenced.
     ///
     /// # Errors
     /// This broker is not the leader, the epoch differs, or the log is offline.
@@ -48,6 +50,7 @@ impl Partition {
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         self.check_not_suspended()?;
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
+        self.check_not_fenced()?;
         if leadership.leader != Some(self.shared.node_id) && !self.replication().is_in_sync_here {
             return Err(self.not_leader(leadership));
         }

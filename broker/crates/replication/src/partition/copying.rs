@@ -11,7 +11,7 @@ use broker_common::blocking;
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::StartAdvance;
-use controller::image::mirrors::{CutoverPoint, PartitionId};
+use controller::image::mirrors::{CutoverPoint, MirrorState, PartitionId};
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use simulation_hooks::Defect;
@@ -31,6 +31,8 @@ use crate::purgatory::OffsetKind;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteMode {
     pub(super) is_read_only: bool,
+    /// Whether clients cannot read either. A consumer would get a position among records that may be replaced.
+    pub(super) is_fenced: bool,
     /// See [`Log::set_first_local_epoch`].
     pub(super) first_local_epoch: LeaderEpoch,
     /// The end of the records that the source has too, until all replicas have removed the later ones.
@@ -44,6 +46,7 @@ impl WriteMode {
         let first_local = partition.and_then(|it| it.first_local_epoch).unwrap_or_default();
         Self {
             is_read_only: image.mirrors.read_only(&id.0).is_some(),
+            is_fenced: topic.state == MirrorState::Fenced,
             first_local_epoch: if is_copying { LeaderEpoch(i32::MAX) } else { first_local },
             common_end: partition.and_then(|it| it.truncate_to).filter(|_| is_copying),
         }
@@ -90,6 +93,31 @@ impl Partition {
     #[inline]
     pub fn is_read_only(&self) -> bool {
         self.is_read_only.load(Ordering::Acquire)
+    }
+
+    /// Returns a retriable error if clients must not use the log. Call it after reading the leader epoch.
+    #[inline]
+    pub(super) fn check_not_fenced(&self) -> Result<(), PartitionError> {
+        if self.is_read_only() && self.is_fenced() {
+            return Err(PartitionError::NotLeader(None));
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn is_fenced(&self) -> bool {
+        self.write_mode.lock().is_fenced
+    }
+
+    /// Returns the offset from which the log may differ from a source that shares `point`, and the log end offset.
+    /// Returns `None` unless this broker is the leader in `epoch`.
+    pub fn plan_truncation(
+        &self,
+        epoch: LeaderEpoch,
+        point: CutoverPoint,
+    ) -> Option<(Offset, Offset)> {
+        let (log, _) = self.log_for_follower(Some(epoch)).ok()?;
+        Some((excess_start(log, point).unwrap_or(point.end_offset), log.log_end_offset()))
     }
 
     /// Applies `mode`. Call it before [`Partition::update`] with the same metadata.

@@ -14,7 +14,8 @@ pub(super) struct ReadOnly {
 /// Returns the reason, or `None` if the topic is writable in `image`.
 pub(super) fn read_only(image: &MetadataImage, topic_id: Uuid) -> Option<ReadOnly> {
     let topic = image.mirrors.read_only(&topic_id)?;
-    let is_temporary = matches!(topic.state, MirrorState::Draining | MirrorState::Stopping);
+    let is_temporary =
+        matches!(topic.state, MirrorState::Fenced | MirrorState::Draining | MirrorState::Stopping);
     let mirror = &topic.mirror;
     let message = if is_temporary {
         format!("The topic is read-only until the cutover of mirror {mirror} is complete")

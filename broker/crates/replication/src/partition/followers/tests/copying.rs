@@ -13,7 +13,12 @@ fn elect(
     common_end: Option<CutoverPoint>,
 ) -> PartitionRegistration {
     let first_local_epoch = LeaderEpoch(first_local_epoch);
-    partition.set_write_mode(WriteMode { is_read_only: true, first_local_epoch, common_end });
+    partition.set_write_mode(WriteMode {
+        is_read_only: true,
+        is_fenced: false,
+        first_local_epoch,
+        common_end,
+    });
     let registration = PartitionRegistration {
         replicas: BrokerId::list_from_wire(&[0, 1, 2]),
         isr: BrokerId::list_from_wire(&[0, 1]),
@@ -44,6 +49,24 @@ async fn a_leader_removes_its_own_records_before_it_serves_requests() {
         assert_eq!((log.log_end_offset(), log.high_watermark(), log.failure()), (end, end, None));
         assert_eq!(partition.untruncated_replicas(LeaderEpoch(9)).unwrap(), [1, 2].map(BrokerId));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fenced_leader_rejects_clients_and_reports_where_its_log_diverges() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    (0..3).for_each(|_| append_one_record(partition.log().unwrap()));
+    // Offset 3 has a later epoch than on the source.
+    elect(&partition, 9, i32::MAX, None);
+    partition.skip_to(LeaderEpoch(9), Offset(4), Some(LEADER_EPOCH.next()), 0).unwrap();
+    elect(&partition, 10, 0, None);
+    assert!(partition.leader_log(None).is_ok());
+    let mode = WriteMode { is_read_only: true, is_fenced: true, ..WriteMode::default() };
+    partition.set_write_mode(mode);
+    assert!(partition.leader_log(None).is_err());
+    let point = CutoverPoint { end_offset: Offset(4), last_epoch: Some(LEADER_EPOCH) };
+    let plans = [10, 11].map(|epoch| partition.plan_truncation(LeaderEpoch(epoch), point));
+    assert_eq!(plans, [Some((Offset(3), Offset(4))), None]);
 }
 
 #[tokio::test(start_paused = true)]
