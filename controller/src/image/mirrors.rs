@@ -190,10 +190,11 @@ pub struct MirrorsImage {
 }
 
 impl MirrorsImage {
-    /// Returns whether any topic of the mirror is draining, stopping or stopped.
+    /// Returns whether any topic of the mirror is draining, stopping, stopped or fenced.
     pub fn has_begun_cutover(&self, mirror: &str) -> bool {
-        use MirrorState::{Draining, Stopped, Stopping};
-        self.topics_of(mirror).any(|(_, it)| matches!(it.state, Draining | Stopping | Stopped))
+        use MirrorState::{Draining, Fenced, Stopped, Stopping};
+        self.topics_of(mirror)
+            .any(|(_, it)| matches!(it.state, Draining | Stopping | Stopped | Fenced))
     }
 
     /// Returns the mirror with this name.
