@@ -123,7 +123,6 @@ impl MirrorSync {
     }
 
     async fn metadata_round(&self, mirror: &Mirror, source: &Cluster) -> Result<(), String> {
-        // The ACLs come first, so that they protect a new topic from its creation.
         let is_active = || !is_cut_over(&self.context.node.image(), &self.name);
         let (mut acls, mut report) = (None, topics::Report::default());
         if mirror.syncs_acls && is_active() {

@@ -124,6 +124,13 @@ pub(crate) async fn sync(
             is_valid
         });
     }
+    if planned.iter().any(|(_, topic, _)| topic.local.is_none())
+        && let Some(reason) = protect_new_topics(context, mirror, source).await
+    {
+        for (_, topic, _) in planned.extract_if(.., |(_, topic, _)| topic.local.is_none()) {
+            report.errors.insert(topic.name.to_owned(), reason.clone());
+        }
+    }
     if context.node.image().mirrors.get(&mirror.name).is_none_or(|it| **it != *mirror) {
         return Ok(report);
     }
@@ -138,6 +145,20 @@ pub(crate) async fn sync(
         }
     }
     Ok(report)
+}
+
+/// Copies the ACLs, which may be as new as the topics. Returns the reason if no topic may be created, because its records
+/// could be readable for users whom the source denies.
+async fn protect_new_topics(
+    context: &Context,
+    mirror: &Mirror,
+    source: &Cluster,
+) -> Option<String> {
+    if !mirror.syncs_acls {
+        return None;
+    }
+    let error = crate::acls::sync(context, mirror, source).await.error?;
+    Some(format!("the topic is not created until the ACLs are synced: {error}"))
 }
 
 fn candidates<'a>(

@@ -113,3 +113,23 @@ fn acls_are_copied_only_on_request_and_local_ones_are_kept() {
     run_as(&admin, source, &format!("acl remove {grant} --yes"), "");
     wait_until("the grant is revoked", || (acls(destination) == expected).then_some(()));
 }
+
+#[test]
+fn a_topic_is_not_copied_before_its_acls() {
+    let secured = Secured::new("SSL").with_authorizer();
+    let (pair, admin) = (secured_pair(&secured), secured.admin());
+    let grant =
+        |acl: &str| run_as(&admin, &pair.source, &format!("acl add --user CN=bob {acl}"), "");
+    grant("--operation Read --operation DescribeConfigs --topic orders");
+    run_as(&admin, &pair.source, "produce orders", "record\n");
+    pair.sources.set(MIRROR, &pair.source.address, &secured.access("bob").java());
+    pair.mirror.run("create --acls");
+    pair.mirror.wait_for("the topic waits for the ACLs", |status| {
+        assert!(topic_status(status, "orders").is_null(), "{status}");
+        status["sync"]["topic_errors"]["orders"].as_str().is_some_and(|it| it.contains("ACLs"))
+    });
+    grant("--operation Describe --cluster");
+    pair.mirror.wait_for("the record is copied", |status| {
+        topic_status(status, "orders")["partitions"][0]["high_watermark"] == 1
+    });
+}
