@@ -1,5 +1,6 @@
 //! OAUTHBEARER authentication against a fake identity provider with its own CA.
 
+mod mirror;
 mod outages;
 mod strimzi;
 
