@@ -162,6 +162,9 @@ impl MirrorSync {
                 let mut offsets = self.offsets.lock().await;
                 let _in_status = offsets.sync(&self.context, &self.name, &cluster, &[]).await;
                 self.status.lock().offsets = offsets.status();
+            } else {
+                // The source's members are unknown, and consumers move here when it fails.
+                self.status.lock().offsets.active_in_both.clear();
             }
             sleep_until(next).await;
         }
@@ -288,7 +291,8 @@ impl MirrorSync {
         let errors = errors.iter().flatten().count() + status.topic_errors.len();
         let help = "Errors in the last sync of topics, committed offsets and ACLs.";
         out.gauge("barnabas_mirror_sync_errors", help, &[label], errors as f64);
-        let late: f64 = status.written_after_cutover.values().map(|count| *count as f64).sum();
+        // `sum` returns -0.0 for no values.
+        let late = status.written_after_cutover.values().fold(0.0, |sum, it| sum + *it as f64);
         let help = "Offsets that the source has beyond the cutover points of stopped topics.";
         out.gauge("barnabas_mirror_offsets_after_cutover", help, &[label], late);
         offsets::collect(&self.name, &status.offsets, self.context.node.clock.wall_ms(), out);

@@ -53,6 +53,10 @@ fn a_group_that_has_moved_is_never_overwritten() {
     for group in ["billing", "manual"] {
         assert_eq!(committed_offset(&destination.address, group, ORDERS), Some(7), "{group}");
     }
+    pair.source.kill();
+    pair.mirror.wait_for("the source's members are no longer reported", |status| {
+        status["sync"]["offsets"]["active_in_both"] == json!([])
+    });
 }
 
 #[test]
