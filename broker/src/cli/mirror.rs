@@ -166,7 +166,16 @@ impl MirrorCommand {
             Self::Create(DefineArgs { settings, target }) => {
                 let settings = settings.apply_to(Settings::default());
                 let request = MirrorRequest::Create { mirror: target.name.clone(), settings };
-                target.change(cluster, &request, "Created").await
+                let problem: Option<String> = mirror::call(cluster, &request).await?;
+                print_done(&format!("Created mirror {}.", target.name));
+                if let Some(problem) = problem {
+                    print_stderr(&format!(
+                        "some topics are not mirrored yet: {problem}\nThe mirror keeps trying; see barnabas mirror \
+                         describe {}",
+                        shell::operand(&target.name)
+                    ));
+                }
+                Ok(())
             }
             Self::Alter(args) => args.alter(cluster).await,
             Self::List(args) => {

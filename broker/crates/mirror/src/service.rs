@@ -186,14 +186,13 @@ impl Mirroring {
         source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))
     }
 
-    async fn create(&self, name: &str, settings: Settings) -> Result<(), ApiError> {
+    async fn create(&self, name: &str, settings: Settings) -> Result<Option<String>, ApiError> {
         let base = Mirror { name: name.into(), ..Default::default() };
         let mut mirror = definition::apply(base, settings, &self.context.node.config())?;
         mirror.source_cluster_id = self.connect(name, None).await?.id().unwrap_or_default().into();
         definition::check_source(&self.context.node.image(), &mirror.source_cluster_id)?;
         self.store(None, mirror.clone()).await?;
-        let _reported_later = self.discover(&mirror).await;
-        Ok(())
+        Ok(self.discover(&mirror).await.err())
     }
 
     async fn alter(&self, old: Arc<Mirror>, new: Mirror) -> Result<(), ApiError> {
@@ -229,10 +228,11 @@ impl Mirroring {
         };
         let result = tokio::time::timeout(DISCOVERY_TIMEOUT, round).await;
         let mut report = result.map_err(|_| "the source does not respond")?.map_err(message)?;
-        report
-            .errors
-            .pop_first()
-            .map_or(Ok(()), |(topic, reason)| Err(format!("{topic}: {reason}")))
+        let Some((topic, reason)) = report.errors.pop_first() else { return Ok(()) };
+        Err(match report.errors.len() {
+            0 => format!("{topic}: {reason}"),
+            others => format!("{topic}: {reason} ({others} other topic(s) also failed)"),
+        })
     }
 
     async fn describe(&self, mirror: &Mirror) -> MirrorStatus {

@@ -84,7 +84,9 @@ fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
     let cli = |args: &str| run_cli(new, args);
     let _ = run_cli(old, "topic create orders taken --partitions 1").ok();
     let _ = cli("topic create taken").ok();
-    let _ = cli("mirror create kafka").ok();
+    let created = cli("mirror create kafka");
+    assert_contains(&created.stderr, "some topics are not mirrored yet");
+    let _ = created.ok();
     run_cli_until(new, "mirror describe kafka", "already exists");
     run_cli_until(new, "mirror describe kafka", "mirroring");
 

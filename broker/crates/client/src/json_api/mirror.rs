@@ -19,7 +19,8 @@ use super::JsonRequest;
 pub enum MirrorRequest {
     /// Reads the source and returns a `CheckReport`. It changes nothing.
     Check { mirror: String, settings: Settings },
-    /// Creates a mirror and returns `null`. Topics that cannot be created at once are retried in the background.
+    /// Creates a mirror and returns `null`, or a message if some topics cannot be created at once. They are retried in
+    /// the background.
     Create { mirror: String, settings: Settings },
     /// Replaces the settings of a mirror and returns `null`. Existing mirror topics continue to be mirrored.
     Alter { mirror: String, settings: Settings },
