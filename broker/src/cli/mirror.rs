@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_admin::mirror::{self, Summary};
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::check::CheckReport;
-use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Settings};
+use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Settings, TopicState};
 use broker_common::shell;
 use clap::{Args, Subcommand};
 use tokio::time::{Instant, sleep};
@@ -141,6 +141,18 @@ fn parse_limit(text: &str) -> Result<Duration, String> {
     parse_duration_ms(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
 }
 
+/// Applies the controller's rule before the confirmation, so that a dry run fails too.
+fn check_deletable(status: &MirrorStatus) -> Result<(), Failure> {
+    match status.topics.iter().find(|it| it.state != TopicState::Stopped) {
+        Some(active) => Err(Failure::new(format!(
+            "topic {} is not stopped; promote the topics of the mirror or fail over first, or pause the mirror \
+             and delete them",
+            active.topic
+        ))),
+        None => Ok(()),
+    }
+}
+
 impl MirrorCommand {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let connection = match self {
@@ -193,7 +205,9 @@ impl MirrorCommand {
             Self::Failover(args) => args.fail_over(cluster).await,
             Self::Start(args) => args.start(cluster).await,
             Self::Delete(DeleteArgs { confirm, target }) => {
-                let plan = vec![Summary::of(&mirror::describe(cluster, &target.name).await?)];
+                let status = mirror::describe(cluster, &target.name).await?;
+                check_deletable(&status)?;
+                let plan = vec![Summary::of(&status)];
                 let prompt = "Delete the mirror and its cutover offsets, which a failback needs?";
                 if confirm.confirm(&plan, &OutputArgs::TABLE, prompt)? {
                     let request = MirrorRequest::Delete { mirror: target.name.clone() };

@@ -60,6 +60,7 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     let _ = cli("mirror wait kafka --group billing").ok();
     assert_eq!(cli("consume orders --group billing").ok(), "3\n");
 
+    assert_contains(&cli("mirror delete kafka --dry-run").failed(), "orders is not stopped");
     assert_contains(&cli("mirror failover kafka").failed(), "confirmation required");
     assert_contains(&cli("mirror failover kafka --dry-run").ok(), "orders mirroring");
     assert_contains(&cli("mirror promote kafka").ok(), "orders 0 3 -");
