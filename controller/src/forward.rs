@@ -116,6 +116,28 @@ impl ControllerHandle {
         self.quorum_status()
     }
 
+    /// Returns a member of the quorum whose release cannot decode `probe`, which must be a command without an effect.
+    /// Members that do not respond are skipped, so that an outage of a minority does not block the caller.
+    pub async fn find_outdated_controller(&self, probe: &Command) -> Option<BrokerId> {
+        let members: Vec<BrokerId> = self.image().voters.members().map(|it| it.node_id).collect();
+        self.find_outdated(&members, probe).await
+    }
+
+    async fn find_outdated(&self, nodes: &[BrokerId], probe: &Command) -> Option<BrokerId> {
+        let encoded = Bytes::from(encode(probe).ok()?);
+        for &id in nodes {
+            if id == self.node_id() {
+                continue;
+            }
+            let response = self.peers().forward(id, encoded.clone());
+            let response = tokio::time::timeout(DESCRIBE_TIMEOUT, response).await;
+            if matches!(response, Ok(Err(ForwardError::Unsupported))) {
+                return Some(id);
+            }
+        }
+        None
+    }
+
     /// Returns the authorizer configs in the latest response to a forwarded command, such as a broker's registration or
     /// heartbeat. Returns `None` if that controller reported no authorizer.
     pub fn leader_acl_exceptions(&self) -> Option<Arc<AclExceptions>> {
@@ -255,7 +277,7 @@ impl ControllerHandle {
                 }
                 decoded => decoded.map_err(|error| ControllerError::Internal(error.to_string())),
             },
-            Ok(Err(ForwardError::NotSent)) => {
+            Ok(Err(ForwardError::NotSent | ForwardError::Unsupported)) => {
                 let result = Err(ControllerError::NotController { leader: None });
                 Ok(ForwardResponse::new(0, result))
             }
@@ -321,6 +343,28 @@ mod tests {
             ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(StoppedLeader)).unwrap();
         let result = handle.submit(Command::DescribeQuorum).await;
         assert_eq!(result, Err(ControllerError::OutcomeUnknown));
+    }
+
+    /// Node 3 runs an older release, and the others are offline.
+    #[derive(Debug)]
+    struct MixedReleases;
+
+    impl Peers for MixedReleases {
+        fn send(&self, _: BrokerId, _: Vec<RaftMessage>) {}
+
+        fn forward(&self, id: BrokerId, _: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+            let error = if id.0 == 3 { ForwardError::Unsupported } else { ForwardError::NotSent };
+            Box::pin(std::future::ready(Err(error)))
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_node_that_rejects_the_probe_is_outdated() {
+        let (handle, _publisher) =
+            ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(MixedReleases)).unwrap();
+        let (nodes, probe) = ([1, 2, 3].map(BrokerId), Command::Mirror(Vec::new()));
+        assert_eq!(handle.find_outdated(&nodes[..2], &probe).await, None);
+        assert_eq!(handle.find_outdated(&nodes, &probe).await, Some(BrokerId(3)));
     }
 
     #[test]
