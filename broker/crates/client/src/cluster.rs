@@ -228,9 +228,19 @@ impl Cluster {
                 SendTo::Broker(id) => Some(id),
                 SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
             };
-            match id {
-                Some(id) => self.broker(id).await?.exchange(version, request).await,
-                None => self.exchange_with_any(version, request).await,
+            let (started, mut resends) = (Instant::now(), self.0.config.resends_max);
+            loop {
+                let result = match id {
+                    Some(id) => self.broker(id).await?.exchange(version, request).await,
+                    None => self.exchange_with_any(version, request).await,
+                };
+                let is_closed =
+                    matches!(result, Err(ClusterError::Call(ClientError::Disconnected { .. })));
+                if !is_closed || resends == 0 || started.elapsed() >= self.0.config.request_timeout
+                {
+                    return result;
+                }
+                resends -= 1;
             }
         })
     }

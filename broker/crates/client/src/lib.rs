@@ -55,6 +55,9 @@ pub struct ClientConfig {
     pub client_id: Arc<str>,
     /// The connection is closed if a response takes longer than this.
     pub request_timeout: Duration,
+    /// How many times a [`cluster::Cluster`] sends a request again whose connection has closed within `request_timeout`.
+    /// It must be 0 unless all requests are idempotent.
+    pub resends_max: u8,
     /// Limits the TCP connect and the [`Handshake`]. TLS and SASL have their own timeouts.
     pub connect_timeout: ConnectTimeout,
     /// The socket's receive buffer. `None` lets the kernel tune it.
@@ -422,6 +425,7 @@ impl Default for ClientConfig {
             budget: MemoryBudget::new(256 << 20),
             pool: Arc::default(),
             security: Security::default(),
+            resends_max: 0,
             handshake: None,
             traffic: None,
         }

@@ -32,6 +32,35 @@ async fn routes_requests_to_every_kind_of_target() {
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn resends_after_a_closed_connection_only_if_configured() {
+    use tokio::net::{TcpListener, TcpStream};
+
+    let node = TestNode::start(&[]).await;
+    for resends_max in [0, 1] {
+        let (proxy, target) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), node.address());
+        let seeds = [seed(proxy.local_addr().unwrap())];
+        let mut tasks = TaskSet::default();
+        tasks.spawn(async move {
+            for number in 0..3 {
+                let (mut client, _) = proxy.accept().await.unwrap();
+                if number == 1 {
+                    client.peek(&mut [0]).await.unwrap();
+                } else {
+                    let mut broker = TcpStream::connect(target).await.unwrap();
+                    _ = tokio::io::copy_bidirectional(&mut client, &mut broker).await;
+                }
+            }
+        });
+        let config = ClientConfig { resends_max, ..Default::default() };
+        let first = Cluster::connect(&seeds, Route::ViaBootstrap, config).await.unwrap();
+        let second = first.with_new_connections();
+        drop(first);
+        assert_eq!(second.metadata(Some(&[])).await.is_ok(), resends_max > 0);
+    }
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn connect_error_lists_each_address_and_reason() {
     let config = ClientConfig { startup_grace: Duration::ZERO, ..Default::default() };
