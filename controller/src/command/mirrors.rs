@@ -68,6 +68,8 @@ pub struct TruncateTopic {
     /// The current state epoch, or `None` if the topic has no mirror state.
     pub state_epoch: Option<u64>,
     pub source_topic_id: Uuid,
+    /// A time at which the source had no records after the truncation points, in milliseconds since the Unix epoch.
+    pub complete_at_ms: i64,
     /// One entry for each local partition.
     pub partitions: Vec<TruncatePartition>,
 }
@@ -83,6 +85,8 @@ pub struct TruncatePartition {
 /// The change of a [`MirrorChange::Topic`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MirrorTopicChange {
+    /// Records that the topic has all records that the source had at this time, in milliseconds since the Unix epoch.
+    Checkpoint(i64),
     /// Adds the partitions that the topic lacks. The list has the source's leader epoch of every partition.
     AddPartitions(Vec<LeaderEpoch>),
     /// Replaces the configs of the topic. Omitted [local configs](crate::image::mirrors::is_local_config) are kept.

@@ -118,8 +118,10 @@ pub struct MirrorTopic {
     pub state_since_ms: i64,
     /// Whether a failover, as opposed to a promotion, led to `Stopping` or `Stopped`.
     pub is_forced: bool,
-    /// Whether the topic has been in `Truncating`, and can therefore have records from before `since_ms`.
-    pub is_restarted: bool,
+    /// A time at which the topic was empty or had all records of the source, like `state_since_ms`, or 0 if unknown.
+    pub complete_at_ms: i64,
+    /// The records after the cutover points were written after this time. It is 0 before `Stopping`.
+    pub cutover_ms: i64,
 }
 
 /// The progress of one partition through a cutover or a failback.

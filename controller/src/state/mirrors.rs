@@ -237,7 +237,8 @@ impl Decision<'_> {
             state_epoch: 0,
             state_since_ms: self.context.now_ms,
             is_forced: false,
-            is_restarted: false,
+            complete_at_ms: self.context.now_ms,
+            cutover_ms: 0,
         })
     }
 

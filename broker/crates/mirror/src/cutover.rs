@@ -154,6 +154,7 @@ pub(crate) fn taken_over_from(image: &MetadataImage, cluster_id: &str) -> Vec<To
         topic_id: local.topic.id.to_string(),
         source_topic_id: local.mirrored.source_topic_id.to_string(),
         is_stopped: local.mirrored.state == MirrorState::Stopped,
+        cutover_ms: local.mirrored.cutover_ms,
         partitions: points(image, local.topic.id),
     };
     topics.map(describe).collect()
@@ -186,6 +187,8 @@ struct CommonPrefix<'a> {
     topic: &'a TopicImage,
     source_topic_id: Uuid,
     points: Vec<PartitionCutover>,
+    /// See [`TruncateTopic::complete_at_ms`].
+    complete_at_ms: i64,
     /// Whether the source took the topic over from this cluster, as opposed to the reverse.
     is_failback: bool,
 }
@@ -267,11 +270,16 @@ async fn plan(
             )));
         }
         let (mut truncations, mut partitions) = (Vec::new(), Vec::new());
+        let mut complete_at_ms = prefix.complete_at_ms;
         for partition in 0..topic.partition_count() {
             let range = *ranges.get(&(name, partition)).ok_or_else(|| {
                 reject(format!("partition {partition} has no available leader; retry when it has"))
             })?;
             let mut target = truncation_target(&prefix.points, partition, prefix.is_failback);
+            if (1..target.point.end_offset.0).contains(&range.offset) {
+                // This cluster has also lost records from before the cutover.
+                complete_at_ms = 0;
+            }
             target.point.end_offset = Offset(range.offset);
             truncations.extend((range.offset < range.end_offset).then(|| range.clone()));
             partitions.push(target);
@@ -282,6 +290,7 @@ async fn plan(
             topic_id: topic.id,
             state_epoch: image.mirrors.topic(&topic.id).map(|it| it.state_epoch),
             source_topic_id: prefix.source_topic_id,
+            complete_at_ms,
             partitions,
         });
     }
@@ -337,9 +346,11 @@ fn select_prefixes<'a>(
     {
         let Some(topic) = image.topics.by_id(&topic_id) else { continue };
         let (source_topic_id, points) = (mirrored.source_topic_id, points(image, topic_id));
+        let complete_at_ms =
+            if mirrored.is_forced { mirrored.complete_at_ms } else { mirrored.cutover_ms };
         prefixes.insert(
             &topic.name,
-            CommonPrefix { topic, source_topic_id, points, is_failback: false },
+            CommonPrefix { topic, source_topic_id, points, complete_at_ms, is_failback: false },
         );
     }
     let in_mirror = Matcher::new(&mirror.topics.include, &mirror.topics.exclude)?;
@@ -349,10 +360,10 @@ fn select_prefixes<'a>(
             && let Ok(source_topic_id) = cutover.topic_id.parse()
             && is_later(&cutover.partitions, &points(image, topic.id))
         {
-            let points = cutover.partitions.clone();
+            let (points, complete_at_ms) = (cutover.partitions.clone(), cutover.cutover_ms);
             prefixes.insert(
                 &topic.name,
-                CommonPrefix { topic, source_topic_id, points, is_failback: true },
+                CommonPrefix { topic, source_topic_id, points, complete_at_ms, is_failback: true },
             );
         }
     }

@@ -21,6 +21,7 @@
 
 mod acls;
 mod check;
+mod checkpoint;
 mod configs;
 mod context;
 mod cutover;

@@ -75,6 +75,11 @@ impl SourceEnds {
         Ok(())
     }
 
+    /// Returns the end offsets of a topic in index order, if the latest observation has all of them.
+    pub(crate) fn offsets(&self, topic_id: Uuid) -> Option<Vec<i64>> {
+        Some(self.0.get(&topic_id)?.as_ref().ok()?.iter().map(|end| end.offset).collect())
+    }
+
     /// Returns what the promotion of each topic waits for, or an empty map if all can be promoted. The topics wait for
     /// each other, because transactions, groups and schedule topics span several of them.
     pub(crate) fn blockers(

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::checkpoint::Checkpoints;
 use crate::context::{Context, LocalTopic, message};
 use crate::offsets::{self, OffsetSync};
 use crate::promotion::SourceEnds;
@@ -172,15 +173,17 @@ impl MirrorSync {
 
     async fn watch_source(&self) {
         let (source, mut ends) = (self.open(), SourceEnds::default());
+        let mut checkpoints = Checkpoints::default();
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
-            let waiting_for = match self.watch_round(&source, &mut ends, &image).await {
-                Ok(waiting_for) => waiting_for,
-                Err(reason) => {
-                    let topics = self.draining(&image).into_iter();
-                    topics.map(|local| (local.name().to_owned(), reason.clone())).collect()
-                }
-            };
+            let waiting_for =
+                match self.watch_round(&source, &mut ends, &mut checkpoints, &image).await {
+                    Ok(waiting_for) => waiting_for,
+                    Err(reason) => {
+                        let topics = self.draining(&image).into_iter();
+                        topics.map(|local| (local.name().to_owned(), reason.clone())).collect()
+                    }
+                };
             self.status.lock().waiting_for = waiting_for;
             self.report_late_writes(&ends, &image);
             sleep(DRAINING_INTERVAL).await;
@@ -206,13 +209,16 @@ impl MirrorSync {
         &self,
         source: &Source,
         ends: &mut SourceEnds,
+        checkpoints: &mut Checkpoints,
         image: &MetadataImage,
     ) -> Result<BTreeMap<String, String>, String> {
         let mirror = self.mirror(image).filter(|mirror| !mirror.is_paused);
         let mirror = mirror.ok_or("the mirror is paused; resume it")?;
         let cluster = source.cluster().await.map_err(|error| error.to_string())?;
         let (all, draining) = (LocalTopic::all(image, &self.name), self.draining(image));
+        let now_ms = self.context.node.clock.estimate_ms();
         ends.observe(&cluster, &all).await.map_err(message)?;
+        checkpoints.advance(&self.context, &self.name, &all, ends, now_ms).await;
         if draining.is_empty() {
             return Ok(BTreeMap::new());
         }

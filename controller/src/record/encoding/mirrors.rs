@@ -118,7 +118,8 @@ fn encode_topic(topic: &MirrorTopic, w: &mut FieldWriter<'_>) {
     w.u64(topic.state_epoch);
     w.i64(topic.state_since_ms);
     w.bool(topic.is_forced);
-    w.bool(topic.is_restarted);
+    w.i64(topic.complete_at_ms);
+    w.i64(topic.cutover_ms);
 }
 
 fn decode_topic(r: &mut FieldReader<'_>) -> Result<MirrorTopic, WireError> {
@@ -139,7 +140,8 @@ fn decode_topic(r: &mut FieldReader<'_>) -> Result<MirrorTopic, WireError> {
         state_epoch: r.u64()?,
         state_since_ms: r.i64()?,
         is_forced: r.bool()?,
-        is_restarted: r.bool()?,
+        complete_at_ms: r.i64()?,
+        cutover_ms: r.i64()?,
     })
 }
 

@@ -269,7 +269,8 @@ fn mirror_kinds() -> Vec<MetadataRecord> {
         state_epoch: 2,
         state_since_ms: 3,
         is_forced: true,
-        is_restarted: false,
+        complete_at_ms: 4,
+        cutover_ms: 5,
     };
     let point = CutoverPoint { end_offset: Offset(9), last_epoch: Some(LeaderEpoch(2)) };
     let aborted = vec![AbortedTransaction { producer_id: ProducerId(1), first_offset: Offset(8) }];

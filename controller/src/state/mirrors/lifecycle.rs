@@ -47,6 +47,12 @@ impl Decision<'_> {
             (Change::SetConfigs(configs), state) if state.is_copying() => {
                 self.set_configs(topic, configs)?;
             }
+            (Change::Checkpoint(at_ms), Mirroring | Draining) => {
+                if *at_ms != current.complete_at_ms {
+                    let next = MirrorTopic { complete_at_ms: *at_ms, ..current.clone() };
+                    self.write(MirrorRecord::Topic(topic_id, next));
+                }
+            }
             (Change::Drain, Mirroring) => self.enter(topic_id, current, Draining),
             (Change::CancelDrain, Draining) => self.enter(topic_id, current, Mirroring),
             (Change::Promote, Draining) => self.stop(topic, current),
@@ -80,7 +86,11 @@ impl Decision<'_> {
             let entry = MirrorPartition { first_local_epoch: Some(epoch), ..entry };
             self.write(MirrorRecord::Partition((topic.id, index), entry));
         }
-        self.enter(topic.id, current, MirrorState::Stopping);
+        // An interrupted truncation leaves records from the time of the previous cutover.
+        let is_truncating =
+            self.image.mirrors.partitions_of(topic.id).any(|(_, it)| it.truncate_to.is_some());
+        let cutover_ms = if is_truncating { current.complete_at_ms } else { self.context.now_ms };
+        self.enter(topic.id, &MirrorTopic { cutover_ms, ..current.clone() }, MirrorState::Stopping);
     }
 
     /// Makes the logs reject the appends that are in progress, and restarts the tasks of their leaders.
@@ -173,7 +183,8 @@ impl Decision<'_> {
             self.write(MirrorRecord::Partition(id, entry));
         }
         let state_epoch = current.state_epoch;
-        let previous = MirrorTopic { state_epoch, is_restarted: true, ..initial };
+        let previous =
+            MirrorTopic { state_epoch, complete_at_ms: request.complete_at_ms, ..initial };
         self.enter(topic.id, &previous, MirrorState::Truncating);
         Ok(())
     }

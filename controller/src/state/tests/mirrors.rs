@@ -47,6 +47,7 @@ fn truncation(topic_id: Uuid, state_epoch: Option<u64>) -> TruncateTopic {
         topic_id,
         state_epoch,
         source_topic_id: topic_id,
+        complete_at_ms: 77,
         partitions: vec![TruncatePartition { point: POINT, source_first_epoch }],
     }
 }
@@ -144,6 +145,15 @@ fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
 }
 
 #[test]
+fn a_checkpoint_applies_only_to_the_state_in_which_it_was_taken() {
+    let mut cluster = ScenarioCluster::mirroring();
+    assert_eq!(cluster.change_mirrored(0, Change::Checkpoint(77)), OK);
+    assert_eq!(cluster.change_mirrored(0, Change::Drain), OK);
+    assert_eq!(cluster.change_mirrored(0, Change::Checkpoint(78)), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(cluster.image.mirrors.topic(&ID).unwrap().complete_at_ms, 77);
+}
+
+#[test]
 fn a_failed_topic_can_only_fail_over() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.report_mirrored((ID, 0), 1050, MirrorReport::Failed("gap".into())), OK);
@@ -228,6 +238,7 @@ fn a_failback_raises_the_epoch_and_mirrors_after_the_report() {
     cluster.run("create old assign=0:1,2,3");
     let id = cluster.image.topics.by_name("old").unwrap().id;
     assert_eq!([fence(id), truncate(id)].map(|it| cluster.mirror(it)), [OK; 2]);
+    assert_eq!(cluster.image.mirrors.topic(&id).unwrap().complete_at_ms, 77);
     assert_eq!(cluster.mirrored(id), ("truncating", vec![2001]));
     assert_eq!(cluster.report_mirrored((id, 0), 2001, MirrorReport::Truncated), OK);
     // A delayed request must not truncate the records that were mirrored since.

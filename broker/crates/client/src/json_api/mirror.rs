@@ -214,6 +214,8 @@ pub struct TopicCutover {
     pub source_topic_id: String,
     /// Whether the topic is writable. Otherwise `partitions` is incomplete.
     pub is_stopped: bool,
+    /// The records after the cutover points were written after this time, in milliseconds since the Unix epoch.
+    pub cutover_ms: i64,
     pub partitions: Vec<PartitionCutover>,
 }
 

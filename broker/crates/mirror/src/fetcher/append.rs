@@ -188,8 +188,7 @@ fn check_tombstones(leader: &Leader, accepted: &Accepted) -> Result<(), Problem>
     let (config, now_ms) = (leader.log.config(), leader.shared.node.clock.estimate_ms());
     let status = leader.status.lock();
     let incomplete_ms = status.complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
-    let behind_ms =
-        now_ms.saturating_sub(written_ms.max(leader.copied_since_ms)).min(incomplete_ms);
+    let behind_ms = now_ms.saturating_sub(written_ms.max(leader.complete_at_ms)).min(incomplete_ms);
     if !config.cleanup_policy.compact || behind_ms <= config.delete_retention_ms {
         return Ok(());
     }

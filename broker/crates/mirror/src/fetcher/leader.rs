@@ -100,8 +100,8 @@ pub(super) struct Leader {
     pub(super) epoch: LeaderEpoch,
     pub(super) elected_at: Instant,
     pub(super) source_topic_id: Uuid,
-    /// No local record was copied before this time, in milliseconds since the Unix epoch.
-    pub(super) copied_since_ms: i64,
+    /// The value of [`MirrorTopic::complete_at_ms`] at the election.
+    pub(super) complete_at_ms: i64,
     /// Held from the check of the log end offset until after the write, because a revoked task may still be writing.
     pub(super) appending: Mutex<()>,
     pub(super) status: Mutex<Status>,
@@ -182,7 +182,7 @@ impl Leader {
             epoch,
             elected_at: Instant::now(),
             source_topic_id: topic.source_topic_id,
-            copied_since_ms: if topic.is_restarted { 0 } else { topic.since_ms },
+            complete_at_ms: topic.complete_at_ms,
             appending: Mutex::default(),
             status: Mutex::default(),
         })

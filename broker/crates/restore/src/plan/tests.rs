@@ -94,7 +94,8 @@ fn a_mirror_topic_stays_read_only_but_does_not_resume() {
             state_epoch: 0,
             state_since_ms: 0,
             is_forced: false,
-            is_restarted: false,
+            complete_at_ms: 0,
+            cutover_ms: 0,
         };
         let record = MetadataRecord::Mirror(MirrorRecord::Topic(ORDERS, mirrored));
         let mut backup = backup(Vec::new());
