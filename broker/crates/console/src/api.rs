@@ -35,10 +35,10 @@ use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_response_with_state};
 use axum::response::Response;
+use broker_http::ConnectionAddrs;
 
 use self::routing::{get, post};
 use super::HttpState;
-use super::connections::ConnectionAddrs;
 use super::error::{ApiError, errors_as_json};
 use super::limits::small_body;
 

@@ -2,7 +2,6 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `connections.rs`, `tls.rs` | connection limits, timeouts and eviction; TLS |
 //! | `probes.rs` | the unauthenticated `/metrics`, `/healthz` and `/readyz` endpoints |
 //! | `guard.rs` | host and origin checks for the web console and its API |
 //! | `auth.rs`, `user.rs`, `sessions.rs` | authentication of console users against a Kafka listener |
@@ -18,7 +17,6 @@
 mod api;
 mod assets;
 mod auth;
-mod connections;
 mod error;
 mod guard;
 mod limits;
@@ -28,7 +26,6 @@ mod record_memory;
 mod sampler;
 mod schemas;
 mod sessions;
-mod tls;
 mod user;
 
 use std::sync::Arc;
@@ -71,7 +68,7 @@ impl HttpState {
 
 /// Serves HTTP on `listener` forever, or HTTPS if `tls` is set.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, state: HttpState) {
-    connections::serve(listener, tls, router(state)).await;
+    broker_http::serve(listener, tls, router(state)).await;
 }
 
 fn router(state: HttpState) -> Router {

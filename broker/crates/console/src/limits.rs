@@ -1,16 +1,12 @@
 //! Limits on request bodies, and on the requests that one user has in progress.
 
-use std::future::poll_fn;
-use std::pin::Pin;
-
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use broker_common::fair_pool::{Charge, FairPool};
-use hyper::body::Body as _;
+use broker_http::CONNECTIONS_MAX;
 
-use super::connections::CONNECTIONS_MAX;
 use super::error::ApiError;
 
 /// The largest body of an ordinary request. A large JWT or a PEM keystore fits.
@@ -73,25 +69,16 @@ pub(super) async fn small_body(request: Request, next: Next) -> Result<Response,
 ///
 /// Fails with status 413 if the `Content-Length` exceeds `bytes_max`.
 pub(super) fn body_bytes(request: &Request, bytes_max: usize) -> Result<usize, ApiError> {
-    let Some(length) = request.body().size_hint().exact() else { return Ok(bytes_max) };
-    let length = usize::try_from(length).ok().filter(|length| *length <= bytes_max);
-    length.ok_or_else(|| too_large(bytes_max, "bytes"))
+    broker_http::body_bytes(request.body(), bytes_max).ok_or_else(|| too_large(bytes_max, "bytes"))
 }
 
 /// Reads the body into memory. Fails with status 413 if it exceeds `bytes_max` or has too many JSON values.
 pub(super) async fn read_body(request: Request, bytes_max: usize) -> Result<Request, ApiError> {
-    let mut bytes = Vec::with_capacity(body_bytes(&request, bytes_max)?);
-    let (parts, mut body) = request.into_parts();
-    // `axum::body::to_bytes` keeps every chunk, which multiplies the memory for a body that is sent byte by byte.
-    while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-        let unreadable =
-            |error| ApiError::bad_request(format!("cannot read the request body: {error}"));
-        let Ok(chunk) = frame.map_err(unreadable)?.into_data() else { continue };
-        if bytes.len() + chunk.len() > bytes_max {
-            return Err(too_large(bytes_max, "bytes"));
-        }
-        bytes.extend_from_slice(&chunk);
-    }
+    let (parts, body) = request.into_parts();
+    let bytes = broker_http::read_body(body, bytes_max)
+        .await
+        .map_err(|error| ApiError::bad_request(format!("cannot read the request body: {error}")))?
+        .ok_or_else(|| too_large(bytes_max, "bytes"))?;
     if nested_json_values(&bytes) > JSON_VALUES_MAX {
         return Err(too_large(JSON_VALUES_MAX, "JSON values"));
     }

@@ -1,13 +1,11 @@
 //! Binds the HTTP listeners (`barnabas.http.listeners`).
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use broker_config::listeners::HTTPS;
 use broker_config::{Endpoint, HttpConfig};
 use broker_server::broker::Broker;
 use broker_server::run::StartError;
-use tokio::net::TcpListener;
 
 use crate::{HttpState, sampler, serve};
 
@@ -18,22 +16,10 @@ pub(crate) async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, Star
     let site = HttpState::new(broker.clone());
     let mut addresses = Vec::new();
     for Endpoint { name, host, port } in listeners {
-        let bound = if host.is_empty() {
-            // Bind all IPv6 and IPv4 addresses, or only IPv4 if IPv6 is disabled.
-            let any = [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
-            TcpListener::bind(&any[..] as &[SocketAddr]).await
-        } else {
-            TcpListener::bind((host.as_str(), port)).await
-        };
         let scheme = name.to_lowercase();
         let address = format!("{scheme}://{host}:{port}");
-        let bound = bound.and_then(|listener| Ok((listener.local_addr()?, listener)));
-        match bound {
-            Ok((bound_at, listener)) => {
-                // A wildcard address is reported as localhost, which works from this machine.
-                let local = format!("localhost:{}", bound_at.port());
-                let is_any = bound_at.ip().is_unspecified();
-                let authority = if is_any { local } else { bound_at.to_string() };
+        match broker_http::bind(&host, port).await {
+            Ok((listener, authority)) => {
                 addresses.push(format!("{scheme}://{authority}"));
                 let tls = (name == HTTPS).then(|| broker.tls().server(&name).cloned()).flatten();
                 tokio::spawn(serve(listener, tls, site.clone()));

@@ -15,6 +15,7 @@ use broker_common::logging::repeats::Client;
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::{BrokerConfig, OauthConfig, SaslIdentity};
+use broker_http::ConnectionAddrs;
 use broker_security::oauth::claims::strimzi_username;
 use broker_security::oauth::jwt::Jwt;
 use broker_server::broker::{Broker, CONSOLE_CLIENT_ID};
@@ -25,7 +26,6 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
 use super::auth::{self, AuthMode, ConsoleConnectError};
-use super::connections::ConnectionAddrs;
 use super::error::ApiError;
 use super::sessions::{ConsoleSession, Sessions};
 

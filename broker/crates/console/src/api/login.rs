@@ -6,11 +6,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::IntoResponse;
+use broker_http::ConnectionAddrs;
 use broker_server::broker::Broker;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::connections::ConnectionAddrs;
 use crate::user::{ConsoleUsers, LoginStatus};
 
 /// The response to the console's first request.

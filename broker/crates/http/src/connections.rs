@@ -26,7 +26,8 @@ use tokio::time::{Instant, timeout};
 
 use super::tls::{self, AcceptedStream, HttpsAcceptor};
 
-pub(super) const CONNECTIONS_MAX: usize = 128;
+/// The maximum number of connections per listener.
+pub const CONNECTIONS_MAX: usize = 128;
 
 /// The timeout for the request line and headers. It also applies to later requests on a keep-alive connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,10 +43,10 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The addresses of a request's connection. IPv4-mapped addresses are converted to IPv4.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ConnectionAddrs {
-    pub(super) peer: SocketAddr,
-    pub(super) local: SocketAddr,
-    pub(super) is_encrypted: bool,
+pub struct ConnectionAddrs {
+    pub peer: SocketAddr,
+    pub local: SocketAddr,
+    pub is_encrypted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +79,7 @@ struct ConnectionSlot {
 }
 
 /// Serves requests on `listener` forever.
-pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, router: Router) {
+pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, router: Router) {
     let connections = Arc::new(Connections::default());
     let acceptor = tls.map(|tls| Arc::new(HttpsAcceptor::new(tls)));
     for number in 0.. {

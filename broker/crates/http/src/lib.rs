@@ -1,0 +1,58 @@
+//! The HTTP server that the web console and the schema registry share: listeners, TLS and limits.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+mod connections;
+pub mod guard;
+mod tls;
+
+use std::future::poll_fn;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::pin::Pin;
+
+use axum::body::{Body, HttpBody as _};
+use tokio::net::TcpListener;
+
+pub use self::connections::{CONNECTIONS_MAX, ConnectionAddrs, serve};
+
+/// Binds a listener, and returns it with a `host:port` that works from this machine. An empty `host` means all addresses.
+///
+/// # Errors
+/// The host cannot be resolved, or the address cannot be bound.
+pub async fn bind(host: &str, port: u16) -> io::Result<(TcpListener, String)> {
+    let listener = if host.is_empty() {
+        // Bind all IPv6 and IPv4 addresses, or only IPv4 if IPv6 is disabled.
+        let any = [(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()];
+        TcpListener::bind(&any[..] as &[SocketAddr]).await?
+    } else {
+        TcpListener::bind((host, port)).await?
+    };
+    let bound = listener.local_addr()?;
+    let is_any = bound.ip().is_unspecified();
+    Ok((listener, if is_any { format!("localhost:{}", bound.port()) } else { bound.to_string() }))
+}
+
+/// Returns the most bytes that `body` can have: its `Content-Length`, or `bytes_max` if it is chunked. Returns `None` if
+/// the `Content-Length` exceeds `bytes_max`.
+pub fn body_bytes(body: &Body, bytes_max: usize) -> Option<usize> {
+    let Some(length) = body.size_hint().exact() else { return Some(bytes_max) };
+    usize::try_from(length).ok().filter(|length| *length <= bytes_max)
+}
+
+/// Reads `body` into memory. Returns `None` if it exceeds `bytes_max`.
+///
+/// # Errors
+/// The connection fails, or the chunked encoding is invalid.
+pub async fn read_body(mut body: Body, bytes_max: usize) -> Result<Option<Vec<u8>>, axum::Error> {
+    let Some(capacity) = body_bytes(&body, bytes_max) else { return Ok(None) };
+    let mut bytes = Vec::with_capacity(capacity);
+    // `axum::body::to_bytes` keeps every chunk, which multiplies the memory for a body that is sent byte by byte.
+    while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+        let Ok(chunk) = frame?.into_data() else { continue };
+        if bytes.len() + chunk.len() > bytes_max {
+            return Ok(None);
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(Some(bytes))
+}
