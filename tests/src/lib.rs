@@ -37,6 +37,7 @@ mod preload;
 pub mod process;
 pub mod proxy;
 pub mod reassignment;
+pub mod registry;
 pub mod replica;
 pub mod runbook;
 pub mod schedule;

@@ -33,6 +33,7 @@ mod portable;
 mod publishing;
 mod records;
 mod recovery;
+mod registry;
 mod rewriting;
 mod schedule;
 mod security;

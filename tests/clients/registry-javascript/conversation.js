@@ -1,0 +1,96 @@
+// Runs the schema registry scenario with Confluent's JavaScript serializers.
+const { createInterface } = require('node:readline')
+const { create, createFileRegistry, fromJson } = require('@bufbuild/protobuf')
+const { FileDescriptorSetSchema } = require('@bufbuild/protobuf/wkt')
+const sr = require('@confluentinc/schemaregistry')
+const { Kafka, logLevel } = require('kafkajs')
+
+const [brokers, baseURLs] = process.argv.slice(2).map((list) => list.split(','))
+const retry = { retries: 100, maxRetryTime: 1000 }
+const kafka = new Kafka({ brokers, retry, logLevel: logLevel.NOTHING })
+const { VALUE } = sr.SerdeType
+
+const connect = () => new sr.SchemaRegistryClient({ baseURLs, maxRetries: 40, retriesWaitMs: 50, retriesMaxWaitMs: 200 })
+
+// Returns the descriptor that protoc would generate.
+function orderDescriptor(namespace) {
+  const file = (name, dependency, field) => ({
+    name: `${namespace}/${name.toLowerCase()}.proto`,
+    package: namespace,
+    syntax: 'proto3',
+    dependency,
+    messageType: [{ name, field: [{ number: 1, label: 'LABEL_OPTIONAL', jsonName: field.name, ...field }] }],
+  })
+  const customer = file('Customer', [], { name: 'name', type: 'TYPE_STRING' })
+  const typeName = `.${namespace}.Customer`
+  const order = file('Order', [customer.name], { name: 'customer', type: 'TYPE_MESSAGE', typeName })
+  const files = fromJson(FileDescriptorSetSchema, { file: [customer, order] })
+  return createFileRegistry(files).getMessage(`${namespace}.Order`)
+}
+
+async function produce(namespace) {
+  const registry = connect()
+  const register = async (schemaType, name, customer, order) => {
+    await registry.register(name, { schemaType, schema: JSON.stringify(customer) })
+    const schema = { schemaType, schema: JSON.stringify(order), references: [{ name, subject: name, version: 1 }] }
+    await registry.register(`${namespace}-${schemaType.toLowerCase()}-value`, schema)
+  }
+  const record = (name, field, type) => ({ name: `${namespace}.${name}`, type: 'record', fields: [{ name: field, type }] })
+  const name = `${namespace}.Customer`
+  await register('AVRO', name, record('Customer', 'name', 'string'), record('Order', 'customer', name))
+  await register(
+    'JSON',
+    `${namespace}.json`,
+    { type: 'object', properties: { name: { type: 'string' } } },
+    { type: 'object', properties: { customer: { $ref: `${namespace}.json` } } },
+  )
+  const descriptor = orderDescriptor(namespace)
+  const protobuf = new sr.ProtobufSerializer(registry, VALUE, { autoRegisterSchemas: true })
+  protobuf.registry.add(descriptor)
+  const order = { customer: { name: 'javascript' } }
+  const producer = kafka.producer({ retry })
+  await producer.connect()
+  for (const [suffix, serializer, value] of [
+    ['avro', new sr.AvroSerializer(registry, VALUE, { useLatestVersion: true }), order],
+    ['json', new sr.JsonSerializer(registry, VALUE, { useLatestVersion: true, validate: true }), order],
+    ['protobuf', protobuf, create(descriptor, order)],
+  ]) {
+    const topic = `${namespace}-${suffix}`
+    await producer.send({ topic, messages: [{ value: await serializer.serialize(topic, value) }] })
+  }
+  await producer.disconnect()
+}
+
+async function consume(namespace) {
+  const registry = connect()
+  for (const [suffix, deserializer] of [
+    ['avro', new sr.AvroDeserializer(registry, VALUE, {})],
+    ['json', new sr.JsonDeserializer(registry, VALUE, { validate: true })],
+    ['protobuf', new sr.ProtobufDeserializer(registry, VALUE, {})],
+  ]) {
+    const topic = `${namespace}-${suffix}`
+    const names = new Set()
+    const consumer = kafka.consumer({ groupId: topic, maxWaitTimeInMs: 100, retry })
+    await consumer.connect()
+    await consumer.subscribe({ topic, fromBeginning: true })
+    await new Promise((resolve, reject) => {
+      const read = async ({ value, headers }) => {
+        names.add((await deserializer.deserialize(topic, value, headers)).customer.name)
+        if (names.size === 4) resolve()
+      }
+      consumer.run({ eachMessage: ({ message }) => read(message).catch(reject) }).catch(reject)
+    })
+    await consumer.disconnect()
+    console.log(`read ${topic}:`, ...[...names].sort())
+  }
+}
+
+async function main() {
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [command, namespace] = line.split(' ')
+    await { produce, consume }[command](namespace)
+    console.log('finished', line)
+  }
+}
+
+main()

@@ -1,0 +1,69 @@
+//! All nodes of a cluster serve the same schemas.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use serde_json::{Value, json};
+use tests::cluster::{Cluster, wait_until};
+use tests::environment::rounds;
+use tests::registry::{Registry, TOPIC, avro_record};
+
+fn start() -> (Cluster, [Registry; 3]) {
+    let mut cluster = Cluster::new(&[]);
+    let registries = Registry::on_cluster(&mut cluster);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    (cluster, registries)
+}
+
+#[test]
+fn a_write_on_one_node_is_visible_on_another_at_once() {
+    let (_cluster, registries) = start();
+    for round in 0..rounds(120, 10_000) {
+        let (writer, reader) = (&registries[round % 3], &registries[(round + 1) % 3]);
+        let id = writer.register("orders-value", &avro_record(&format!("field{round}")));
+        // The first read makes the node catch up, so each round has only one.
+        if round % 2 == 0 {
+            let found = reader.get(&format!("/schemas/ids/{id}")).ok();
+            assert!(found.to_string().contains(&format!("field{round}")), "{found}");
+        } else {
+            assert_eq!(reader.get("/subjects/orders-value/versions/latest").id(), id);
+        }
+    }
+}
+
+#[test]
+fn no_id_is_issued_twice_while_leaders_are_killed() {
+    let (mut cluster, registries) = start();
+    registries[0].register("first", &avro_record("first"));
+    let (next, mut issued) = (AtomicUsize::new(0), BTreeMap::new());
+    let register_many = |registry: &Registry| -> Vec<(i32, String)> {
+        let names = (0..30).map(|_| format!("n{}_", next.fetch_add(1, Ordering::Relaxed)));
+        names.map(|name| (registry.register(&name, &avro_record(&name)), name)).collect()
+    };
+    for _ in 0..rounds(2, 20) {
+        cluster.wait_until_healthy();
+        let (leader, before) = (cluster.leader(TOPIC, 0, -1), next.load(Ordering::Relaxed));
+        std::thread::scope(|scope| {
+            let writers =
+                registries.each_ref().map(|registry| scope.spawn(move || register_many(registry)));
+            wait_until("writes are acknowledged", || {
+                (next.load(Ordering::Relaxed) > before + 6).then_some(())
+            });
+            cluster.kill(leader);
+            let _ = cluster.leader(TOPIC, 0, leader);
+            cluster.start_all();
+            for (id, name) in writers.into_iter().flat_map(|writer| writer.join().unwrap()) {
+                assert_eq!(issued.insert(id, name), None, "ID {id} was issued twice");
+            }
+        });
+    }
+    for (id, name) in issued {
+        let path = format!("/schemas/ids/{id}");
+        let found: Vec<Value> = registries.iter().map(|node| node.get(&path).ok()).collect();
+        assert!(found[0]["schema"].as_str().unwrap().contains(&name), "{name}: {found:?}");
+        assert!(found[0]["guid"].is_string(), "{found:?}");
+        assert!(found.iter().all(|other| *other == found[0]), "{found:?}");
+        assert_eq!(registries[0].get(&format!("/subjects/{name}/versions")).ok(), json!([1]));
+    }
+}

@@ -1,0 +1,73 @@
+//! The compatibility levels, in each format.
+
+use serde_json::{Value, json};
+use tests::registry::{avro_record, schema};
+
+use super::{proto3, start};
+
+/// Returns a schema with the optional field `amount` of the type `string` or `boolean`, or without it.
+fn order(format: &str, amount: Option<&str>) -> Value {
+    match (format, amount) {
+        ("AVRO", None) => avro_record("other"),
+        ("AVRO", Some(kind)) => {
+            let fields = json!([{"name": "amount", "type": ["null", kind], "default": null}]);
+            schema(
+                format,
+                &json!({"type": "record", "name": "Order", "fields": fields}).to_string(),
+            )
+        }
+        ("PROTOBUF", None) => proto3("message Order {}"),
+        ("PROTOBUF", Some(kind)) => {
+            proto3(&format!("message Order {{ {} amount = 1; }}", kind.replace("boolean", "bool")))
+        }
+        // Compatibility of JSON Schemas is transitive, so no version is compatible with both types. This one differs
+        // from `boolean` only in its title.
+        (_, None) => {
+            schema(format, r#"{"title":"Order","properties":{"amount":{"type":"boolean"}}}"#)
+        }
+        (_, Some(kind)) => {
+            schema(format, &json!({"properties": {"amount": {"type": kind}}}).to_string())
+        }
+    }
+}
+
+#[test]
+fn only_transitive_levels_check_older_versions() {
+    let (_node, _broker, registry) = start();
+    let levels =
+        "NONE BACKWARD FORWARD FULL BACKWARD_TRANSITIVE FORWARD_TRANSITIVE FULL_TRANSITIVE";
+    registry.put("/config", &json!({"compatibility": "NONE"})).ok();
+    for format in ["AVRO", "PROTOBUF", "JSON"] {
+        for level in levels.split(' ') {
+            let subject = format!("{format}-{level}");
+            registry.register(&subject, &order(format, Some("string")));
+            registry.register(&subject, &order(format, None));
+            registry.put(&format!("/config/{subject}"), &json!({"compatibility": level})).ok();
+            let third = order(format, Some("boolean"));
+            let path = format!("/compatibility/subjects/{subject}/versions?verbose=true");
+            let verdict = registry.post(&path, &third).ok();
+            let response = registry.try_register(&subject, &third);
+            let is_compatible = !level.ends_with("TRANSITIVE");
+            assert_eq!(verdict["is_compatible"], is_compatible, "{subject}: {verdict}");
+            assert_eq!(response.status, if is_compatible { 200 } else { 409 }, "{subject}");
+            if !is_compatible {
+                assert!(response.body.contains("amount"), "{response:?}");
+                assert!(verdict["messages"].to_string().contains("amount"), "{verdict}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_level_of_a_subject_applies_until_it_is_deleted() {
+    let (_node, _broker, registry) = start();
+    let status =
+        |kind: &str| registry.try_register("a", &schema("AVRO", &format!("\"{kind}\""))).status;
+    assert_eq!(registry.get("/config").ok()["compatibilityLevel"], "BACKWARD");
+    registry.put("/config/a", &json!({"compatibility": "FORWARD"})).ok();
+    assert_eq!(["float", "double", "long"].map(status), [200, 409, 200]);
+    registry.put("/config/a", &json!({"compatibility": "FULL"})).ok();
+    assert_eq!(["int", "double"].map(status), [409, 409]);
+    registry.delete("/config/a").ok();
+    assert_eq!(["int", "double"].map(status), [409, 200]);
+}
