@@ -1,0 +1,118 @@
+//! Protobuf schemas, which clients send as the text of a `.proto` file or as its descriptor in base64.
+//!
+//! `protox-parse` parses the text. Names and options are resolved here, because the descriptor pool of `prost-reflect` does
+//! not bound its recursion or memory. Every schema is compiled from its canonical text in the end, so both encodings give
+//! the same result, and stored text can always be parsed again.
+
+mod built_in;
+mod compatibility;
+mod options;
+mod print;
+mod symbols;
+#[cfg(test)]
+mod tests;
+mod text;
+mod validate;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::prost::Message as _;
+use prost_reflect::prost_types::FileDescriptorProto;
+
+use self::options::Form;
+use self::print::Style;
+use self::symbols::Symbols;
+use crate::Budget;
+use crate::verdict::InvalidSchema;
+
+/// The limit for the bytes that one compilation allocates or hashes. It allows about 10,000 fields.
+const WORK_BYTES_MAX: usize = 64 << 20;
+
+/// A compiled `.proto` file.
+#[derive(Debug)]
+pub(crate) struct ProtoFile {
+    symbols: Symbols,
+    canonical: String,
+    normalized: String,
+    descriptor: Vec<u8>,
+}
+
+impl ProtoFile {
+    /// Parses text or a descriptor, and charges the memory of the result. `references` has the imported files by name.
+    pub(crate) fn parse(
+        text: &str,
+        references: &[(&str, &Self)],
+        budget: &mut Budget,
+    ) -> Result<Self, InvalidSchema> {
+        let imports: Vec<_> =
+            references.iter().map(|(name, file)| (*name, &file.symbols)).collect();
+        // Every statement contains a semicolon or a brace, so text is never valid base64.
+        let text = match BASE64_STANDARD.decode(text.trim()) {
+            Ok(bytes) if bytes.is_empty() => return Err(invalid("the schema is empty")),
+            Ok(bytes) => decompile(&bytes, &imports)?,
+            Err(_) => text.to_owned(),
+        };
+        let mut file = Self::compile(&text, &imports)?;
+        if file.canonical != text {
+            file = Self::compile(&file.canonical, &imports)?;
+        }
+        let text_bytes = file.canonical.len() + file.normalized.len() + file.descriptor.len();
+        charge(budget, 2 * text_bytes + file.symbols.estimated_bytes())?;
+        Ok(file)
+    }
+
+    fn compile(text: &str, imports: &[(&str, &Symbols)]) -> Result<Self, InvalidSchema> {
+        let work = &mut Budget::new(WORK_BYTES_MAX);
+        let mut file = text::parse(text, work)?;
+        let symbols = Symbols::link(&mut file, imports, work)?;
+        let bytes = file.encode_to_vec();
+        let printable = decode(&options::convert(&bytes, Form::Text, &symbols, work)?)?;
+        let explicit_maps = file.message_type.iter().any(print::needs_explicit_maps);
+        Ok(Self {
+            canonical: print::file(&printable, Style { sorted: false, explicit_maps }),
+            normalized: print::file(&printable, Style { sorted: true, explicit_maps: false }),
+            descriptor: options::convert(&bytes, Form::Binary, &symbols, work)?,
+            symbols,
+        })
+    }
+
+    /// Returns the text without comments and with fully qualified names.
+    pub(crate) fn canonical(&self) -> String {
+        self.canonical.clone()
+    }
+
+    /// Returns the canonical text with sorted imports, fields, enum values and reservations.
+    pub(crate) fn normalized(&self) -> String {
+        self.normalized.clone()
+    }
+
+    /// Returns the `FileDescriptorProto` in base64.
+    pub(crate) fn serialized(&self) -> String {
+        BASE64_STANDARD.encode(&self.descriptor)
+    }
+}
+
+/// Returns the text of a descriptor.
+fn decompile(bytes: &[u8], imports: &[(&str, &Symbols)]) -> Result<String, InvalidSchema> {
+    let work = &mut Budget::new(WORK_BYTES_MAX);
+    let mut file = decode(&options::convert(bytes, Form::Minimal, &Symbols::default(), work)?)?;
+    if !matches!(file.syntax(), "" | "proto2" | "proto3") {
+        let syntax = file.syntax();
+        return Err(invalid(format!("the syntax is {syntax}, but must be proto2 or proto3")));
+    }
+    let symbols = Symbols::link(&mut file, imports, work)?;
+    let printable = decode(&options::convert(bytes, Form::Text, &symbols, work)?)?;
+    Ok(print::file(&printable, Style { sorted: false, explicit_maps: false }))
+}
+
+fn decode(bytes: &[u8]) -> Result<FileDescriptorProto, InvalidSchema> {
+    FileDescriptorProto::decode(bytes).map_err(invalid)
+}
+
+fn charge(budget: &mut Budget, bytes: usize) -> Result<(), InvalidSchema> {
+    budget.charge(bytes).map_err(|error| invalid(format!("the schema is too large: {error}")))
+}
+
+fn invalid(reason: impl std::fmt::Display) -> InvalidSchema {
+    InvalidSchema(crate::shorten(&reason))
+}
