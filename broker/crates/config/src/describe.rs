@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use controller::state::schedule::DELIVER_TO;
 
+use super::registry::VALIDATION_KEYS;
 use super::settings::{Layers, Settings, broker_key};
 use super::table::{self, ConfigKey, ConfigType, Scope, UpdateMode, broker_synonyms};
 use super::value;
@@ -109,8 +110,11 @@ pub fn topic_subset(
     let entry = |key| resource_entry(config.layers(), key, overrides, ConfigSource::Topic);
     let keys = visible_keys(config.layers(), Scope::Topic, overrides);
     // An ordinary topic has exactly the keys that it has in Kafka.
-    let applies =
-        |name| overrides.contains_key(DELIVER_TO) || !schedule::TOPIC_KEYS.contains(&name);
+    let has_validation = VALIDATION_KEYS.iter().any(|name| overrides.contains_key(*name));
+    let applies = |name| {
+        (overrides.contains_key(DELIVER_TO) || !schedule::TOPIC_KEYS.contains(&name))
+            && (has_validation || !VALIDATION_KEYS.contains(&name))
+    };
     keys.filter(|key| is_requested(key.name) && applies(key.name)).map(entry).collect()
 }
 

@@ -34,6 +34,7 @@ pub mod properties;
 mod providers;
 pub mod quorum;
 mod reader;
+pub mod registry;
 mod report;
 mod rules;
 mod sasl;
@@ -74,6 +75,7 @@ pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig};
 pub use peers::{ConnectTimeout, PeerConfig};
 pub use providers::resolve_client_references;
 use reader::Reader;
+pub use registry::BuiltInRegistryConfig;
 pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
 pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS, ScheduleConfig};
@@ -129,6 +131,7 @@ pub struct BrokerConfig {
     pub clock_confirm_ms: i64,
     pub observability: ObservabilityConfig,
     pub http: HttpConfig,
+    pub registry: BuiltInRegistryConfig,
     pub sasl: SaslConfig,
     layers: Layers,
 }
@@ -545,6 +548,7 @@ impl BrokerConfig {
             clock_confirm_ms: read.number("barnabas.clock.confirm.ms"),
             observability: read.observe(),
             http: read.http()?,
+            registry: read.built_in_registry(roles.is_broker())?,
             sasl,
             layers,
         })

@@ -186,9 +186,10 @@ mod tests {
     fn each_implemented_log_key_changes_its_own_field() {
         for key in table::keys(Scope::Topic) {
             // Replication reads the throttled replica lists, so they are not part of the log config.
-            // The keys of schedule topics have no fields, and have their own tests.
+            // The keys of schedule topics and of schema validation have no fields, and have their own tests.
             let is_log_key = key.validator != table::Validator::ThrottledReplicas
                 && !schedule::TOPIC_KEYS.contains(&key.name)
+                && !crate::registry::VALIDATION_KEYS.contains(&key.name)
                 && !key.name.starts_with("errors.deadletterqueue.");
             if key.support != table::Support::Implemented || !is_log_key {
                 continue;

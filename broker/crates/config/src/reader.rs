@@ -18,10 +18,10 @@ use super::settings::{Layers, Origin};
 use super::table::{self, Scope};
 use super::value::Value;
 use super::{
-    ConnectionLimits, ConnectionRateConfig, ControllerConfig, Durability, Endpoint, FetchConfig,
-    GroupConfig, HttpConfig, Listeners, NetworkConfig, ObservabilityConfig, OffsetsConfig,
-    ProducerConfig, QuotaConfig, ReplicaSelector, ReplicationConfig, ShareConfig, StorageConfig,
-    TopicDefaults, TransactionsConfig, ValidateCompressed,
+    BuiltInRegistryConfig, ConnectionLimits, ConnectionRateConfig, ControllerConfig, Durability,
+    Endpoint, FetchConfig, GroupConfig, HttpConfig, Listeners, NetworkConfig, ObservabilityConfig,
+    OffsetsConfig, ProducerConfig, QuotaConfig, ReplicaSelector, ReplicationConfig, ShareConfig,
+    StorageConfig, TopicDefaults, TransactionsConfig, ValidateCompressed,
 };
 use crate::bootstrap_users;
 use crate::bootstrap_users::BootstrapUser;
@@ -508,8 +508,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn http(&self) -> Result<HttpConfig, ConfigError> {
-        const HTTP: &str = "barnabas.http.listeners";
+    fn http_listeners(&self, key: &'static str) -> Result<Vec<Endpoint>, ConfigError> {
         let address = |url: &String| {
             let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
             let endpoint = match scheme {
@@ -521,13 +520,24 @@ impl<'a> Reader<'a> {
             endpoint.ok_or_else(|| {
                 let reason =
                     format!("{url:?} is not of the form http://host:port or https://host:port");
-                ConfigError::rejected(HTTP, self.layers.get(HTTP), reason)
+                ConfigError::rejected(key, self.layers.get(key), reason)
             })
         };
-        let addresses: Result<_, _> =
-            self.list(HTTP).unwrap_or_default().iter().map(address).collect();
+        self.list(key).unwrap_or_default().iter().map(address).collect()
+    }
+
+    pub(super) fn built_in_registry(
+        &self,
+        is_broker: bool,
+    ) -> Result<BuiltInRegistryConfig, ConfigError> {
+        let listeners = self.http_listeners("barnabas.registry.listeners")?;
+        Ok(BuiltInRegistryConfig { listeners: if is_broker { listeners } else { Vec::new() } })
+    }
+
+    pub(super) fn http(&self) -> Result<HttpConfig, ConfigError> {
+        const HTTP: &str = "barnabas.http.listeners";
         Ok(HttpConfig {
-            listeners: addresses?,
+            listeners: self.http_listeners(HTTP)?,
             is_explicit: self.layers.get(HTTP).is_some_and(|set| set.origin != Origin::BuiltIn),
             in_image: self.layers.in_image,
             serves_metrics: self.flag("barnabas.http.metrics.enable"),

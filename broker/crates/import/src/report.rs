@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use broker_config::registry::ValidationConfig;
 use controller::image::MetadataImage;
 use controller::image::configs::ConfigResourceType;
 use controller::image::features::METADATA_VERSION;
@@ -43,6 +44,7 @@ pub struct MetadataCounts {
     scram: usize,
     quotas: usize,
     tokens: usize,
+    validated_topics: usize,
 }
 
 impl MetadataCounts {
@@ -65,6 +67,11 @@ impl MetadataCounts {
             scram: image.scram.iter().count(),
             quotas: image.client_quotas.iter().map(|(_, quotas)| quotas.len()).sum(),
             tokens: image.delegation_tokens.iter().count(),
+            validated_topics: image
+                .configs
+                .iter()
+                .filter_map(|(_, it)| ValidationConfig::of(it))
+                .count(),
         }
     }
 }
@@ -99,6 +106,13 @@ impl fmt::Display for ImportReport {
             "Kept: {} access control entries, {} SCRAM credentials, {} delegation tokens",
             counts.acls, counts.scram, counts.tokens,
         )?;
+        if counts.validated_topics > 0 {
+            writeln!(
+                f,
+                "{} topics have schema validation, and reject records until barnabas.registry.listeners is set",
+                counts.validated_topics
+            )?;
+        }
         for LoweredFeature { name, level_in_kafka, level } in &self.features_lowered {
             match level {
                 0 => writeln!(f, "Omitted unsupported feature: {name} {level_in_kafka}")?,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_config::describe::{ConfigSource, Overrides, topic_subset};
+use broker_config::registry::VALIDATION_KEYS;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, value};
 use controller::config_rules::ConfigMap;
@@ -101,7 +102,7 @@ pub(crate) fn translate(
         if default.and_then(|it| it.value.as_deref()).is_some_and(|it| keeps_default(config, it)) {
             continue;
         }
-        if let Some(reason) = skip_reason(&config.name, &config.value) {
+        if let Some(reason) = skip_reason(&config.name, &config.value, broker) {
             translated.skipped.insert(config.name.clone(), reason);
         } else {
             translated.configs.insert(config.name.as_str().into(), config.value.as_str().into());
@@ -121,13 +122,17 @@ fn keeps_default(config: &SourceConfig, default: &str) -> bool {
     !config.is_explicit && (config.value == default || (config.name == MIN_ISR && is_lower()))
 }
 
-fn skip_reason(name: &str, text: &str) -> Option<String> {
+fn skip_reason(name: &str, text: &str, broker: &BrokerConfig) -> Option<String> {
     let reason = match table::find(Scope::Topic, name) {
         // An invalid value must fail the topic, because the default could delete its records.
         _ if RETENTION_KEYS.contains(&name) => return None,
         None => "Barnabas has no such config",
         Some(_) if is_tiering(name) => {
             "each cluster has its own tiered storage; set it with the mirror's --config option"
+        }
+        // The topic would reject all producers after its promotion.
+        Some(_) if VALIDATION_KEYS.contains(&name) && broker.registry.listeners.is_empty() => {
+            "schema validation requires barnabas.registry.listeners"
         }
         Some(_) if name.ends_with(".throttled.replicas") => "it refers to the source's brokers",
         Some(key) => return value::parse(key, name, text).err().map(|invalid| invalid.message),

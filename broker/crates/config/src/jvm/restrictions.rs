@@ -102,6 +102,7 @@ fn require_revocation_lists(config: &BrokerConfig) -> Result<(), ConfigError> {
         .iter()
         .chain(&listeners.controller)
         .chain(&config.http.listeners)
+        .chain(&config.registry.listeners)
         .map(|endpoint| (&endpoint.name, false));
     let has_peers = !config.controller.quorum.is_empty();
     let others = listeners.to_controllers.iter().chain([&listeners.inter_broker]);

@@ -89,6 +89,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The maximum bytes per second at which a broker sends, and separately receives, existing records \
          for replicas that reassignments are adding. Newly produced records do not count. Kafka's \
          replication throttle takes precedence for the replicas that it lists."),
+    list("barnabas.registry.listeners").default("").implemented(
+        "The addresses of the built-in schema registry, such as http://:8081. https://host:port has the same \
+         TLS configs as the web console. An empty list disables the registry. Set it on all brokers; a \
+         dedicated controller ignores it."),
     boolean("barnabas.sasl.plain.scram.users").default("false").implemented(
         "Whether SASL/PLAIN also accepts the passwords of SCRAM users, in addition to the users in \
          the JAAS config."),

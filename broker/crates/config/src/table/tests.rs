@@ -79,8 +79,11 @@ fn hash(text: &str) -> u64 {
 fn table_matches_kafka() {
     let is_authorizer_key =
         |key: &ConfigKey| AUTHORIZER_KEYS.iter().any(|own| own.name == key.name);
-    let is_kafka_key =
-        |key: &&ConfigKey| !key.name.starts_with(OWN_PREFIX) && !is_authorizer_key(key);
+    let is_kafka_key = |key: &&ConfigKey| {
+        !key.name.starts_with(OWN_PREFIX)
+            && !is_authorizer_key(key)
+            && !key.name.starts_with("confluent.")
+    };
     let kafka_keys = |scope| keys(scope).filter(is_kafka_key);
     let counts = SCOPES.map(|scope| kafka_keys(scope).count());
     assert_eq!(counts, [382, 38, 27, 3], "broker, topic, group, client metrics");

@@ -3,6 +3,14 @@
 use super::reasons;
 use super::row::{ConfigKey, Validator, boolean, double, int, list, long, string};
 
+const TOPIC_NAME_STRATEGY: &str = "io.confluent.kafka.serializers.subject.TopicNameStrategy";
+
+const NAME_STRATEGIES: &[&str] = &[
+    TOPIC_NAME_STRATEGY,
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.deliver.delay.ms").min(0).implemented(
@@ -14,6 +22,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.deliver.to").valid(Validator::NonEmpty).implemented(
         "Makes the topic a schedule topic, whose records are delivered to this target topic when they are due. \
          It can be set only when the topic is created, which requires the Write permission on the target."),
+    string("barnabas.schema.validation.mode").default("id").one_of(&["id", "full", "count"]).implemented(
+        "What confluent.key.schema.validation and confluent.value.schema.validation check. id requires the ID \
+         of a schema of the subject, and full also requires data that matches the schema. count accepts all \
+         records, and counts those that full would reject."),
     list("cleanup.policy").default("delete").one_of(&["compact", "delete"])
         .falls_back_to(&["log.cleanup.policy"]).implemented(
         "How old records are removed. delete removes old segments, and compact keeps the last \
@@ -31,6 +43,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("compression.zstd.level").default("3").range(-131_072, 22)
         .falls_back_to(&["compression.zstd.level"]).implemented(
         "The compression level when the broker compresses with zstd."),
+    boolean("confluent.key.schema.validation").default("false").implemented(
+        "Whether the broker validates the keys of produced records. It requires barnabas.registry.listeners."),
+    string("confluent.key.subject.name.strategy").default(TOPIC_NAME_STRATEGY).one_of(NAME_STRATEGIES).implemented(
+        "How validation derives the subject of a key. It must match the strategy of the producers."),
+    boolean("confluent.value.schema.validation").default("false").implemented(
+        "Whether the broker validates the values of produced records. It requires barnabas.registry.listeners."),
+    string("confluent.value.subject.name.strategy").default(TOPIC_NAME_STRATEGY).one_of(NAME_STRATEGIES).implemented(
+        "How validation derives the subject of a value. It must match the strategy of the producers."),
     long("delete.retention.ms").default("86400000").min(0)
         .falls_back_to(&["log.cleaner.delete.retention.ms"]).implemented(
         "How long a compacted topic retains tombstones. They are retained longer while a replica \
