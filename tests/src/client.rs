@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::process::TEST_TIMEOUT;
 use crate::secured::{Access, Login};
-use transport::Transport;
+pub use transport::Transport;
 
 mod transport;
 

@@ -11,15 +11,19 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::secured::Access;
 
+/// A socket with optional TLS.
 #[derive(Debug)]
-pub(super) enum Transport {
+pub enum Transport {
     Plain(TcpStream),
     Tls(Box<StreamOwned<ClientConnection, TcpStream>>),
 }
 
 impl Transport {
     /// The TLS handshake happens on the first write.
-    pub(super) fn new(socket: TcpStream, access: Option<&Access>) -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// The socket is not connected.
+    pub fn new(socket: TcpStream, access: Option<&Access>) -> io::Result<Self> {
         let Some(access) = access.filter(|access| access.authority.is_some()) else {
             return Ok(Self::Plain(socket));
         };

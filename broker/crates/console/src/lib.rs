@@ -42,7 +42,7 @@ use tokio::net::TcpListener;
 
 use self::limits::Limits;
 use self::record_memory::RecordMemory;
-use self::schemas::Schemas;
+use self::schemas::SchemaCache;
 use self::user::ConsoleUsers;
 
 /// The state shared by all HTTP listeners of a node, so that a session is valid on all of them.
@@ -50,7 +50,7 @@ use self::user::ConsoleUsers;
 pub struct HttpState {
     broker: Arc<Broker>,
     users: Arc<ConsoleUsers>,
-    schemas: Arc<Schemas>,
+    schemas: Arc<SchemaCache>,
     limits: Arc<Limits>,
     record_memory: Arc<RecordMemory>,
 }
@@ -58,7 +58,7 @@ pub struct HttpState {
 impl HttpState {
     /// Creates the HTTP state for a node.
     pub fn new(broker: Arc<Broker>) -> Self {
-        let schemas = Schemas::new(broker.config().http.registry.as_ref());
+        let schemas = SchemaCache::new(&broker);
         let users = ConsoleUsers::new(broker.clone());
         let limits = Arc::new(Limits::new());
         let record_memory = Arc::new(RecordMemory::new());
@@ -68,7 +68,7 @@ impl HttpState {
 
 /// Serves HTTP on `listener` forever, or HTTPS if `tls` is set.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, state: HttpState) {
-    broker_http::serve(listener, tls, router(state)).await;
+    broker_http::serve(listener, tls, router(state), limits::CONNECTIONS_MAX).await;
 }
 
 fn router(state: HttpState) -> Router {
@@ -103,7 +103,7 @@ impl FromRef<HttpState> for Arc<RecordMemory> {
     }
 }
 
-impl FromRef<HttpState> for Arc<Schemas> {
+impl FromRef<HttpState> for Arc<SchemaCache> {
     fn from_ref(state: &HttpState) -> Self {
         state.schemas.clone()
     }

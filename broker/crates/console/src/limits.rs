@@ -5,9 +5,11 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use broker_common::fair_pool::{Charge, FairPool};
-use broker_http::CONNECTIONS_MAX;
 
 use super::error::ApiError;
+
+/// The maximum number of connections per listener.
+pub(super) const CONNECTIONS_MAX: usize = 128;
 
 /// The largest body of an ordinary request. A large JWT or a PEM keystore fits.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;

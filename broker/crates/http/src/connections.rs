@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use broker_common::extensions::Extensions;
 use broker_security::tls::ServerTls;
 use hyper::Request;
 use hyper::body::{Body as _, Incoming};
@@ -19,15 +20,13 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
+use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::tls::{self, AcceptedStream, HttpsAcceptor};
-
-/// The maximum number of connections per listener.
-pub const CONNECTIONS_MAX: usize = 128;
 
 /// The timeout for the request line and headers. It also applies to later requests on a keep-alive connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,8 +48,18 @@ pub struct ConnectionAddrs {
     pub is_encrypted: bool,
 }
 
+/// The client of a connection. Each request has it as an extension of type `Arc<Peer>`.
+#[derive(Debug, Default)]
+pub struct Peer {
+    /// The verified certificate chain, leaf first. It is empty if the client has presented none.
+    pub certificates: Vec<CertificateDer<'static>>,
+    /// The state that handlers keep between the requests of the connection.
+    pub state: Extensions,
+}
+
 #[derive(Debug, Default)]
 struct Connections {
+    limit: usize,
     /// Ordered by eviction priority, then by arrival.
     connected: Mutex<BTreeMap<(ConnectionState, u64), CloseHandle>>,
     /// Notified when a connection closes or changes its state.
@@ -78,9 +87,14 @@ struct ConnectionSlot {
     number: u64,
 }
 
-/// Serves requests on `listener` forever.
-pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, router: Router) {
-    let connections = Arc::new(Connections::default());
+/// Serves requests on `listener` forever, with at most `limit` connections.
+pub async fn serve(
+    listener: TcpListener,
+    tls: Option<Arc<ServerTls>>,
+    router: Router,
+    limit: usize,
+) {
+    let connections = Arc::new(Connections { limit, ..Connections::default() });
     let acceptor = tls.map(|tls| Arc::new(HttpsAcceptor::new(tls)));
     for number in 0.. {
         match listener.accept().await {
@@ -115,25 +129,38 @@ async fn handle_connection(
         local: plain(local),
         is_encrypted: acceptor.is_some(),
     };
-    let Some(acceptor) = acceptor else { return serve_http(stream, addrs, router, slot).await };
+    let Some(acceptor) = acceptor else {
+        return serve_http(stream, addrs, Peer::default(), router, slot).await;
+    };
     match acceptor.accept(stream).await {
-        Ok(AcceptedStream::Encrypted(stream)) => serve_http(stream, addrs, router, slot).await,
+        Ok(AcceptedStream::Encrypted(stream)) => {
+            let peer =
+                Peer { certificates: stream.peer_certificates().to_vec(), ..Peer::default() };
+            serve_http(stream, addrs, peer, router, slot).await
+        }
         Ok(AcceptedStream::Plain(stream)) => {
-            serve_http(stream, addrs, tls::redirect_to_https(), slot).await
+            serve_http(stream, addrs, Peer::default(), tls::redirect_to_https(), slot).await
         }
         Err(error) => tracing::debug!(peer = %addrs.peer.ip(), "HTTPS handshake failed: {error}"),
     }
 }
 
-async fn serve_http<S>(stream: S, addrs: ConnectionAddrs, router: Router, slot: ConnectionSlot)
-where
+async fn serve_http<S>(
+    stream: S,
+    addrs: ConnectionAddrs,
+    peer: Peer,
+    router: Router,
+    slot: ConnectionSlot,
+) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
+    let peer = Arc::new(peer);
     let service = TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| {
         let is_whole = request.body().is_end_stream();
         slot.set_state(if is_whole { ConnectionState::Busy } else { ConnectionState::Sending });
         request.extensions_mut().insert(addrs);
+        request.extensions_mut().insert(peer.clone());
         let response = service.call(request);
         async {
             let response = response.await;
@@ -168,7 +195,7 @@ impl Connections {
     /// Returns whether a slot is free, evicting a connection if necessary.
     fn try_free_slot(&self, now: Instant) -> bool {
         let mut connected = self.connected.lock();
-        if connected.len() < CONNECTIONS_MAX {
+        if connected.len() < self.limit {
             return true;
         }
         let is_evictable = |state: &ConnectionState| match state {
@@ -211,6 +238,8 @@ mod tests {
 
     use super::*;
 
+    const CONNECTIONS_MAX: usize = 128;
+
     async fn listen() -> SocketAddr {
         listen_with(Router::new().route("/", get(async || "here"))).await
     }
@@ -220,7 +249,7 @@ mod tests {
         broker_common::rlimit::raise_open_files();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(serve(listener, None, router));
+        tokio::spawn(serve(listener, None, router, CONNECTIONS_MAX));
         address
     }
 

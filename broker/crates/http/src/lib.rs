@@ -13,7 +13,7 @@ use std::pin::Pin;
 use axum::body::{Body, HttpBody as _};
 use tokio::net::TcpListener;
 
-pub use self::connections::{CONNECTIONS_MAX, ConnectionAddrs, serve};
+pub use self::connections::{ConnectionAddrs, Peer, serve};
 
 /// Binds a listener, and returns it with a `host:port` that works from this machine. An empty `host` means all addresses.
 ///

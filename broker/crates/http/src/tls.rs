@@ -14,6 +14,7 @@ use broker_security::tls::ServerTls;
 use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::tls::TlsStream;
 use broker_transport::tls::handshake::{HandshakeError, HandshakeLimiter};
+use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -70,6 +71,10 @@ pub(super) fn redirect_to_https() -> Router {
 }
 
 impl HttpsStream {
+    pub(super) fn peer_certificates(&self) -> &[CertificateDer<'static>] {
+        self.0.peer_certificates()
+    }
+
     /// Waits until all encrypted data is written to the socket.
     fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.0.flush()? {

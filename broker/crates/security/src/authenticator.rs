@@ -413,6 +413,7 @@ fn log_for_source(source: &FailureSource, log: impl FnOnce()) {
 }
 
 pub(crate) mod failures;
+pub mod http;
 pub mod responses;
 pub mod startup_auth;
 #[cfg(test)]

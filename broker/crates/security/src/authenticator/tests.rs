@@ -274,3 +274,24 @@ fn token_authenticates_as_owner_until_expired_or_removed() {
     assert!(!fixture.serves(&holder));
     assert!(fixture.use_token("lasting", &secret).is_none());
 }
+
+#[tokio::test]
+async fn http_session_needs_the_same_header_and_ends_with_its_user() {
+    let mut fixture = Fixture::new();
+    fixture.set_password("alice", "a:b");
+    let (authenticator, session) = (fixture.authenticator.clone(), http::HttpSession::default());
+    let ConnectionInfo { listener: name, kind, protocol, peer, .. } = fixture.connect();
+    let listeners = [ListenerInfo { name, kind, protocol }];
+    let login = async |credentials: &str| {
+        let header = format!("Basic {}", BASE64_STANDARD.encode(credentials));
+        let result =
+            authenticator.http_login(&session, header.as_bytes(), &listeners, peer, NOW_MS).await;
+        result.map(|client| client.principal().clone())
+    };
+    assert_eq!(login("bob:b").await, Err(http::HttpLoginError::Transient));
+    authenticator.set_caught_up();
+    assert_eq!(login("alice:a:b").await, Ok(Principal::user("alice")));
+    assert_eq!(login("alice:a").await, Err(http::HttpLoginError::Invalid));
+    fixture.remove("alice");
+    assert_eq!(login("alice:a:b").await, Err(http::HttpLoginError::Invalid));
+}

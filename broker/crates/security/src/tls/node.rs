@@ -47,7 +47,12 @@ impl NodeTls {
     /// The files or configs of a listener are invalid.
     pub fn open(config: &BrokerConfig) -> Result<Self, TlsError> {
         let listeners = &config.listeners;
-        let own = listeners.bound.iter().chain(&listeners.controller).chain(&config.http.listeners);
+        let own = listeners
+            .bound
+            .iter()
+            .chain(&listeners.controller)
+            .chain(&config.http.listeners)
+            .chain(&config.registry.listeners);
         let own: BTreeSet<&str> = own.map(|endpoint| endpoint.name.as_str()).collect();
         let others = listeners.to_controllers.iter().chain([&listeners.inter_broker]);
         let others: BTreeSet<&str> = others.map(String::as_str).collect();
