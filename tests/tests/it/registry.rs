@@ -2,11 +2,14 @@
 
 mod access;
 mod api;
+mod authentication;
 mod cluster;
 mod compatibility;
 mod ecosystem;
 mod hostile;
+mod tools;
 mod topic;
+mod validation;
 
 use serde_json::{Value, json};
 use tests::barnabas::{Barnabas, Node};

@@ -7,6 +7,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use broker_replication::node::NodeContext;
+use controller::BoxFuture;
 use controller::image::configs::ResourceConfigs;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::ValidatedBatch;
@@ -30,6 +31,18 @@ pub trait ProduceCheck: Send + Sync {
     /// # Errors
     /// Returns the error for the producer. No record of the batch is appended, and no later check runs.
     fn check(&self, produced: &ProducedBatch<'_>) -> Result<(), Rejection>;
+
+    /// Returns whether even a small batch can take long, so that the check needs a turn and a thread of its own.
+    fn is_slow(&self, _produced: &ProducedBatch<'_>) -> bool {
+        false
+    }
+
+    /// Brings the state of the check up to date within a few seconds, and returns whether it has succeeded.
+    ///
+    /// A request calls it after its first rejection with [`Rejection::STALE`], and then checks that batch again.
+    fn refresh(&self) -> BoxFuture<bool> {
+        Box::pin(async { false })
+    }
 }
 
 /// The input of a [`ProduceCheck`].
@@ -41,6 +54,8 @@ pub struct ProducedBatch<'a> {
     pub batch: &'a ValidatedBatch,
     /// A broker writes records that the cluster has already accepted, so no producer can react to a rejection.
     pub is_own_write: bool,
+    /// [`ProduceCheck::refresh`] has succeeded for this request.
+    pub is_refreshed: bool,
 }
 
 /// The reason why a [`ProduceCheck`] rejects a batch.
@@ -52,6 +67,11 @@ pub struct Rejection {
     pub record_index: Option<i32>,
     /// The condition and its fix.
     pub message: String,
+}
+
+impl Rejection {
+    /// The code for a batch that newer state might accept. All producers retry it.
+    pub const STALE: ErrorCode = ErrorCode::NotEnoughReplicas;
 }
 
 /// Applies `policies` in order to the log config of a topic on which `configs` are set.

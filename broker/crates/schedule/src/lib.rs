@@ -36,4 +36,4 @@ pub use error::DeliveryError;
 pub use leader::{BeforeDelivery, DelayedDelivery, Leader, ProducerIds};
 pub use policy::SchedulePolicy;
 pub use scheduler::{PendingRecord, SchedulePartition, Scheduler, Status};
-pub use target::Target;
+pub use target::{Target, delivered_key};

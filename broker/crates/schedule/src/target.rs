@@ -117,7 +117,7 @@ pub(crate) fn delivered_size(record: &RecordView<'_>, source: &TopicPartition) -
 }
 
 /// Returns the key of `record` in the target topic.
-pub(crate) fn delivered_key<'a>(record: &RecordView<'a>) -> Option<&'a [u8]> {
+pub fn delivered_key<'a>(record: &RecordView<'a>) -> Option<&'a [u8]> {
     let header = record.headers.filter(|header| header.key == DELIVER_KEY.as_bytes()).last();
     header.map_or(record.key, |header| header.value)
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use broker_common::blocking;
 use broker_common::fair_semaphore::FairPermit;
 use broker_common::watchdog;
+use broker_component::Rejection;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
 use broker_coordinator::runtime::replica_shares::ReplicaPlacement;
@@ -209,6 +210,7 @@ impl<'a> ProduceContext<'a> {
                 now_ms: broker.clock().wall_ms(),
                 decompressed: 0,
                 is_own_write: broker.is_own_request(context),
+                refresh: check::Refresh::NotNeeded,
             },
             wait: None,
             count: 0,
@@ -368,7 +370,14 @@ impl<'a> ProduceContext<'a> {
             Some(reason) => reason.message,
             None => "The topic is temporarily read-only".to_owned(),
         };
-        // The topic can become writable between two pipelined batches, and the second must not overtake the first.
+        self.record_retriable(partition, log, records);
+        BatchRejection::from(ErrorCode::NotEnoughReplicas).with_message(message)
+    }
+
+    /// Records a retriable rejection. Its cause can end between two pipelined batches of a new producer, and the second
+    /// must not overtake the first.
+    #[cold]
+    fn record_retriable(&self, partition: &Partition, log: &Log, records: &[u8]) {
         let header = BatchHeader::read(records).ok().filter(BatchHeader::has_producer_id);
         if let Some(batch) = header.as_ref().map(ProducerBatch::from)
             && log.producer(batch.producer_id).is_none()
@@ -377,7 +386,6 @@ impl<'a> ProduceContext<'a> {
             let rejected = self.context.connection.extensions.get::<Mutex<RejectedBatches>>();
             rejected.lock().record(key, &batch);
         }
-        BatchRejection::from(ErrorCode::NotEnoughReplicas).with_message(message)
     }
 
     /// Validates and appends one batch. `permit` is the turn at the CPU that the request has waited for, if any.
@@ -413,17 +421,16 @@ impl<'a> ProduceContext<'a> {
                 return Err(if is_early { rejection } else { rejection.with_log_start(log) });
             }
         };
-        if config.produce_checks.is_some()
-            && !self.validator.run_checks(
-                self.broker,
-                partition.topic_partition(),
-                &batch,
-                &config,
-                &mut turn,
-            )?
-        {
-            self.enqueue(partition, records, placement);
-            return Ok(None);
+        if config.produce_checks.is_some() {
+            let at = partition.topic_partition();
+            let checked = self.validator.run_checks(self.broker, at, &batch, &config, &mut turn);
+            if checked.as_ref().is_err_and(|rejection| rejection.code == Rejection::STALE) {
+                self.record_retriable(partition, log, records);
+            }
+            if !checked? {
+                self.enqueue(partition, records, placement);
+                return Ok(None);
+            }
         }
         drop(turn);
         let Placement { number, leader_epoch, verification } = placement;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use broker_balancer::BalancerComponent;
 use broker_component::{Component, LeaderTasks, TopicPolicy};
+use broker_registry::validation::Validation;
 use broker_replication::inter_broker::LocalProducer;
 use broker_restore::{Backups, restore_schedules};
 use broker_schedule::{DelayedDelivery, SchedulePolicy};
@@ -18,12 +19,12 @@ use crate::handlers::init_producer_id::next_producer_id;
 use crate::handlers::produce::handle_internal;
 
 /// Creates the topic policies in the order of their produce checks.
-pub(super) fn topic_policies() -> Vec<Box<dyn TopicPolicy>> {
-    vec![Box::new(SchedulePolicy)]
+pub(super) fn topic_policies(validation: &Validation) -> Vec<Box<dyn TopicPolicy>> {
+    vec![Box::new(SchedulePolicy), Box::new(validation.clone())]
 }
 
 /// Creates the components in the order of their startup.
-pub(super) fn list(broker: &Arc<Broker>) -> Vec<Arc<dyn Component>> {
+pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn Component>> {
     let (node, replicas) = (broker.node(), broker.replicas());
     let mut list: Vec<Arc<dyn Component>> = vec![
         Arc::new(Coordinators(broker.clone())),
@@ -40,10 +41,14 @@ pub(super) fn list(broker: &Arc<Broker>) -> Vec<Arc<dyn Component>> {
             groups: broker.groups().clone(),
             shares: broker.shares().coordinator().clone(),
             scheduler: broker.scheduler().clone(),
+            registry: broker.registry().clone(),
             gate: gate.clone(),
         }));
     }
     list.extend(broker.mirroring().components());
+    list.push(broker.registry().clone());
+    validation.attach(broker.registry());
+    list.push(Arc::new(validation));
     list
 }
 

@@ -23,7 +23,7 @@ use broker_client::PeerSecurity;
 use broker_common::address::Address;
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::internal_topics::{
-    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, replication_warnings,
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, replication_warnings,
 };
 use broker_common::logging;
 use broker_common::logging::LogLevels;
@@ -145,6 +145,8 @@ pub enum StartError {
     Random(io::Error),
     #[error("barnabas.http.listeners: cannot listen on {address}: {error}")]
     Http { address: String, error: io::Error },
+    #[error(transparent)]
+    Registry(#[from] broker_registry::listener::ListenError),
     #[error("cannot listen for signals: {0}")]
     Signals(io::Error),
     /// A fatal error after a successful startup.
@@ -183,6 +185,7 @@ pub(super) struct Node {
     sockets: StartupListeners,
     /// The URLs of the web console.
     pub(super) console_urls: Vec<String>,
+    pub(super) registry_urls: Vec<String>,
     pub(super) accepting: Vec<tokio::task::JoinHandle<()>>,
     /// Set once the broker has registered.
     pub(super) lifecycle: Option<BrokerLifecycle>,
@@ -244,13 +247,14 @@ pub(super) async fn start(
     let connectivity = Arc::new(Connectivity::new(&config.load()));
     let scheduler = Arc::new(broker_schedule::Scheduler::new(config.clone()));
     let components = Arc::new(Components::default());
+    let validation = broker_registry::validation::Validation::default();
     let listener = BrokerMetadataListener {
         connectivity: connectivity.clone(),
         node_id,
         config: config.clone(),
         replicas: replicas.clone(),
         components: Arc::downgrade(&components),
-        policies: components::topic_policies(),
+        policies: components::topic_policies(&validation),
         identity: quorum.identity.clone(),
         authorizer: guards.authorizer.clone(),
         authenticator: authenticator.clone(),
@@ -287,10 +291,17 @@ pub(super) async fn start(
     };
     let broker = Arc::new(Broker::new(parts, host.fs()));
     background::watch_certificates(&broker);
-    components.register(components::list(&broker));
+    components.register(components::list(&broker, validation));
     let gauges = BrokerGauges::new(&broker, &components, quorum.peers().as_deref());
     broker.metrics().register(Arc::new(gauges));
     let console_urls = http(broker.clone()).await?;
+    let registry_urls = broker_registry::listener::start(
+        broker.registry().clone(),
+        broker.node().clone(),
+        broker.authenticator().clone(),
+        broker.tls().clone(),
+    )
+    .await?;
     quorum.watch(&broker);
     Ok(Node {
         accepting: sockets.serve_quorum(&broker),
@@ -304,6 +315,7 @@ pub(super) async fn start(
         stopped_epoch,
         sockets,
         console_urls,
+        registry_urls,
         lifecycle: None,
         scrubber: None,
         all_offline: watch::Sender::new(false),
@@ -494,7 +506,10 @@ fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
             .map(|factor| replication_factor_feature(topic, factor))
     };
     let topics = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
-    let factors = topics.into_iter().filter_map(factor);
+    let schemas = config.internal_replication_factor(OFFSETS_TOPIC);
+    let schemas = schemas.filter(|_| !config.registry.listeners.is_empty());
+    let schemas = schemas.map(|factor| replication_factor_feature(SCHEMAS_TOPIC, factor));
+    let factors = topics.into_iter().filter_map(factor).chain(schemas);
     let inherits = !config.roles.is_controller() && !config.is_explicit("min.insync.replicas");
     let min_isr = inherits.then(unset_min_isr_feature);
     features::SUPPORTED.iter().map(feature).chain(own).chain(factors).chain(min_isr).collect()

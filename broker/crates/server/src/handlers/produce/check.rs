@@ -1,7 +1,9 @@
 //! Validates the batches of a Produce request before they are appended.
 
+use std::sync::Arc;
+
 use broker_common::blocking;
-use broker_component::{ProducedBatch, produce_checks};
+use broker_component::{ProduceCheck, ProducedBatch, Rejection, produce_checks};
 use bytes::Bytes;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{
@@ -12,7 +14,6 @@ use simulation_hooks::Defect;
 use storage::{Compaction, CompressionType, LogConfig, TimestampType, TopicPartition};
 
 use super::queue::Turn;
-use super::rejection::BatchRejection;
 use crate::broker::Broker;
 
 /// The decompressed bytes that one request may validate inline: about a millisecond of work.
@@ -31,6 +32,15 @@ pub(super) struct BatchValidator {
     /// A broker writes records that the cluster has already accepted. No producer could react to a rejection, so the
     /// topic's limits on sizes and timestamps do not apply.
     pub(super) is_own_write: bool,
+    pub(super) refresh: Refresh,
+}
+
+/// The progress of a request's only call of [`ProduceCheck::refresh`].
+pub(super) enum Refresh {
+    NotNeeded,
+    Needed(Arc<dyn ProduceCheck>),
+    Succeeded,
+    Failed,
 }
 
 impl BatchValidator {
@@ -103,30 +113,44 @@ impl BatchValidator {
         })
     }
 
-    /// Runs the topic's produce checks on a valid batch. Returns `false` if they have to wait for a turn.
+    /// Runs the topic's produce checks on a valid batch. Returns `false` if they have to wait for a turn or a refresh.
     #[inline(never)]
     pub(super) fn run_checks(
-        &self,
+        &mut self,
         broker: &Broker,
         partition: &TopicPartition,
         batch: &ValidatedBatch,
         config: &LogConfig,
         turn: &mut Turn<'_>,
-    ) -> Result<bool, BatchRejection> {
+    ) -> Result<bool, Rejection> {
         let produced = ProducedBatch {
             node: broker.node(),
             partition,
             batch,
             is_own_write: self.is_own_write,
+            is_refreshed: matches!(self.refresh, Refresh::Succeeded),
         };
+        let checks = produce_checks(config);
         let is_long = batch.size().max(batch.decompressed_bytes())
-            > DECOMPRESSED_INLINE_MAX / EXPECTED_COMPRESSION_RATIO;
+            > DECOMPRESSED_INLINE_MAX / EXPECTED_COMPRESSION_RATIO
+            || checks.iter().any(|check| check.is_slow(&produced));
         if is_long && !turn.try_take() {
             return Ok(false);
         }
-        let run = || produce_checks(config).iter().try_for_each(|check| check.check(&produced));
-        blocking::allow_if(is_long, run)?;
-        Ok(true)
+        let run = || checks.iter().find_map(|check| Some((check, check.check(&produced).err()?)));
+        let Some((check, rejection)) = blocking::allow_if(is_long, run) else { return Ok(true) };
+        if rejection.code == Rejection::STALE && matches!(self.refresh, Refresh::NotNeeded) {
+            self.refresh = Refresh::Needed(check.clone());
+            return Ok(false);
+        }
+        Err(rejection)
+    }
+
+    /// Refreshes the check that a queued batch waits for, if there is one.
+    pub(super) async fn refresh_check(&mut self) {
+        if let Refresh::Needed(check) = &self.refresh {
+            self.refresh = if check.refresh().await { Refresh::Succeeded } else { Refresh::Failed };
+        }
     }
 }
 

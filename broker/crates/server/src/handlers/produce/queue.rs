@@ -1,4 +1,5 @@
-//! Queues the batches whose validation has to wait for a turn at the CPU (see `broker_transport::cpu`).
+//! Queues the batches whose validation has to wait for a turn at the CPU (see `broker_transport::cpu`), or for the
+//! refresh of a produce check.
 //!
 //! The later batches of the request queue too, and no other request on the connection starts, so batches are appended in
 //! arrival order.
@@ -103,6 +104,7 @@ impl ProduceContext<'_> {
         let mut queue = VecDeque::from(std::mem::take(&mut self.queued));
         let mut results = Vec::with_capacity(queue.len());
         while !queue.is_empty() {
+            self.validator.refresh_check().await;
             let mut permit = Some(wait_for_turn(self.broker, self.context).await?);
             self.validator.now_ms = self.broker.clock().wall_ms();
             with_group_commit(|| {

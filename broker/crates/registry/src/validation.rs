@@ -1,0 +1,251 @@
+//! Validates produced records against the schemas of their subjects.
+//!
+//! Invariant: an unknown schema is a permanent error only if this broker has caught up with the registry since the request
+//! arrived. The producer may have registered the schema on another broker a moment ago.
+
+mod field;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use broker_common::prometheus::exposition::Exposition;
+use broker_component::{
+    Component, ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicPolicy,
+};
+use broker_config::registry::{NameStrategy, ValidationConfig, ValidationMode};
+use broker_schedule::delivered_key;
+use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
+use controller::image::configs::{ConfigResource, DELIVER_TO, ResourceConfigs};
+use controller::{BoxFuture, MetadataDelta, MetadataImage};
+use parking_lot::Mutex;
+use protocol_codec::ErrorCode;
+use protocol_codec::records::compression::decompress;
+use protocol_codec::records::{Compression, RecordIter, ValidatedBatch};
+use storage::LogConfig;
+
+use self::field::{FieldCheck, Violation};
+use crate::service::Registry;
+use crate::store::Store;
+
+/// The largest batch that is decompressed for validation.
+const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
+
+/// How long a Produce request waits for the registry before it fails with a retriable error.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The topic policy of schema validation, and the component that exports its metric. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct Validation {
+    /// It is set later, because policies exist before the registry does.
+    registry: Arc<OnceLock<Weak<Registry>>>,
+    /// The number of invalid records by topic.
+    invalid: Arc<Mutex<BTreeMap<String, u64>>>,
+}
+
+impl Validation {
+    /// Sets the registry. Call it before the broker serves clients.
+    pub fn attach(&self, registry: &Arc<Registry>) {
+        self.registry.get_or_init(|| Arc::downgrade(registry));
+    }
+
+    fn enabled_registry(&self) -> Option<Arc<Registry>> {
+        self.registry.get()?.upgrade().filter(|registry| registry.is_enabled())
+    }
+
+    /// Counts invalid records, and logs an example whenever the topic's count has doubled.
+    fn count(&self, topic: &str, records: u64, example: &str) {
+        let mut invalid = self.invalid.lock();
+        let total = invalid.entry(topic.to_owned()).or_default();
+        let before = *total;
+        *total += records;
+        drop(invalid);
+        if before.checked_ilog2() != (before + records).checked_ilog2() {
+            tracing::info!(invalid_records = before + records, "{example}");
+        }
+    }
+}
+
+impl TopicPolicy for Validation {
+    fn apply(&self, configs: &ResourceConfigs, _: &mut LogConfig, checks: &mut ProduceChecks) {
+        let own = ValidationConfig::of(configs).map(Rules::Own);
+        let target = configs.get(DELIVER_TO).cloned().map(Rules::Target);
+        for rules in own.into_iter().chain(target) {
+            checks.push(Arc::new(SchemaCheck { validation: self.clone(), rules }));
+        }
+    }
+}
+
+impl Component for Validation {
+    fn on_start(self: Arc<Self>) -> BoxFuture<()> {
+        Box::pin(async {})
+    }
+
+    fn on_metadata_update(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        if !delta.topics_deleted.is_empty() {
+            self.invalid.lock().retain(|topic, _| image.topics.by_name(topic).is_some());
+        }
+    }
+
+    fn collect(&self, out: &mut Exposition) {
+        let help =
+            "Produced records that failed schema validation. A rejected batch counts as one.";
+        for (topic, count) in &*self.invalid.lock() {
+            out.counter(
+                "barnabas_schema_invalid_records_total",
+                help,
+                &[("topic", topic.as_str())],
+                *count,
+            );
+        }
+    }
+}
+
+/// The source of the configs and subjects of a check.
+enum Rules {
+    Own(ValidationConfig),
+    /// The target of a schedule topic. Deliveries are not validated, because a rejection would block their partition.
+    Target(Arc<str>),
+}
+
+struct SchemaCheck {
+    validation: Validation,
+    rules: Rules,
+}
+
+impl SchemaCheck {
+    /// Returns the topic whose subjects apply and its config, or `None` if the batch is not validated.
+    fn resolve<'a>(&'a self, produced: &ProducedBatch<'a>) -> Option<(&'a str, ValidationConfig)> {
+        match &self.rules {
+            _ if produced.is_own_write => None,
+            Rules::Own(config) => Some((&*produced.partition.topic, *config)),
+            Rules::Target(topic) => {
+                let image = produced.node.image();
+                let configs = image.configs.get(&ConfigResource::topic(topic.clone()))?;
+                Some((&**topic, ValidationConfig::of(configs)?))
+            }
+        }
+    }
+
+    /// Returns the first invalid record, with [`Rejection::STALE`] if its schema is unknown, and the number of invalid
+    /// records. Only [`ValidationMode::Count`] reads beyond the first.
+    fn scan(
+        &self,
+        store: &Store,
+        topic: &str,
+        config: ValidationConfig,
+        batch: &ValidatedBatch,
+    ) -> Option<(Rejection, u64)> {
+        let reject = |code, index, reason: &str| Rejection {
+            code,
+            record_index: Some(index),
+            message: format!(
+                "Record {index} of the batch fails the schema validation of topic {topic}, because {reason}."
+            ),
+        };
+        let Some(bytes) = plain_records(batch) else {
+            let reason = format!(
+                "the batch has more than {DECOMPRESSED_BYTES_MAX} bytes uncompressed: lower batch.size"
+            );
+            return Some((reject(ErrorCode::MessageTooLarge, 0, &reason), 1));
+        };
+        let mut keys = config
+            .key
+            .map(|it| FieldCheck::new(store, topic, ("key", KEY_HEADER), it, config.mode));
+        let mut values = config
+            .value
+            .map(|it| FieldCheck::new(store, topic, ("value", VALUE_HEADER), it, config.mode));
+        let (mut first, mut count) = (None, 0);
+        for (index, record) in (0..).zip(RecordIter::new(&bytes, batch.header().records_count)) {
+            let Ok(record) = record else {
+                return Some((reject(ErrorCode::InvalidRecord, index, "it is malformed"), 1));
+            };
+            let key = match self.rules {
+                Rules::Own(_) => record.key,
+                // A tombstone cancels a scheduled record, and is not delivered.
+                Rules::Target(_) => record.value.and_then(|_| delivered_key(&record)),
+            };
+            let checked =
+                keys.as_mut().zip(key).map_or(Ok(()), |(it, key)| it.check(&record, key)).and_then(
+                    |()| {
+                        values
+                            .as_mut()
+                            .zip(record.value)
+                            .map_or(Ok(()), |(it, value)| it.check(&record, value))
+                    },
+                );
+            if let Err(Violation { code, reason }) = checked {
+                first = first.or_else(|| Some(reject(code, index, &reason)));
+                count += 1;
+                if config.mode != ValidationMode::Count {
+                    break;
+                }
+            }
+        }
+        Some((first?, count))
+    }
+}
+
+impl ProduceCheck for SchemaCheck {
+    fn check(&self, produced: &ProducedBatch<'_>) -> Result<(), Rejection> {
+        let Some((topic, config)) = self.resolve(produced) else { return Ok(()) };
+        let only_counts = config.mode == ValidationMode::Count;
+        let retry = |message| {
+            if only_counts {
+                Ok(())
+            } else {
+                Err(Rejection { code: Rejection::STALE, record_index: None, message })
+            }
+        };
+        let Some(registry) = self.validation.enabled_registry() else {
+            let message = format!(
+                "Topic {topic} has schema validation, but the schema registry is disabled. Set \
+                 barnabas.registry.listeners on all brokers, or remove the topic's confluent.*.schema.validation."
+            );
+            tracing::warn!("{message}");
+            return retry(message);
+        };
+        let loading = || retry("This broker has not loaded the latest schemas yet.".to_owned());
+        if !registry.is_loaded() && !produced.is_refreshed {
+            // A broker without listeners loads the schemas on demand, and counting never waits for a refresh.
+            registry.request_round();
+            return loading();
+        }
+        let store = registry.store();
+        let Some((mut rejection, count)) = self.scan(&store, topic, config, produced.batch) else {
+            return Ok(());
+        };
+        if rejection.code == Rejection::STALE && !only_counts {
+            if !produced.is_refreshed {
+                return loading();
+            }
+            rejection.code = ErrorCode::InvalidRecord;
+        }
+        self.validation.count(topic, count, &rejection.message);
+        if only_counts { Ok(()) } else { Err(rejection) }
+    }
+
+    fn is_slow(&self, produced: &ProducedBatch<'_>) -> bool {
+        self.resolve(produced).is_some_and(|(_, config)| {
+            config.mode != ValidationMode::Id
+                || config.key.into_iter().chain(config.value).any(|it| it != NameStrategy::Topic)
+        })
+    }
+
+    fn refresh(&self) -> BoxFuture<bool> {
+        let registry = self.validation.enabled_registry();
+        Box::pin(async move {
+            let Some(registry) = registry else { return false };
+            matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, registry.catch_up()).await, Ok(Ok(())))
+        })
+    }
+}
+
+/// Returns the uncompressed records of a valid batch, or `None` if they are too large.
+fn plain_records(batch: &ValidatedBatch) -> Option<Cow<'_, [u8]>> {
+    match batch.header().attributes.compression().ok()? {
+        Compression::None => Some(Cow::Borrowed(&batch.payload()[..])),
+        codec => decompress(codec, batch.payload(), DECOMPRESSED_BYTES_MAX).ok().map(Cow::Owned),
+    }
+}
