@@ -10,7 +10,8 @@ const retry = { retries: 100, maxRetryTime: 1000 }
 const kafka = new Kafka({ brokers, retry, logLevel: logLevel.NOTHING })
 const { VALUE } = sr.SerdeType
 
-const connect = () => new sr.SchemaRegistryClient({ baseURLs, maxRetries: 40, retriesWaitMs: 50, retriesMaxWaitMs: 200 })
+const connect = () =>
+  new sr.SchemaRegistryClient({ baseURLs, maxRetries: 40, retriesWaitMs: 50, retriesMaxWaitMs: 200 })
 
 // Returns the descriptor that protoc would generate.
 function orderDescriptor(namespace) {
@@ -35,7 +36,8 @@ async function produce(namespace) {
     const schema = { schemaType, schema: JSON.stringify(order), references: [{ name, subject: name, version: 1 }] }
     await registry.register(`${namespace}-${schemaType.toLowerCase()}-value`, schema)
   }
-  const record = (name, field, type) => ({ name: `${namespace}.${name}`, type: 'record', fields: [{ name: field, type }] })
+  const record = (name, field, type) =>
+    ({ name: `${namespace}.${name}`, type: 'record', fields: [{ name: field, type }] })
   const name = `${namespace}.Customer`
   await register('AVRO', name, record('Customer', 'name', 'string'), record('Order', 'customer', name))
   await register(
