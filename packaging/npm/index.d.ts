@@ -20,6 +20,8 @@ export interface Broker extends AsyncDisposable {
   readonly listeners: Readonly<Record<string, string>>;
   /** The URL of the web console and `/metrics`, or null if HTTP is disabled. */
   readonly httpUrl: string | null;
+  /** The URL of the schema registry, or null if it is disabled. */
+  readonly schemaRegistryUrl: string | null;
   readonly clusterId: string;
   /** The log directory. It is deleted when the broker stops. */
   readonly dataDir: string;

@@ -51,6 +51,7 @@ async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...un
     bootstrapServers: ready.bootstrap_servers,
     listeners: ready.listeners,
     httpUrl: ready.http_url,
+    schemaRegistryUrl: ready.schema_registry_url,
     clusterId: ready.cluster_id,
     dataDir: ready.data_dir,
     pid: ready.pid,

@@ -34,6 +34,7 @@ const EXAMPLES: &str = "Examples:\n  barnabas dev --topic orders:3 --topic payme
 const DEFAULTS: &[&str] = &[
     "listeners=PLAINTEXT://127.0.0.1:0",
     "barnabas.http.listeners=http://127.0.0.1:0",
+    "barnabas.registry.listeners=http://127.0.0.1:0",
     // The journal is useless without fsync.
     "barnabas.durability=kafka",
     "offsets.topic.num.partitions=1",
@@ -95,7 +96,9 @@ impl DevArgs {
 
         let options = DevOptions {
             topics: self.topics,
-            on_ready: Box::new(move |broker, http_urls| print_ready(broker, http_urls, &data_dir)),
+            on_ready: Box::new(move |broker, http_urls, registry_urls| {
+                print_ready(broker, http_urls, registry_urls, &data_dir)
+            }),
         };
         run::run_with(config, levels, started, broker_console::start, Some(options))
             .map_err(|error| Failure::new(error.to_string()))
@@ -140,7 +143,12 @@ fn exit_with_parent(parent: u32) -> io::Result<()> {
 }
 
 /// Prints the JSON line. If stdout is a pipe, this fails when the parent exited before its process ID was read.
-fn print_ready(broker: &Broker, http_urls: &[String], data_dir: &Path) -> io::Result<()> {
+fn print_ready(
+    broker: &Broker,
+    http_urls: &[String],
+    registry_urls: &[String],
+    data_dir: &Path,
+) -> io::Result<()> {
     let image = broker.image();
     let endpoints = image.brokers.get(broker.node_id()).map_or(&[][..], |own| &own.endpoints);
     let address = |host: &str, port| {
@@ -152,6 +160,7 @@ fn print_ready(broker: &Broker, http_urls: &[String], data_dir: &Path) -> io::Re
         "bootstrap_servers": endpoints.first().map(|first| address(&first.host, first.port)),
         "listeners": listeners,
         "http_url": http_urls.first(),
+        "schema_registry_url": registry_urls.first(),
         "cluster_id": broker.identity().cluster_id().map(|id| &**id),
         "data_dir": data_dir.to_string_lossy(),
         "pid": std::process::id(),

@@ -49,6 +49,8 @@ class Broker:
     listeners: dict[str, str]
     #: The URL of the web console and `/metrics`, or None if HTTP is disabled.
     http_url: str | None
+    #: The URL of the schema registry, or None if it is disabled.
+    schema_registry_url: str | None
     cluster_id: str
     #: The log directory. It is deleted when the broker stops.
     data_dir: Path
@@ -73,6 +75,7 @@ class Broker:
         self.bootstrap_servers = ready["bootstrap_servers"]
         self.listeners = ready["listeners"]
         self.http_url = ready["http_url"]
+        self.schema_registry_url = ready["schema_registry_url"]
         self.cluster_id = ready["cluster_id"]
         self.data_dir = Path(ready["data_dir"])
         self.pid = ready["pid"]

@@ -35,6 +35,7 @@ test("the config applies, and the command and the HTTP listener work", async () 
     assert.match(execFileSync(command, list, { encoding: "utf8" }), /"name": "orders",\s+"partitions": 4/);
   }
   assert.equal((await fetch(`${broker.httpUrl}/readyz`)).status, 200);
+  assert.deepEqual(await (await fetch(`${broker.schemaRegistryUrl}/subjects`)).json(), []);
   assert.match(broker.logs(), /Ready in/);
 });
 

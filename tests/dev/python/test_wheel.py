@@ -68,8 +68,9 @@ def test_topics_have_configs(barnabas_broker):
 def test_the_command_and_the_http_listener_work(barnabas_broker):
     command = ["barnabas", "topic", "create", "invoices", "-b", barnabas_broker.bootstrap_servers]
     assert "invoices: 1 partition" in subprocess.check_output(command, text=True)
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(barnabas_broker.http_url + "/readyz") as ready:
-        assert ready.status == 200
+    for url in barnabas_broker.http_url + "/readyz", barnabas_broker.schema_registry_url + "/subjects":
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url) as response:
+            assert response.status == 200
 
 
 def test_stop_removes_the_process_and_the_data():

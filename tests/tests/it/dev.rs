@@ -79,7 +79,9 @@ fn prints_one_json_line_and_serves_a_group() {
     let meta = Path::new(text(&ready, "data_dir")).join("meta.properties");
     assert!(meta.starts_with(tmp.path()));
     assert!(std::fs::read_to_string(meta).unwrap().contains(text(&ready, "cluster_id")));
-    TcpStream::connect(text(&ready, "http_url").strip_prefix("http://").unwrap()).unwrap();
+    for field in ["http_url", "schema_registry_url"] {
+        TcpStream::connect(text(&ready, field).strip_prefix("http://").unwrap()).unwrap();
+    }
 
     let topics = kcat(bootstrap, "-L", "");
     for topic in ["\"orders\" with 3", "\"payments\" with 2", "\"__consumer_offsets\" with 1"] {

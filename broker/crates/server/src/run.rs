@@ -123,7 +123,9 @@ fn serve(
         let join = async {
             node.join(started).await?;
             match dev {
-                Some(dev) => dev.finish_startup(&node.broker, &node.console_urls).await,
+                Some(dev) => {
+                    dev.finish_startup(&node.broker, &node.console_urls, &node.registry_urls).await
+                }
                 None => Ok(()),
             }
         };

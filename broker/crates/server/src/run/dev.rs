@@ -10,8 +10,8 @@ use super::StartError;
 use crate::auto_topics::{create_command, new_topic};
 use crate::broker::Broker;
 
-/// Receives the broker and the URLs of its HTTP listeners.
-type ReadyCallback = Box<dyn FnOnce(&Broker, &[String]) -> io::Result<()>>;
+/// Receives the broker, the URLs of its web console and those of its schema registry.
+type ReadyCallback = Box<dyn FnOnce(&Broker, &[String], &[String]) -> io::Result<()>>;
 
 /// The additional startup steps of a single node for application tests.
 #[expect(missing_debug_implementations, reason = "it contains a closure")]
@@ -30,6 +30,7 @@ impl DevOptions {
         self,
         broker: &Broker,
         http_urls: &[String],
+        registry_urls: &[String],
     ) -> Result<(), StartError> {
         let config = broker.config().clone();
         let internal = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
@@ -42,7 +43,7 @@ impl DevOptions {
         if !schedules.is_empty() {
             create_topics(broker, schedules).await?;
         }
-        (self.on_ready)(broker, http_urls)
+        (self.on_ready)(broker, http_urls, registry_urls)
             .map_err(|error| StartError::Failed(format!("cannot write to stdout: {error}")))
     }
 }
