@@ -15,6 +15,7 @@ mod leadership;
 mod mirror;
 mod oauth;
 mod partitions;
+mod registry;
 mod schedule;
 mod tier;
 
@@ -27,13 +28,14 @@ pub use self::finding::{Check, Finding, Level, NotChecked, Report};
 use super::status::{self, ClusterView};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 9] = [
+pub const BROKER_CHECKS: [Check; 10] = [
     Check::Config,
     Check::Disks,
     Check::Balancer,
     Check::Tier,
     Check::Schedule,
     Check::Mirror,
+    Check::Registry,
     Check::Groups,
     Check::Clocks,
     Check::Invariants,
@@ -81,12 +83,13 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
         limited(Check::Tier, timeout, Box::pin(tier::check(cluster))),
         limited(Check::Schedule, timeout, Box::pin(schedule::check(cluster))),
         limited(Check::Mirror, timeout, Box::pin(mirror::check(cluster))),
+        limited(Check::Registry, timeout, Box::pin(registry::check(cluster))),
         limited(Check::Groups, timeout, Box::pin(groups::check(cluster))),
         limited(Check::Clocks, timeout, Box::pin(clocks::check(cluster))),
         limited(Check::Invariants, timeout, Box::pin(invariants::check(cluster))),
     );
     let mut report = Report::default();
-    for part in <[Report; 9]>::from(parts) {
+    for part in <[Report; 10]>::from(parts) {
         report.merge(part);
     }
     report

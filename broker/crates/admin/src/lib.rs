@@ -32,6 +32,7 @@ pub mod quotas;
 pub mod records;
 pub mod replicas;
 pub mod schedule;
+pub mod schemas;
 pub mod status;
 pub mod tier;
 pub mod tokens;

@@ -37,6 +37,7 @@ pub enum Check {
     Tier,
     Schedule,
     Mirror,
+    Registry,
     Invariants,
 }
 
@@ -123,6 +124,7 @@ impl From<Check> for &'static str {
             Check::Tier => "tier",
             Check::Schedule => "schedule",
             Check::Mirror => "mirror",
+            Check::Registry => "registry",
             Check::Invariants => "invariants",
         }
     }
