@@ -43,6 +43,7 @@ mod restore;
 mod run;
 mod runtime;
 mod schedule;
+mod schema;
 mod session;
 mod storage;
 mod style;
@@ -80,6 +81,7 @@ use self::profile::ProfileCommand;
 use self::quota::QuotaCommand;
 use self::restore::RestoreArgs;
 use self::schedule::ScheduleCommand;
+use self::schema::SchemaCommand;
 use self::storage::StorageCommand;
 use self::token::TokenCommand;
 use self::topic::TopicCommand;
@@ -154,6 +156,9 @@ enum Command {
     /// records to the target at the time that produce --delay or --at has set.
     #[command(subcommand)]
     Schedule(ScheduleCommand),
+    /// Manage the Avro, Protobuf and JSON schemas of the built-in schema registry.
+    #[command(subcommand)]
+    Schema(Box<SchemaCommand>),
     /// Benchmark a cluster's produce and consume performance from this machine.
     #[command(subcommand)]
     Bench(BenchCommand),

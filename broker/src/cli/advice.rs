@@ -50,6 +50,9 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         ClusterError::Unsupported { api: ApiKey::Mirror, .. } => {
             "use -b with a broker of the destination, which must run a Barnabas release with mirroring"
         }
+        ClusterError::Unsupported { api: ApiKey::Registry, .. } => {
+            "this command needs a Barnabas release with the built-in schema registry"
+        }
         ClusterError::Unsupported { api: ApiKey::DescribeQuorum, .. } => {
             "a cluster with ZooKeeper has no quorum; barnabas cluster status shows its controller"
         }

@@ -109,7 +109,7 @@ pub(super) struct ConsumeArgs {
     /// How a share group member acknowledges the printed records [default: accept].
     #[arg(long, value_enum, value_name = "TYPE", requires = "share_group")]
     ack: Option<AckType>,
-    /// Do not decode the records of internal topics, and also print the progress records of schedule topics.
+    /// Do not decode records with a schema or those of internal topics, and also print the progress records of schedule topics.
     #[arg(long)]
     raw: bool,
     /// Also print records of open and aborted transactions.
@@ -121,8 +121,10 @@ pub(super) struct ConsumeArgs {
     /// A kcat-style format string for each record; see the examples.
     #[arg(long, value_name = "PATTERN", value_parser = RecordFormat::pattern)]
     format: Option<RecordFormat>,
-    /// Schema registry URL, such as http://user:password@host. Keys and values encoded with Avro, Protobuf or JSON
-    /// Schema are printed as JSON.
+    /// Decode Avro, Protobuf and JSON Schema data with the built-in schema registry. This is the default for -o text.
+    #[arg(long)]
+    schema: bool,
+    /// Like --schema, but with the registry at this URL, such as http://user:password@host.
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
     #[command(flatten)]
@@ -181,6 +183,7 @@ impl ConsumeArgs {
             None => Subscription::Names(self.topics.clone()),
         };
         self.cluster.run_threaded(async |cluster| {
+            printer.select_registry(self, &cluster);
             // A group member must handle signals so that it can leave the group.
             let (stop, delivery) = match self.group.as_ref().or(self.share_group.as_ref()) {
                 Some(_) => (StopSignal::new(true)?, StdoutWriter::non_blocking()),

@@ -25,6 +25,7 @@ use self::schemas::{RecordPart, SchemaEncoder};
 use self::target::TargetTopic;
 use super::failure::{Failure, FailureKind};
 use super::output::print_stderr;
+use super::schema;
 use super::session::ClusterArgs;
 use super::zone::{ZoneArgs, now_ms, parse_duration_ms};
 
@@ -36,7 +37,7 @@ const EXAMPLES: &str = "Examples:\n  echo 'Dear Mr. Land Surveyor' | barnabas pr
      of this schedule topic in ten minutes.\n  barnabas \
      consume letters -o json | barnabas produce copies --from-json\n      Copy records with their \
      keys, headers and timestamps, byte for byte.\n  echo '{\"to\":\"K.\"}' | barnabas produce \
-     letters --registry http://localhost:8081\n      Encode with the topic's latest registered \
+     letters --schema\n      Encode with the topic's latest registered \
      schema. With --from-json, a line can select another schema by ID,\n      in the format that \
      consume prints: {\"value\":{\"to\":\"K.\"},\"value_schema\":7}";
 
@@ -65,8 +66,11 @@ pub(super) struct ProduceArgs {
     /// Send empty keys and values as null, so that the line KEY: produces a tombstone for KEY.
     #[arg(short = 'Z', long)]
     empty_as_null: bool,
-    /// Schema registry URL. Lines are JSON and are encoded (Avro, JSON Schema or Protobuf) with the latest schema of
+    /// Use the built-in schema registry. Lines are JSON and are encoded (Avro, JSON Schema or Protobuf) with the latest schema of
     /// the subject TOPIC-value, and keys with that of TOPIC-key if it exists.
+    #[arg(long)]
+    schema: bool,
+    /// Like --schema, but with the registry at this URL, such as http://user:password@host.
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
     /// Write to this partition [default: chosen by key, like Kafka's clients].
@@ -144,7 +148,7 @@ impl ProduceArgs {
             print_stderr(&format!("{record}; press Ctrl-D to finish"));
         }
         let mut input = Input::open(self.files.clone(), self.whole);
-        let sent = self.send_all(&mut target, &mut input, parser, time).await;
+        let sent = self.send_all(cluster, &mut target, &mut input, parser, time).await;
         // Flush even after an error, so that the earlier records are written.
         let (count, finished) = target.finish().await;
         let done = if config.acks == Acks::Zero { "sent" } else { "written" };
@@ -167,13 +171,15 @@ impl ProduceArgs {
 
     async fn send_all(
         &self,
+        cluster: &Cluster,
         target: &mut TargetTopic<'_>,
         input: &mut Input,
         parser: &LineParser,
         time: Option<Header<'_>>,
     ) -> Result<(), Failure> {
         let mut pace = self.rate.map(RateLimiter::new);
-        let mut schemas = SchemaEncoder::new(self.registry.as_deref(), &self.topic);
+        let mut schemas =
+            SchemaEncoder::new(schema::source(cluster, self.registry.as_deref()), &self.topic);
         let mut line = 0;
         loop {
             let block = tokio::select! {
@@ -191,13 +197,13 @@ impl ProduceArgs {
                     Failure::new(format!("{}line {line}: {reason}", file.unwrap_or_default()))
                 };
                 let mut parsed = record.map_err(invalid)?;
-                let key = schemas.write(RecordPart::Key, parsed.key.take()).map_err(invalid)?;
-                let value =
-                    schemas.write(RecordPart::Value, parsed.value.take()).map_err(invalid)?;
+                let (key, value) = (parsed.key.take(), parsed.value.take());
+                let mut headers = parsed.headers();
+                let key = schemas.write(RecordPart::Key, key, &headers).map_err(invalid)?;
+                let value = schemas.write(RecordPart::Value, value, &headers).map_err(invalid)?;
                 if let Some(pace) = &mut pace {
                     pace.wait().await;
                 }
-                let mut headers = parsed.headers();
                 if let Some(time) = time {
                     // A record that is copied from a schedule topic has its earlier time.
                     let names = [DELAY_MS, DELIVER_AT].map(str::as_bytes);

@@ -32,6 +32,7 @@ impl CliCommand {
             Command::Config(command) => failure::exit(command.run(environment)),
             Command::Produce(command) => failure::exit(command.run()),
             Command::Consume(command) => failure::exit(command.run()),
+            Command::Schema(command) => failure::exit(command.run()),
             Command::Schedule(command) => failure::exit(command.run()),
             Command::Bench(command) => failure::exit(command.run()),
             Command::Completions(command) => failure::exit(command.run()),

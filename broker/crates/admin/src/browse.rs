@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::task::TaskSet;
+use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use bytes::Bytes;
 use protocol_codec::{ErrorCode, TopicPartition};
 use tokio::sync::Semaphore;
@@ -71,6 +72,22 @@ pub struct Record {
     pub headers: Vec<(String, Option<RecordField>)>,
     /// Describes the data that a limit omitted: headers of this record, or the rest of its batch.
     pub note: Option<String>,
+}
+
+impl Record {
+    /// Returns the key and the value in the form of [`crate::records::schema_encoded`]. Null and truncated data is empty.
+    pub fn decodable(&self) -> [Bytes; 2] {
+        [(KEY_HEADER, &self.key), (VALUE_HEADER, &self.value)].map(|(name, field)| {
+            let Some(field) = field.as_ref().filter(|field| field.prefix.len() == field.size)
+            else {
+                return Bytes::new();
+            };
+            match self.headers.iter().rfind(|(key, _)| key == name) {
+                Some((_, Some(header))) => [&header.prefix[..], &field.prefix[..]].concat().into(),
+                _ => field.prefix.clone(),
+            }
+        })
+    }
 }
 
 /// The filter and size limits for a page.

@@ -9,6 +9,7 @@ use std::io::Write as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use broker_schema::SchemaRef;
+use broker_schema::wire::{self, KEY_HEADER, VALUE_HEADER};
 use protocol_codec::records::Header;
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, Visitor};
 
@@ -20,6 +21,28 @@ pub enum FieldView<'a> {
     Raw(Option<&'a [u8]>),
     /// JSON that was decoded with a schema.
     Json(&'a str),
+}
+
+/// Returns the key and the value if they identify a schema. An identifier in a header is prepended to the data.
+pub fn schema_encoded<'a>(record: &ConsumerRecord<'a>) -> [Option<Cow<'a, [u8]>>; 2] {
+    [(KEY_HEADER, record.key), (VALUE_HEADER, record.value)].map(|(name, data)| {
+        let (header, data) = (last_header(record.headers, name), data?);
+        wire::find(header, data)?;
+        Some(header.map_or(Cow::Borrowed(data), |header| Cow::Owned([header, data].concat())))
+    })
+}
+
+/// Removes the schema identifier from newly encoded data if the header `name` carries it. Returns `None` if that header
+/// identifies another schema, with which consumers would misread the data.
+pub fn without_header_id(encoded: Vec<u8>, headers: &[Header<'_>], name: &str) -> Option<Vec<u8>> {
+    match last_header(headers.iter().copied(), name) {
+        Some(header) => encoded.strip_prefix(header).map(<[u8]>::to_vec),
+        None => Some(encoded),
+    }
+}
+
+fn last_header<'a>(headers: impl Iterator<Item = Header<'a>>, name: &str) -> Option<&'a [u8]> {
+    headers.filter(|header| header.key == name.as_bytes()).last()?.value
 }
 
 /// Appends a record as JSON, without a trailing newline.
@@ -181,7 +204,7 @@ impl<'de> Visitor<'de> for BytesVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         if map.next_key::<Cow<'de, str>>()?.is_none_or(|key| key != "base64") {
-            let message = "expected a string, found an object; use --registry to encode it with a schema, \
+            let message = "expected a string, found an object; use --schema to encode it with a schema, \
                  or jq '.value |= tojson' to convert it to a string";
             return Err(A::Error::custom(message));
         }

@@ -22,6 +22,7 @@ mod reassignments;
 mod records;
 mod routing;
 mod selection;
+mod subjects;
 mod tiered_storage;
 mod topics;
 mod transactions;
@@ -100,6 +101,8 @@ fn admin_routes() -> Router<HttpState> {
         .route("/reassignments/cancel", post(reassignments::cancel))
         .route("/tiered-storage", get(tiered_storage::status))
         .route("/mirrors", get(mirrors::list))
+        .route("/subjects", get(subjects::list))
+        .route("/subject", get(subjects::describe))
         .route("/drains", post(reassignments::drain))
         .route("/drains/cancel", post(reassignments::cancel_drain))
         .route("/balancer", post(reassignments::pause))

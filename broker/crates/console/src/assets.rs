@@ -55,6 +55,7 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "transactions.js",
     SCRIPT "tiered-storage.js",
     SCRIPT "mirrors.js",
+    SCRIPT "schemas.js",
     SCRIPT "reassignments.js",
     SCRIPT "plans.js",
     SCRIPT "list.js",

@@ -1,4 +1,4 @@
-//! Decodes schema-encoded keys and values to JSON if `barnabas.http.registry.url` is set.
+//! Converts keys and values to and from JSON, with the registry at `barnabas.http.registry.url` or else the built-in one.
 //!
 //! If the schema registry is slow, the data is shown undecoded, and a later request may find the schema cached.
 
@@ -6,12 +6,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::http::StatusCode;
 use broker_admin::browse::{FieldDecoder, RecordField};
-use broker_config::secret::Secret;
-use broker_schema::{Decoded, MAGIC, Registry};
+use broker_admin::schemas::ClusterSource;
+use broker_schema::source::{HttpSource, Source};
+use broker_schema::wire::{self, SchemaId};
+use broker_schema::{Codec, Decoded, SchemaRef};
+use broker_server::broker::Broker;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::timeout;
+
+use super::error::ApiError;
+use super::user::ConsoleUser;
 
 /// How long a request for records waits for schemas.
 const SCHEMA_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,12 +35,23 @@ const SEARCH_LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 /// The number of schemas that are fetched for one page of a search. Producers choose the schema IDs.
 const SEARCH_SCHEMAS_MAX: usize = 32;
 
+const LATE: &str = "the schema registry did not respond in time";
+
+/// The cached schemas of all users.
 #[derive(Debug)]
-pub(super) struct Schemas(Option<Arc<Mutex<RegistryState>>>);
+pub(super) struct SchemaCache {
+    state: Arc<Mutex<RegistryState>>,
+    external: Option<Arc<HttpSource>>,
+    broker: Arc<Broker>,
+}
+
+/// The schemas that one user may read.
+#[derive(Debug)]
+pub(super) struct Schemas(Option<(Arc<Mutex<RegistryState>>, Arc<dyn Source>)>);
 
 #[derive(Debug)]
 struct RegistryState {
-    registry: Registry,
+    codec: Codec,
     /// True if a failure has been logged since `failures_since`. Producers choose the schema IDs, so only one is logged.
     has_logged: bool,
     failures_since: Instant,
@@ -43,13 +61,14 @@ struct RegistryState {
 #[derive(Debug)]
 pub(super) struct SearchDecoder {
     state: Arc<Mutex<RegistryState>>,
+    source: Arc<dyn Source>,
     failures: Mutex<SearchFailures>,
 }
 
 /// The reasons why a search compared raw bytes instead of JSON.
 #[derive(Debug, Default)]
 struct SearchFailures {
-    uncached_ids: BTreeSet<u32>,
+    uncached_ids: BTreeSet<SchemaId>,
     /// Another request held the registry client for too long, so this page does not wait for it again.
     is_busy: bool,
     /// The first decoding error.
@@ -66,44 +85,90 @@ pub(super) enum DecodeResult {
     Plain,
 }
 
-impl Schemas {
-    pub(super) fn new(registry: Option<&Secret>) -> Self {
-        let state = |url: &Secret| {
-            Arc::new(Mutex::new(RegistryState {
-                registry: Registry::new(url.reveal(), VALUE_BYTES_MAX),
-                has_logged: false,
-                failures_since: Instant::now(),
-            }))
+impl SchemaCache {
+    pub(super) fn new(broker: &Arc<Broker>) -> Self {
+        let config = broker.config();
+        let state = RegistryState {
+            codec: Codec::new(VALUE_BYTES_MAX),
+            has_logged: false,
+            failures_since: Instant::now(),
         };
-        Self(registry.map(state))
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            external: config
+                .http
+                .registry
+                .as_ref()
+                .map(|url| Arc::new(HttpSource::new(url.reveal()))),
+            broker: broker.clone(),
+        }
     }
 
+    pub(super) fn for_user(&self, user: &ConsoleUser) -> Schemas {
+        let source: Arc<dyn Source> = match &self.external {
+            Some(external) => external.clone(),
+            None if self.broker.registry().is_enabled() => {
+                Arc::new(ClusterSource::new(&user.cluster, user.user.as_deref()))
+            }
+            None => return Schemas(None),
+        };
+        Schemas(Some((self.state.clone(), source)))
+    }
+}
+
+impl Schemas {
     pub(super) fn has_registry(&self) -> bool {
         self.0.is_some()
     }
 
+    /// Encodes text with the latest schema of a subject. Returns `None` if the subject does not exist.
+    pub(super) async fn encode(
+        &self,
+        subject: String,
+        text: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, ApiError> {
+        let Some((state, source)) = self.0.clone() else {
+            return Err(ApiError::bad_request(
+                "the schema registry is disabled; set barnabas.registry.listeners",
+            ));
+        };
+        let unavailable = |reason: String| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
+        let work = tokio::task::spawn_blocking(move || {
+            let latest = SchemaRef::latest(&*source, &subject);
+            let Some(schema) = latest.map_err(|error| unavailable(error.to_string()))? else {
+                return Ok(None);
+            };
+            let mut state =
+                state.try_lock_for(SCHEMA_TIMEOUT).ok_or_else(|| unavailable(LATE.to_owned()))?;
+            state.expire_failures(Instant::now());
+            let encoded = state.codec.encode_text(&*source, &schema, &text);
+            encoded.map(Some).map_err(|error| ApiError::bad_request(format!("{subject}: {error}")))
+        });
+        work.await.map_err(|error| unavailable(error.to_string()))?
+    }
+
     /// Returns a decoder for one page of a search, or `None` if there is no registry.
     pub(super) fn search_decoder(&self) -> Option<Arc<SearchDecoder>> {
-        let state = self.0.clone()?;
+        let (state, source) = self.0.clone()?;
         // A search without matches decodes nothing else, and must still recover from an outage of the registry.
         if let Some(mut state) = state.try_lock() {
             state.expire_failures(Instant::now());
         }
-        Some(Arc::new(SearchDecoder { state, failures: Mutex::default() }))
+        Some(Arc::new(SearchDecoder { state, source, failures: Mutex::default() }))
     }
 
     /// Fetches the schemas that `decoder` lacked. Returns whether there were any, in which case the page should be read
     /// again.
     pub(super) async fn fetch_missing(&self, decoder: &SearchDecoder) -> bool {
         let ids = std::mem::take(&mut decoder.failures.lock().uncached_ids);
-        let prefix = |id: &u32| Bytes::from([&[MAGIC][..], &id.to_be_bytes()].concat());
-        let Some(state) = self.0.clone().filter(|_| !ids.is_empty()) else { return false };
+        let Some((state, source)) = self.0.clone().filter(|_| !ids.is_empty()) else {
+            return false;
+        };
         let deadline = Instant::now() + SCHEMA_TIMEOUT;
         let work = tokio::task::spawn_blocking(move || {
             let Some(mut state) = state.try_lock_until(deadline) else { return };
             for id in ids.iter().take_while(|_| Instant::now() < deadline) {
-                // Decoding an empty payload caches the schema.
-                let _ignored = state.registry.decode(&prefix(id));
+                state.codec.fetch(&*source, *id);
             }
         });
         // After a timeout, the second scan reports the schemas that are still missing.
@@ -114,16 +179,17 @@ impl Schemas {
     /// Decodes whole keys or values and returns them in order. At most `json_bytes` of each JSON text are kept.
     pub(super) async fn decode(&self, parts: Vec<Bytes>, json_bytes: usize) -> Vec<DecodeResult> {
         let undecoded = vec![DecodeResult::Plain; parts.len()];
-        let Some(state) = self.0.clone() else { return undecoded };
-        if !parts.iter().any(|part| part.first() == Some(&MAGIC)) {
+        let Some((state, source)) = self.0.clone() else { return undecoded };
+        if !parts.iter().any(|part| wire::find(None, part).is_some()) {
             return undecoded;
         }
         let deadline = Instant::now() + SCHEMA_TIMEOUT;
         let work = tokio::task::spawn_blocking(move || {
             let mut state = state.try_lock_until(deadline)?;
             state.expire_failures(Instant::now());
-            let read =
-                |part: &Bytes| (Instant::now() < deadline).then(|| state.decode(part, json_bytes));
+            let read = |part: &Bytes| {
+                (Instant::now() < deadline).then(|| state.decode(&*source, part, json_bytes))
+            };
             parts.iter().map(read).collect::<Option<Vec<DecodeResult>>>()
         });
         // After a timeout, the current schema is still fetched and cached for the next request.
@@ -139,28 +205,29 @@ impl SearchDecoder {
     pub(super) fn failure(&self) -> Option<String> {
         let failures = self.failures.lock();
         let is_late = failures.is_busy || !failures.uncached_ids.is_empty();
-        let late = || is_late.then(|| "the schema registry did not respond in time".to_owned());
+        let late = || is_late.then(|| LATE.to_owned());
         failures.reason.clone().or_else(late)
     }
 }
 
 impl FieldDecoder for SearchDecoder {
     fn to_json(&self, bytes: &[u8]) -> Option<String> {
-        if bytes.first() != Some(&MAGIC) || self.failures.lock().is_busy {
+        let (id, _) = wire::find(None, bytes)?;
+        if self.failures.lock().is_busy {
             return None;
         }
         let Some(mut state) = self.state.try_lock_for(SEARCH_LOCK_TIMEOUT) else {
             self.failures.lock().is_busy = true;
             return None;
         };
-        if let Some(id) = state.registry.uncached_id(bytes) {
+        if !state.codec.is_cached(&*self.source, id) {
             let mut failures = self.failures.lock();
             if failures.uncached_ids.len() < SEARCH_SCHEMAS_MAX {
                 failures.uncached_ids.insert(id);
             }
             return None;
         }
-        match state.registry.decode(bytes) {
+        match state.codec.decode(&*self.source, bytes) {
             Decoded::Json(json, _) => Some(json),
             Decoded::Plain => None,
             Decoded::Unreadable { reason, .. } => {
@@ -174,14 +241,14 @@ impl FieldDecoder for SearchDecoder {
 impl RegistryState {
     fn expire_failures(&mut self, now: Instant) {
         if now.saturating_duration_since(self.failures_since) >= FAILURE_TTL {
-            self.registry.clear_errors();
+            self.codec.clear_errors();
             self.has_logged = false;
             self.failures_since = now;
         }
     }
 
-    fn decode(&mut self, part: &Bytes, json_bytes: usize) -> DecodeResult {
-        match self.registry.decode(part) {
+    fn decode(&mut self, source: &dyn Source, part: &Bytes, json_bytes: usize) -> DecodeResult {
+        match self.codec.decode(source, part) {
             Decoded::Json(json, _) => {
                 let json = json.as_bytes();
                 let prefix = Bytes::copy_from_slice(json.get(..json_bytes).unwrap_or(json));

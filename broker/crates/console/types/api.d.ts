@@ -12,6 +12,8 @@ declare namespace Api {
     load: Load;
     doctor: Report;
     mirrors: { mirrors: Mirror[] };
+    subjects: Counts & { subjects: Subject[]; enabled: boolean };
+    subject: SubjectVersion;
     "tiered-storage": { status: TierStatus | null };
     topics: Counts & { topics: Topic[]; details: boolean };
     /** This is not a pattern, because it would also match the longer paths. */
@@ -174,6 +176,20 @@ declare namespace Api {
   interface Report {
     findings: { level: "problem" | "advice"; check: string; message: string }[];
     not_checked: { check: string; reason: string }[];
+  }
+
+  interface Subject {
+    subject: string;
+  }
+
+  interface SubjectVersion extends Subject {
+    version: number;
+    id: number;
+    type: string;
+    schema: string;
+    references: { name: string; subject: string; version: number }[];
+    versions: number[];
+    compatibility: string;
   }
 
   interface MirrorProgress {

@@ -97,7 +97,7 @@ type Table<Row> = { element: HTMLElement; setRows: (rows: Row[]) => void };
 type TableState = { search: string; sort?: string; from: number };
 
 /** The names of the checkboxes in all dialogs. */
-type CheckboxName = "prefixed" | "deny" | "tombstone" | "allow_fewer_racks" | "allow_fewer_replicas";
+type CheckboxName = "prefixed" | "deny" | "tombstone" | "encode" | "allow_fewer_racks" | "allow_fewer_replicas";
 type FormValues = Record<string, string> & Record<CheckboxName, boolean>;
 
 /** A field of a dialog. */

@@ -19,8 +19,8 @@ pub enum FetchError {
     Request { url: String, reason: String },
     #[error("{url} returned 404 for {path}")]
     NotFound { url: String, path: String },
-    #[error("the response from {url} exceeds {SCHEMA_TEXT_BYTES_MAX} bytes")]
-    ResponseTooLarge { url: String },
+    #[error("the response from {url} exceeds {limit} bytes")]
+    ResponseTooLarge { url: String, limit: usize },
     #[error("the schema and its references exceed {SCHEMA_TEXT_BYTES_MAX} bytes")]
     SchemaTooLarge,
     #[error("the schema has more than {REFERENCES_MAX} references")]

@@ -7,7 +7,9 @@
 mod avro;
 mod error;
 mod output;
+mod proto_file;
 mod protobuf;
+pub mod source;
 #[cfg(test)]
 mod tests;
 
@@ -16,11 +18,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use broker_security::http_client::{HttpClient, HttpError};
-use broker_security::tls::TlsSetupError;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -28,6 +25,8 @@ use self::avro::AvroSchema;
 use self::error::SchemaError;
 pub use self::error::{FetchError, InvalidSchemaRef, SchemaUnavailable, ValueError};
 use self::protobuf::ProtobufSchema;
+use self::source::{Source, escape, get_existing, get_json};
+use self::wire::{Payload, SchemaId};
 
 /// The first byte of data that was serialized with a schema.
 pub const MAGIC: u8 = 0;
@@ -63,11 +62,11 @@ const NAME_BYTES_MAX: usize = 512;
 /// Requests a descriptor instead of the text of a `.proto` file.
 const SERIALIZED: &str = "?format=serialized";
 
-/// A schema registry client with a schema cache.
+/// Converts keys and values to and from JSON, and caches the schemas of one registry.
 #[derive(Debug)]
-pub struct Registry {
-    server: Server,
-    cache: HashMap<u32, Entry>,
+pub struct Codec {
+    /// The schemas by [`Source::user`] and ID.
+    cache: HashMap<(Option<Arc<str>>, SchemaId), Entry>,
     /// The sum of [`Entry::bytes`].
     cache_bytes: usize,
     value_bytes_max: usize,
@@ -89,15 +88,6 @@ struct Budget {
     limit: usize,
 }
 
-#[derive(Debug)]
-struct Server {
-    url: String,
-    /// `Basic ...`, if the address has a user.
-    authorization: Option<String>,
-    /// The HTTP client, or the error from creating it.
-    client: Result<HttpClient, Arc<TlsSetupError>>,
-}
-
 /// A parsed schema.
 #[derive(Clone, Debug)]
 enum Schema {
@@ -107,11 +97,11 @@ enum Schema {
     Json,
 }
 
-/// A schema ID and, for Protobuf, the message name unless it is the first message. In JSON: `7` or `"7:shop.Order"`.
+/// A schema ID or GUID and, for Protobuf, the message name unless it is the first message. In JSON: `7` or `"7:shop.Order"`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(try_from = "Value", into = "Value")]
 pub struct SchemaRef {
-    id: u32,
+    id: SchemaId,
     message: Option<String>,
 }
 
@@ -145,36 +135,29 @@ struct Reference {
     version: u32,
 }
 
-impl Registry {
-    /// Creates a client for a URL such as `http://localhost:8081`, optionally with `user:password@` before the host.
-    ///
-    /// `value_bytes_max` limits the decoded form of one key or value, and separately its JSON.
-    pub fn new(url: &str, value_bytes_max: usize) -> Self {
-        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-        let (user, host) = match rest.rsplit_once('@') {
-            Some((user, host)) => (Some(user), host),
-            None => (None, rest),
-        };
-        let url = format!("{scheme}://{}", host.trim_end_matches('/'));
-        let server = Server {
-            client: HttpClient::new(&url, None, REQUEST_TIMEOUT, SCHEMA_TEXT_BYTES_MAX)
-                .map_err(Arc::new),
-            url,
-            authorization: user.map(|user| format!("Basic {}", BASE64_STANDARD.encode(user))),
-        };
-        Self { server, cache: HashMap::new(), cache_bytes: 0, value_bytes_max }
+impl Codec {
+    /// Creates a codec. `value_bytes_max` limits the decoded form of one key or value, and separately its JSON.
+    pub fn new(value_bytes_max: usize) -> Self {
+        Self { cache: HashMap::new(), cache_bytes: 0, value_bytes_max }
     }
 
-    /// Returns the schema ID of a key or value if [`Self::decode`] would have to fetch that schema.
-    pub fn uncached_id(&self, bytes: &[u8]) -> Option<u32> {
-        split(bytes).map(|(id, _)| id).filter(|id| !self.cache.contains_key(id))
+    /// Returns whether [`Self::decode`] can use this schema without a request.
+    pub fn is_cached(&self, source: &dyn Source, id: SchemaId) -> bool {
+        self.cache.contains_key(&(source.user(), id))
     }
 
-    /// Decodes a key or value. Blocks while it fetches an uncached schema.
-    pub fn decode(&mut self, bytes: &[u8]) -> Decoded {
-        let Some((id, body)) = split(bytes) else { return Decoded::Plain };
+    /// Caches a schema or the reason why it is unavailable. Blocks while it fetches the schema.
+    pub fn fetch(&mut self, source: &dyn Source, id: SchemaId) {
+        self.entry(source, id);
+    }
+
+    /// Decodes a key or value that starts with its schema ID or GUID. Blocks while it fetches an uncached schema.
+    pub fn decode(&mut self, source: &dyn Source, bytes: &[u8]) -> Decoded {
+        let Some((id, Payload { body, .. })) = wire::find(None, bytes) else {
+            return Decoded::Plain;
+        };
         let bytes_max = self.value_bytes_max;
-        let entry = self.entry(id);
+        let entry = self.entry(source, id);
         let decoded = match &entry.schema {
             Ok(Schema::Avro(schema)) => schema.to_json(body, bytes_max).map(|json| (json, None)),
             Ok(Schema::Protobuf(schema)) => schema.to_json(body, bytes_max),
@@ -200,11 +183,16 @@ impl Registry {
     ///
     /// # Errors
     /// The JSON does not match the schema, or the schema cannot be fetched.
-    pub fn encode(&mut self, schema_ref: &SchemaRef, json: &str) -> Result<Vec<u8>, ValueError> {
+    pub fn encode(
+        &mut self,
+        source: &dyn Source,
+        schema_ref: &SchemaRef,
+        json: &str,
+    ) -> Result<Vec<u8>, ValueError> {
         let SchemaRef { id, message } = schema_ref;
         let parse = || serde_json::from_str(json).map_err(ValueError::InvalidJson);
         let budget = Budget::new(self.value_bytes_max);
-        let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
+        let body = match self.entry(source, *id).schema.as_ref().map_err(Clone::clone)? {
             Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,
             Schema::Protobuf(schema) => schema.to_bytes(json, message.as_deref())?,
             // Like Confluent's serializers by default, this does not validate against the schema.
@@ -213,33 +201,39 @@ impl Registry {
                 json.trim().as_bytes().to_vec()
             }
         };
-        Ok([&[MAGIC][..], &id.to_be_bytes(), &body].concat())
+        Ok(match id {
+            SchemaId::Id(id) => [&[MAGIC][..], &id.to_be_bytes(), &body].concat(),
+            SchemaId::Guid(guid) => [&[wire::GUID_MAGIC][..], &guid[..], &body].concat(),
+        })
     }
 
-    /// Returns the latest schema of a subject such as `orders-value`, or `None` if the subject does not exist.
+    /// Like [`Self::encode`], but a string needs no quotes.
     ///
     /// # Errors
-    /// The registry request failed.
-    pub fn latest(&self, subject: &str) -> Result<Option<SchemaRef>, FetchError> {
-        #[derive(Deserialize)]
-        struct LatestVersion {
-            id: u32,
+    /// See [`Self::encode`].
+    pub fn encode_text(
+        &mut self,
+        source: &dyn Source,
+        schema: &SchemaRef,
+        text: &[u8],
+    ) -> Result<Vec<u8>, ValueError> {
+        let text = std::str::from_utf8(text)
+            .map_err(|_| ValueError::Malformed("the data is not valid UTF-8"))?;
+        let encoded = self.encode(source, schema, text);
+        if encoded.is_ok() || text.trim_start().starts_with(['{', '[']) {
+            return encoded;
         }
-        let found: Option<LatestVersion> =
-            self.server.get(&format!("subjects/{subject}/versions/latest"))?;
-        Ok(found.map(|LatestVersion { id }| SchemaRef { id, message: None }))
+        self.encode(source, schema, &Value::from(text).to_string()).or(encoded)
     }
 
     /// Returns the cache entry of a schema, and fetches the schema if necessary. A full cache is emptied.
-    fn entry(&mut self, id: u32) -> &mut Entry {
-        if self.cache_bytes > CACHE_BYTES_MAX - SCHEMA_BYTES_MAX && !self.cache.contains_key(&id) {
+    fn entry(&mut self, source: &dyn Source, id: SchemaId) -> &mut Entry {
+        if self.cache_bytes > CACHE_BYTES_MAX - SCHEMA_BYTES_MAX && !self.is_cached(source, id) {
             (self.cache, self.cache_bytes) = (HashMap::new(), 0);
         }
-        self.cache.entry(id).or_insert_with(|| {
+        self.cache.entry((source.user(), id)).or_insert_with(|| {
             let mut budget = Budget::new(SCHEMA_BYTES_MAX - ENTRY_BYTES);
-            let schema = self
-                .server
-                .schema(id, &mut budget)
+            let schema = Schema::fetch(source, id, &mut budget)
                 .map_err(|error| SchemaUnavailable(shorten(&error)));
             let bytes = ENTRY_BYTES + if schema.is_ok() { budget.used } else { 0 };
             self.cache_bytes += bytes;
@@ -264,7 +258,7 @@ impl Budget {
 
 /// Collects the text of a schema and of all schemas that it references.
 struct Download<'a> {
-    server: &'a Server,
+    source: &'a dyn Source,
     /// The query string of each request.
     query: &'a str,
     deadline: Instant,
@@ -294,67 +288,67 @@ impl Download<'_> {
             if Instant::now() > self.deadline {
                 return Err(FetchError::TimedOut);
             }
-            // Protobuf subjects are named after file paths.
-            let subject = subject.replace('%', "%25").replace('/', "%2F");
+            let subject = escape(&subject);
             let path = format!("subjects/{subject}/versions/{version}{}", self.query);
-            self.add(self.server.get_schema(&path)?)?;
+            self.add(get_existing(self.source, &path)?)?;
         }
         self.texts.push(response.schema);
         Ok(())
     }
 }
 
-impl Server {
-    fn schema(&self, id: u32, budget: &mut Budget) -> Result<Schema, SchemaError> {
-        let path = format!("schemas/ids/{id}");
-        let response = self.get_schema(&path)?;
+impl Schema {
+    fn fetch(
+        source: &dyn Source,
+        id: SchemaId,
+        budget: &mut Budget,
+    ) -> Result<Schema, SchemaError> {
+        let path = match id {
+            SchemaId::Id(_) => format!("schemas/ids/{id}"),
+            SchemaId::Guid(_) => format!("schemas/guids/{id}"),
+        };
+        let response: SchemaResponse = get_existing(source, &path)?;
         let texts = |response: SchemaResponse, query: &'static str| {
             let deadline = Instant::now() + 3 * REQUEST_TIMEOUT;
             let (names, texts) = Default::default();
-            let mut download =
-                Download { server: self, query, deadline, names, text_bytes: 0, texts };
+            let mut download = Download { source, query, deadline, names, text_bytes: 0, texts };
             download.add(response).map(|()| download.texts)
         };
         match response.schema_type.as_deref().unwrap_or("AVRO") {
             "AVRO" => AvroSchema::parse(&texts(response, "")?, budget).map(Schema::Avro),
             "PROTOBUF" => {
-                let texts = texts(self.get_schema(&(path + SERIALIZED))?, SERIALIZED)?;
+                let texts = texts(get_existing(source, &(path + SERIALIZED))?, SERIALIZED)?;
                 ProtobufSchema::parse(&texts, budget).map(Schema::Protobuf)
             }
             "JSON" => Ok(Schema::Json),
             other => Err(SchemaError::UnsupportedType(other.to_owned())),
         }
     }
+}
 
-    fn get_schema(&self, path: &str) -> Result<SchemaResponse, FetchError> {
-        self.get(path)?
-            .ok_or_else(|| FetchError::NotFound { url: self.url.clone(), path: path.to_owned() })
-    }
-
-    /// Sends a GET request. Returns `None` for status 404.
-    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, FetchError> {
-        let url = format!("{}/{path}", self.url);
-        let request_error = |error: &dyn fmt::Display| FetchError::Request {
-            url: url.clone(),
-            reason: error.to_string(),
-        };
-        let client = self.client.as_ref().map_err(|error| FetchError::Tls(error.clone()))?;
-        let body = match client.get(&url, self.authorization.as_deref()) {
-            Ok(body) => body,
-            Err(HttpError::Status(404)) => return Ok(None),
-            Err(HttpError::TooLarge(_)) => return Err(FetchError::ResponseTooLarge { url }),
-            Err(error) => return Err(request_error(&error)),
-        };
-        serde_json::from_slice(&body).map(Some).map_err(|error| request_error(&error))
+impl SchemaRef {
+    /// Returns the latest schema of a subject such as `orders-value`, or `None` if the subject does not exist.
+    ///
+    /// # Errors
+    /// The registry request failed.
+    pub fn latest(source: &dyn Source, subject: &str) -> Result<Option<Self>, FetchError> {
+        #[derive(Deserialize)]
+        struct LatestVersion {
+            id: u32,
+        }
+        let found: Option<LatestVersion> =
+            get_json(source, &format!("subjects/{}/versions/latest", escape(subject)))?;
+        Ok(found.map(|LatestVersion { id }| Self { id: SchemaId::Id(id), message: None }))
     }
 }
 
-/// Splits serialized data into the schema ID and the payload.
-fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    match bytes.split_first_chunk::<5>()? {
-        ([MAGIC, id @ ..], body) => Some((u32::from_be_bytes(*id), body)),
-        _ => None,
+/// Parses a number or a hyphenated GUID.
+fn parse_id(text: &str) -> Option<SchemaId> {
+    if text.len() != 36 {
+        return text.parse().ok().map(SchemaId::Id);
     }
+    let guid = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
+    Some(SchemaId::Guid(guid.to_be_bytes()))
 }
 
 impl TryFrom<Value> for SchemaRef {
@@ -364,9 +358,9 @@ impl TryFrom<Value> for SchemaRef {
         let (id, message) = match &value {
             Value::String(text) => {
                 let (id, message) = text.split_once(':').unwrap_or((text, ""));
-                (id.parse().ok(), Some(message).filter(|message| !message.is_empty()))
+                (parse_id(id), Some(message).filter(|message| !message.is_empty()))
             }
-            other => (other.as_u64().and_then(|id| u32::try_from(id).ok()), None),
+            other => (other.as_u64().and_then(|id| u32::try_from(id).ok()).map(SchemaId::Id), None),
         };
         let id = id.ok_or_else(|| InvalidSchemaRef(value.clone()))?;
         Ok(Self { id, message: message.map(str::to_owned) })
@@ -375,7 +369,11 @@ impl TryFrom<Value> for SchemaRef {
 
 impl From<SchemaRef> for Value {
     fn from(SchemaRef { id, message }: SchemaRef) -> Self {
-        message.map_or(id.into(), |message| format!("{id}:{message}").into())
+        match (id, message) {
+            (SchemaId::Id(id), None) => id.into(),
+            (SchemaId::Guid(_), None) => id.to_string().into(),
+            (_, Some(message)) => format!("{id}:{message}").into(),
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the conversions and their limits. `tests/tests/it/decoding.rs` compares them with Confluent's serializers.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
@@ -183,14 +185,40 @@ fn protobuf_rejects_schemas_that_the_library_cannot_handle() {
     assert_fails(protobuf(|file| file.package = Some("google.protobuf".into())), "not supported");
 }
 
+/// A registry whose schemas only the user `alice` can read.
+#[derive(Debug)]
+struct AsUser(&'static str);
+
+impl Source for AsUser {
+    fn get(&self, _path: &str) -> Result<Option<Vec<u8>>, FetchError> {
+        Ok((self.0 == "alice").then(|| json!({"schema": r#""int""#}).to_string().into_bytes()))
+    }
+
+    fn name(&self) -> &str {
+        self.0
+    }
+
+    fn user(&self) -> Option<Arc<str>> {
+        Some(self.0.into())
+    }
+}
+
+#[test]
+fn users_share_neither_schemas_nor_errors() {
+    let mut codec = Codec::new(LIMIT);
+    for user in ["bob", "alice", "eve"] {
+        let decoded = codec.decode(&AsUser(user), &[0, 0, 0, 0, 1, 2]);
+        assert_eq!(matches!(decoded, Decoded::Json(..)), user == "alice", "{decoded:?}");
+    }
+}
+
 #[test]
 fn the_cache_is_limited_in_bytes() {
-    let mut registry = Registry::new("http://localhost", LIMIT);
-    registry.server.client = Err(Arc::new(TlsSetupError::NoTruststore));
+    let mut codec = Codec::new(LIMIT);
     let entries_max = CACHE_BYTES_MAX / ENTRY_BYTES;
     for id in 0..2 * entries_max as u32 {
-        let decoded = registry.decode(&[&[MAGIC][..], &id.to_be_bytes()].concat());
+        let decoded = codec.decode(&AsUser("bob"), &[&[MAGIC][..], &id.to_be_bytes()].concat());
         assert!(matches!(decoded, Decoded::Unreadable { is_first: true, .. }));
-        assert!(registry.cache.len() <= entries_max);
+        assert!(codec.cache.len() <= entries_max);
     }
 }

@@ -8,8 +8,10 @@ use broker_admin::consumer::{ConsumerRecord, Fetched};
 use broker_admin::filter::RecordFilter;
 use broker_admin::records;
 use broker_admin::records::FieldView;
+use broker_client::cluster::Cluster;
 use broker_schedule::format::{PROGRESS_KEY, Progress};
-use broker_schema::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
+use broker_schema::source::Source;
+use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded, SchemaRef};
 use regex::bytes::Regex;
 use storage::TopicPartition;
 
@@ -21,6 +23,7 @@ use super::{ConsumeArgs, Output};
 use crate::cli::failure::Failure;
 use crate::cli::log::Decoder;
 use crate::cli::output::print_stderr;
+use crate::cli::schema;
 use crate::cli::zone::ZoneArgs;
 
 /// The output is flushed once it exceeds this size.
@@ -49,6 +52,36 @@ pub(in crate::cli) struct Printer {
     printed: u64,
     /// Paused for each printed record.
     pub(super) idle_timer: Option<IdleTimer>,
+}
+
+struct Registry {
+    source: Box<dyn Source>,
+    codec: Codec,
+    /// False if no option asked for decoding. Binary data may then only resemble a schema ID, so one warning is enough.
+    is_requested: bool,
+    has_warned: bool,
+}
+
+impl Registry {
+    fn applies(&self) -> bool {
+        self.is_requested || !self.source.is_disabled()
+    }
+
+    fn decode(&mut self, data: &[u8]) -> Option<(String, SchemaRef)> {
+        match self.codec.decode(&*self.source, data) {
+            Decoded::Json(json, schema) => Some((json, schema)),
+            Decoded::Plain | Decoded::Unreadable { is_first: false, .. } => None,
+            Decoded::Unreadable { reason, is_first: true } => {
+                if self.is_requested || (self.applies() && !self.has_warned) {
+                    print_stderr(&format!(
+                        "{reason}; records that cannot be decoded are printed unchanged"
+                    ));
+                }
+                self.has_warned = true;
+                None
+            }
+        }
+    }
 }
 
 impl Printer {
@@ -100,10 +133,7 @@ impl Printer {
             zone: args.zone.clone(),
             grep: args.grep.clone(),
             filter: args.filter.to_filter(),
-            registry: args
-                .registry
-                .as_deref()
-                .map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX)),
+            registry: None,
             decodes_internal_topics,
             hides_progress_records: !args.raw,
             left: args.count,
@@ -139,8 +169,8 @@ impl Printer {
             if self.hides_progress_records && is_progress_record(&record) {
                 continue;
             }
-            let (mut key, key_schema) = self.decode(record.key).unzip();
-            let (mut value, value_schema) = self.decode(record.value).unzip();
+            let [(mut key, key_schema), (mut value, value_schema)] =
+                self.decode(&record).map(Option::unzip);
             if let Some(decoded) = decoder.coordinator_record(record.key, record.value) {
                 (key, value) = (Some(decoded.0), decoded.1);
             }
@@ -222,18 +252,24 @@ impl Printer {
         self.printed
     }
 
-    /// Decodes a key or value with its schema, if it has one.
-    fn decode(&mut self, field: Option<&[u8]>) -> Option<(String, SchemaRef)> {
-        match self.registry.as_mut()?.decode(field?) {
-            Decoded::Json(json, schema) => Some((json, schema)),
-            Decoded::Plain | Decoded::Unreadable { is_first: false, .. } => None,
-            Decoded::Unreadable { reason, is_first: true } => {
-                print_stderr(&format!(
-                    "{reason}; records that cannot be decoded are printed unchanged"
-                ));
-                None
-            }
-        }
+    /// Selects the registry that decodes records. By default, JSON and hex output keep the exact bytes.
+    pub(super) fn select_registry(&mut self, args: &ConsumeArgs, cluster: &Cluster) {
+        let is_requested = args.schema || args.registry.is_some();
+        let is_default = args.output == Output::Text && !args.raw && !self.decodes_internal_topics;
+        self.registry = (is_requested || is_default).then(|| Registry {
+            source: schema::source(cluster, args.registry.as_deref()),
+            codec: Codec::new(COMMAND_VALUE_BYTES_MAX),
+            is_requested,
+            has_warned: false,
+        });
+    }
+
+    /// Decodes the key and the value with their schemas, if they have any.
+    fn decode(&mut self, record: &ConsumerRecord<'_>) -> [Option<(String, SchemaRef)>; 2] {
+        let Some(registry) = self.registry.as_mut().filter(|registry| registry.applies()) else {
+            return [None, None];
+        };
+        records::schema_encoded(record).map(|data| registry.decode(&data?))
     }
 
     fn passes_filters(

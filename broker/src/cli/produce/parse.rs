@@ -106,7 +106,7 @@ impl LineParser {
             headers: args.header.clone(),
             empty_as_null: args.empty_as_null,
             same_partitions: args.same_partitions,
-            has_schemas: args.registry.is_some(),
+            has_schemas: args.schema || args.registry.is_some(),
         })
     }
 
@@ -148,7 +148,8 @@ impl LineParser {
     }
 
     fn json<'a>(&self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
-        const HAS_SCHEMA: &str = "the record has a schema; pass --registry URL to encode it";
+        const HAS_SCHEMA: &str =
+            "the record has a schema; pass --schema or --registry URL to encode it";
         let record: JsonRecord<'a> = serde_json::from_slice(line).map_err(|error| {
             // A schema field explains why the key or value is not a string.
             let is_marked = line.windows(9).any(|word| word == b"_schema\":");

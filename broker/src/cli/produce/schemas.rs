@@ -3,7 +3,11 @@
 
 use std::borrow::Cow;
 
-use broker_schema::{COMMAND_VALUE_BYTES_MAX, Registry, SchemaRef};
+use broker_admin::records::without_header_id;
+use broker_schema::source::Source;
+use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
+use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, SchemaRef};
+use protocol_codec::records::Header;
 
 use super::parse::{Field, plain};
 
@@ -16,7 +20,8 @@ pub(super) enum RecordPart {
 
 #[derive(Debug)]
 pub(super) struct SchemaEncoder {
-    registry: Option<Registry>,
+    source: Box<dyn Source>,
+    codec: Codec,
     key: Subject,
     value: Subject,
 }
@@ -30,10 +35,10 @@ struct Subject {
 }
 
 impl SchemaEncoder {
-    pub(super) fn new(registry: Option<&str>, topic: &str) -> Self {
+    pub(super) fn new(source: Box<dyn Source>, topic: &str) -> Self {
         let subject = |part| Subject { name: format!("{topic}-{part}"), newest: None };
-        let registry = registry.map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX));
-        Self { registry, key: subject("key"), value: subject("value") }
+        let codec = Codec::new(COMMAND_VALUE_BYTES_MAX);
+        Self { source, codec, key: subject("key"), value: subject("value") }
     }
 
     /// Encodes a key or value.
@@ -44,55 +49,41 @@ impl SchemaEncoder {
         &mut self,
         part: RecordPart,
         field: Option<Field<'a>>,
+        headers: &[Header<'_>],
     ) -> Result<Option<Cow<'a, [u8]>>, String> {
         let Some(field) = field else { return Ok(None) };
-        let (json, schema) = match field {
+        let encoded = match field {
             Field::Bytes(bytes) => return Ok(Some(bytes)),
-            Field::Text(text) => {
-                return match self.newest(part)? {
-                    Some(schema) => self.write_text(&schema, text).map(|bytes| Some(bytes.into())),
-                    None => Ok(Some(text.into())),
-                };
-            }
-            Field::Json(json, Some(schema)) => (json, schema),
+            Field::Text(text) => match self.newest(part)? {
+                Some(schema) => self.codec.encode_text(&*self.source, &schema, text),
+                None => return Ok(Some(text.into())),
+            },
+            Field::Json(json, Some(schema)) => self.codec.encode(&*self.source, &schema, json),
             Field::Json(json, None) => match self.newest(part)? {
-                Some(schema) => (json, schema),
+                Some(schema) => self.codec.encode(&*self.source, &schema, json),
                 None => return plain(json),
             },
         };
-        self.encode(&schema, json).map(|bytes| Some(bytes.into()))
-    }
-
-    /// Encodes typed text as JSON, falling back to treating it as an unquoted string.
-    fn write_text(&mut self, schema: &SchemaRef, text: &[u8]) -> Result<Vec<u8>, String> {
-        let text = std::str::from_utf8(text).map_err(|_| "the data is not valid UTF-8")?;
-        let written = self.encode(schema, text);
-        if written.is_ok() || text.trim_start().starts_with(['{', '[']) {
-            return written;
+        let name = if part == RecordPart::Key { KEY_HEADER } else { VALUE_HEADER };
+        match without_header_id(encoded.map_err(|error| error.to_string())?, headers, name) {
+            Some(bytes) => Ok(Some(bytes.into())),
+            None => Err(format!("the header {name} identifies another schema; remove the header")),
         }
-        let quoted = serde_json::to_string(text).map_err(|error| error.to_string())?;
-        self.encode(schema, &quoted).or(written)
-    }
-
-    fn encode(&mut self, schema: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
-        let registry = self.registry.as_mut();
-        let registry = registry.ok_or("the record has a schema, which requires --registry")?;
-        registry.encode(schema, json).map_err(|error| error.to_string())
     }
 
     /// Returns the subject's latest schema. It is optional for keys and required for values.
     fn newest(&mut self, part: RecordPart) -> Result<Option<SchemaRef>, String> {
-        let Some(registry) = &self.registry else { return Ok(None) };
         let subject = match part {
             RecordPart::Key => &mut self.key,
             RecordPart::Value => &mut self.value,
         };
         if subject.newest.is_none() {
-            let found = registry.latest(&subject.name).map_err(|error| error.to_string())?;
+            let found = SchemaRef::latest(&*self.source, &subject.name)
+                .map_err(|error| error.to_string())?;
             if found.is_none() && part == RecordPart::Value {
                 let name = &subject.name;
                 return Err(format!(
-                    "no schema is registered for subject {name}; omit --registry to send the data unchanged"
+                    "no schema is registered for subject {name}; omit --schema and --registry to send the data unchanged"
                 ));
             }
             subject.newest = Some(found);

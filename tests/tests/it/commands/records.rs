@@ -275,7 +275,7 @@ fn values_with_a_schema_are_read_and_written() {
     let shown = run(&bootstrap, &["consume", "t", "-o", "json", "--registry", &registry], "").ok();
     assert!(shown.contains(r#""value":42,"headers":[],"key_schema":null,"value_schema":7}"#));
     let copy = ["produce", "copies", "--from-json"];
-    assert!(run(&bootstrap, &copy, &shown).failed().contains("pass --registry URL to encode it"));
+    assert!(run(&bootstrap, &copy, &shown).failed().contains("pass --schema or --registry URL"));
     let _ = run(&bootstrap, &[&copy[..], &["--registry", &registry]].concat(), &shown).ok();
     let bytes = |topic| run(&bootstrap, &["consume", topic, "-o", "json"], "").ok();
     assert_eq!(bytes("copies").replace("\"copies\"", "\"t\""), bytes("t"));

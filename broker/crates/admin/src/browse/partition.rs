@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 
 use broker_client::cluster::{Broker, Cluster, ClusterError, check};
 use broker_client::list_offsets::Isolation;
-use broker_schema::MAGIC;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
 use protocol_codec::records::BatchHeader;
@@ -19,7 +18,7 @@ use super::{PageQuery, Record, RecordField};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::grouping::by_leader;
 use crate::offsets::no_leader_error;
-use crate::records::FieldView;
+use crate::records::{FieldView, schema_encoded};
 
 /// The size of one fetch. A larger batch is returned alone and in full.
 const FETCH_BYTES: i32 = 256 << 10;
@@ -357,8 +356,10 @@ fn passes_filter(record: &ConsumerRecord<'_>, query: &PageQuery) -> bool {
     if query.filter.is_empty() {
         return true;
     }
-    let decode = |field: Option<&[u8]>| query.decoder.as_ref()?.to_json(field?);
-    let (key, value) = (decode(record.key), decode(record.value));
+    let [key, value] = match &query.decoder {
+        Some(decoder) => schema_encoded(record).map(|data| decoder.to_json(&data?)),
+        None => [None, None],
+    };
     let key = key.as_deref().map_or(FieldView::Raw(record.key), FieldView::Json);
     let value = value.as_deref().map_or(FieldView::Raw(record.value), FieldView::Json);
     query.filter.matches(record, (key, value))
@@ -369,9 +370,10 @@ fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
         prefix: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
         size: part.len(),
     };
-    let part = |part: &[u8]| {
-        let has_schema = part.first() == Some(&MAGIC) && part.len() <= query.schema_bytes;
-        prefix(part, if has_schema { part.len() } else { query.field_bytes })
+    let [key_has_schema, value_has_schema] = schema_encoded(record).map(|data| data.is_some());
+    let part = |part: &[u8], has_schema: bool| {
+        let is_whole = has_schema && part.len() <= query.schema_bytes;
+        prefix(part, if is_whole { part.len() } else { query.field_bytes })
     };
     let (mut headers, mut header_bytes) = (Vec::new(), 0);
     for header in record.headers.take(HEADERS_MAX) {
@@ -387,8 +389,8 @@ fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
         partition: record.partition,
         offset: record.offset,
         timestamp: record.timestamp_ms,
-        key: record.key.map(part),
-        value: record.value.map(part),
+        key: record.key.map(|key| part(key, key_has_schema)),
+        value: record.value.map(|value| part(value, value_has_schema)),
         headers,
         note: (shown < all).then(|| {
             format!(

@@ -19,13 +19,12 @@ use broker_admin::offsets::OffsetSpec;
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use broker_common::sort::CollectBTree as _;
-use bytes::Bytes;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::{ApiError, number};
 use crate::record_memory::RecordMemory;
-use crate::schemas::{DecodeResult, Schemas};
+use crate::schemas::{DecodeResult, SchemaCache, Schemas};
 use crate::user::ConsoleUser;
 
 /// Longer keys and values are truncated in a page and can be downloaded separately.
@@ -107,13 +106,13 @@ struct FieldText {
 
 pub(super) async fn page(
     user: ConsoleUser,
-    State(schemas): State<Arc<Schemas>>,
+    State(schemas): State<Arc<SchemaCache>>,
     State(memory): State<Arc<RecordMemory>>,
     Path(topic): Path<String>,
     Query(query): Query<RecordsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
     let _permit = memory.admit(user.user.clone()).await;
-    let page = read_page(&user.cluster, &schemas, topic, query).await?;
+    let page = read_page(&user.cluster, &schemas.for_user(&user), topic, query).await?;
     let json = serde_json::to_vec(&page)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], memory.charge(user.user, json.into())?))
@@ -208,8 +207,7 @@ async fn read_page(
         drop(page);
         page = browse::page(cluster, &topic, &cursor, &page_query).await?;
     }
-    let parts = page.records.iter().flat_map(|entry| [&entry.key, &entry.value]);
-    let parts = parts.map(|part| untruncated_bytes(part.as_ref())).collect();
+    let parts = page.records.iter().flat_map(Record::decodable).collect();
     let mut read = schemas.decode(parts, FIELD_BYTES).await.into_iter();
     let mut text = |part: Option<RecordField>| {
         let read = read.next().unwrap_or(DecodeResult::Plain);
@@ -227,17 +225,11 @@ async fn read_page(
     })
 }
 
-/// Returns the bytes of a field, or empty bytes if it is null or truncated.
-fn untruncated_bytes(part: Option<&RecordField>) -> Bytes {
-    let whole = part.filter(|part| part.prefix.len() == part.size);
-    whole.map(|part| part.prefix.clone()).unwrap_or_default()
-}
-
 /// Serves a complete key or value, either raw or decoded with its schema (`key.json`, `value.json`). It is sent as an
 /// attachment so that browsers never execute it.
 pub(super) async fn download_field(
     user: ConsoleUser,
-    State(schemas): State<Arc<Schemas>>,
+    State(schemas): State<Arc<SchemaCache>>,
     State(memory): State<Arc<RecordMemory>>,
     Path((topic, partition, offset, part)): Path<(String, i32, i64, String)>,
 ) -> Result<impl IntoResponse, ApiError> {
@@ -253,14 +245,18 @@ pub(super) async fn download_field(
         return Err(ApiError::bad_request(note));
     }
     let (name, is_json) = part.strip_suffix(".json").map_or((&*part, false), |name| (name, true));
-    let field = match name {
-        "key" => record.key,
-        "value" => record.value,
+    let [key, value] = if is_json {
+        record.decodable()
+    } else {
+        [record.key, record.value].map(|part| part.map(|part| part.prefix).unwrap_or_default())
+    };
+    let mut bytes = match name {
+        "key" => key,
+        "value" => value,
         _ => return Err(ApiError::not_found("unknown record field; expected key or value")),
     };
-    let mut bytes = field.map(|part| part.prefix).unwrap_or_default();
     if is_json {
-        bytes = match schemas.decode(vec![bytes], usize::MAX).await.pop() {
+        bytes = match schemas.for_user(&user).decode(vec![bytes], usize::MAX).await.pop() {
             Some(DecodeResult::Json(json)) => json.prefix,
             Some(DecodeResult::Unreadable(reason)) => return Err(ApiError::bad_request(reason)),
             Some(DecodeResult::Plain) | None => {
@@ -344,6 +340,8 @@ impl From<RecordField> for FieldText {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[test]

@@ -6,9 +6,10 @@ use axum::Json;
 use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::StatusCode;
 use broker_admin::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
-use broker_admin::records::JsonRecord;
+use broker_admin::records::{JsonBytes, JsonRecord};
 use broker_client::cluster::{Cluster, SendTo, check};
 use broker_common::clock::Clock;
+use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use broker_security::Operation;
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::records::Compression;
@@ -19,6 +20,7 @@ use super::ApiError;
 use crate::HttpState;
 use crate::limits;
 use crate::limits::{BODY_BYTES_MAX, RECORD_BODY_BYTES_MAX};
+use crate::schemas::Schemas;
 use crate::user::{ConsoleUser, Editor};
 
 /// The total time for producing the record, including retries.
@@ -37,7 +39,7 @@ enum RecordError {
     Json(#[from] serde_json::Error),
     #[error(
         "key_schema and value_schema are not supported here; use barnabas produce TOPIC \
-         --from-json --registry URL"
+         --from-json --schema"
     )]
     HasSchema,
 }
@@ -49,6 +51,30 @@ fn parse_record(json: &Value) -> Result<JsonRecord<'_>, RecordError> {
         return Err(RecordError::HasSchema);
     }
     Ok(record)
+}
+
+/// Encodes the value with the latest schema of `TOPIC-value`, and the key with that of `TOPIC-key` if it exists.
+async fn encode(
+    schemas: &Schemas,
+    topic: &str,
+    record: &mut JsonRecord<'_>,
+) -> Result<(), ApiError> {
+    for (part, header, field) in
+        [("key", KEY_HEADER, &mut record.key), ("value", VALUE_HEADER, &mut record.value)]
+    {
+        let Some(JsonBytes(data)) = field else { continue };
+        if let Some(encoded) = schemas.encode(format!("{topic}-{part}"), data.to_vec()).await? {
+            *data = encoded.into();
+            // The header of a copied record would override the new schema ID.
+            record.headers.retain(|other| *other.key.0 != *header.as_bytes());
+        } else if part == "value" {
+            let message = format!(
+                "no schema is registered for subject {topic}-value; run barnabas schema register"
+            );
+            return Err(ApiError::bad_request(message));
+        }
+    }
+    Ok(())
 }
 
 /// Fails unless the topic exists and the user has the Write permission on it.
@@ -72,22 +98,31 @@ async fn authorize_large_body(cluster: &Cluster, topic: &str) -> Result<(), ApiE
 pub(super) async fn write(
     State(state): State<HttpState>,
     Editor(cluster): Editor,
-    ConsoleUser { user, .. }: ConsoleUser,
+    user: ConsoleUser,
     Path(topic): Path<String>,
     request: Request,
 ) -> Result<Json<ProducedRecord>, ApiError> {
     let bytes = limits::body_bytes(&request, RECORD_BODY_BYTES_MAX)?;
     let _permit = if bytes > BODY_BYTES_MAX {
         authorize_large_body(&cluster, &topic).await?;
-        Some(state.limits.large_bodies.acquire(&user.unwrap_or_default(), bytes)?)
+        Some(state.limits.large_bodies.acquire(user.user.as_deref().unwrap_or_default(), bytes)?)
     } else {
         None
     };
     let request = limits::read_body(request, bytes).await?;
-    let Json(json) = Json::<Value>::from_request(request, &())
+    let Json(mut json) = Json::<Value>::from_request(request, &())
         .await
         .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
-    let parsed = parse_record(&json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    let encodes = match json.as_object_mut().and_then(|fields| fields.remove("encode")) {
+        None => false,
+        Some(Value::Bool(encodes)) => encodes,
+        Some(_) => return Err(ApiError::bad_request("encode must be true or false")),
+    };
+    let mut parsed =
+        parse_record(&json).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    if encodes {
+        encode(&state.schemas.for_user(&user), &topic, &mut parsed).await?;
+    }
     let record = ProducerRecord {
         partition: parsed.partition,
         timestamp_ms: parsed.timestamp.unwrap_or_else(|| Clock::new().wall_ms()),
@@ -121,7 +156,7 @@ mod tests {
     #[test]
     fn rejects_record_with_schema() {
         let error = parse_record(&json!({"value": "seven", "value_schema": 7})).unwrap_err();
-        assert!(error.to_string().contains("--registry"), "{error}");
+        assert!(error.to_string().contains("--schema"), "{error}");
         assert_eq!(
             parse_record(&json!({"value": "seven", "value_schema": null})).unwrap().key,
             None

@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { mirrorInUrl, tableFrame } from "./table.js";
 
-/** @typedef {{groups: Api.GroupRow, users: Api.User, acls: Api.Acl, quotas: Api.Quota}} Rows */
+/** @typedef {{groups: Api.GroupRow, users: Api.User, acls: Api.Acl, quotas: Api.Quota, subjects: Api.Subject}} Rows */
 
 /**
  * Returns `{element, load}`. `path` is the API path and the response field that holds the rows; the response also has

@@ -36,6 +36,13 @@ const ROUTES = [
     load: async () => (await import("./groups.js")).groupListView,
   },
   {
+    name: "Schemas",
+    icon: "schemas",
+    path: /^schemas$/,
+    link: "#/schemas",
+    load: async () => (await import("./schemas.js")).subjectListView,
+  },
+  {
     name: "Security",
     icon: "security",
     path: /^security(?:\/(\w+))?$/,
@@ -50,6 +57,7 @@ const ROUTES = [
     load: async () => (await import("./cluster.js")).clusterView,
   },
   { path: /^brokers\/(\d+)$/, parent: "Cluster", load: async () => (await import("./configs.js")).brokerView },
+  { path: /^schemas\/([^/]+)$/, parent: "Schemas", load: async () => (await import("./schemas.js")).subjectView },
   { path: /^groups\/([^/]+)$/, parent: "Groups", load: async () => (await import("./group.js")).groupView },
   { path: /^topics\/([^/]+)(?:\/(\w+))?$/, parent: "Topics", load: async () => (await import("./topic.js")).topicView },
 ];

@@ -55,12 +55,12 @@ function readRecord(values, original) {
 /**
  * @param {string} topic
  * @param {JsonRecord} record
- * @param {string} partition
+ * @param {FormValues} values
  */
-function produceCommand(topic, record, partition) {
+function produceCommand(topic, record, { partition, encode }) {
   /** @param {unknown[]} options */
   const command = (options) =>
-    `barnabas produce ${shellArguments(topic, [partition && `-p ${partition}`, ...options])}`;
+    `barnabas produce ${shellArguments(topic, [partition && `-p ${partition}`, encode && "--schema", ...options])}`;
   // Shells differ in how echo treats backslashes, and a leading hyphen would start an option.
   /**
    * @param {unknown} text
@@ -75,6 +75,8 @@ function produceCommand(topic, record, partition) {
     (key !== null && !isPlain(key)) ||
     !headers.every((header) => isPlain(header.key) && !/[=:]/.test(header.key) && isPlain(header.value))
   ) {
+    // With --schema, the CLI expects JSON documents instead of strings that contain them.
+    if (encode) return `${command(["--from-json"])} FILE`;
     return `printf '%s\\n' ${shellQuote(json)} | ${command(["--from-json"])}`;
   }
   const options = [
@@ -113,6 +115,7 @@ export function openProduceDialog(topic, template, onProduced) {
         when: ({ tombstone }) => !tombstone,
       },
       { name: "tombstone", label: "Null value (tombstone)", type: "checkbox", value: original.value === null },
+      { name: "encode", label: "Encode JSON with the topic's latest schemas", type: "checkbox" },
       {
         name: "headers",
         label: "Headers",
@@ -127,10 +130,11 @@ export function openProduceDialog(topic, template, onProduced) {
     {
       submitLabel: "Produce",
       wide: true,
-      toCommand: (values) => produceCommand(topic, readRecord(values, original), values.partition),
+      toCommand: (values) => produceCommand(topic, readRecord(values, original), values),
       onSubmit: async (values) => {
         const position = await post(`${topicPath(topic)}/records`, {
           ...readRecord(values, original),
+          encode: values.encode,
           partition: values.partition === "" ? null : Number(values.partition),
         });
         onProduced();
