@@ -7,6 +7,7 @@
 # serves the metadata quorum, and clients do not use it.
 #
 # The web console is at http://localhost:9644. The other two nodes serve it on ports 9645 and 9646.
+# The schema registry is at http://localhost:8081, and on ports 8082 and 8083.
 x-node: &node
   # The barnabas-1 service builds this image.
   image: barnabas:latest
@@ -21,6 +22,7 @@ x-environment: &environment
   KAFKA_LISTENERS: HOST://:9092,DOCKER://:19092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,DOCKER:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
+  BARNABAS_REGISTRY_LISTENERS: http://:8081
   # Writes with acks=all are rejected while a partition has fewer than two in-sync replicas.
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
@@ -32,7 +34,10 @@ services:
   barnabas-1:
     <<: *node
     build: .
-    ports: ["${BARNABAS_PORT:-9092}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"]
+    ports:
+      - "${BARNABAS_PORT:-9092}:9092"
+      - "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"
+      - "127.0.0.1:${BARNABAS_SCHEMA_PORT:-8081}:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
@@ -41,7 +46,10 @@ services:
 
   barnabas-2:
     <<: *node
-    ports: ["${BARNABAS_PORT_2:-9093}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9644"]
+    ports:
+      - "${BARNABAS_PORT_2:-9093}:9092"
+      - "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9644"
+      - "127.0.0.1:${BARNABAS_SCHEMA_PORT_2:-8082}:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
@@ -50,7 +58,10 @@ services:
 
   barnabas-3:
     <<: *node
-    ports: ["${BARNABAS_PORT_3:-9094}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9644"]
+    ports:
+      - "${BARNABAS_PORT_3:-9094}:9092"
+      - "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9644"
+      - "127.0.0.1:${BARNABAS_SCHEMA_PORT_3:-8083}:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3

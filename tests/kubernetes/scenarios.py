@@ -134,6 +134,9 @@ def invalid_values():
     lines = ["mountPath: /etc/barnabas/mirrors,", 'secretName: "sources"']
     assert_contains(template({"mirrors": {"existingSecret": "sources"}}), *lines)
     assert "mirrors" not in template({})
+    registry = template({"schemaRegistry": {"enabled": True}})
+    assert_contains(registry, "barnabas.registry.listeners=http://:8081", "port: 8081")
+    assert "barnabas.registry" not in template({})
     assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
     run("helm", "lint", "--strict", CHART)
     [version] = re.findall(r'^version = "(.*)"$', Path("Cargo.toml").read_text(), re.MULTILINE)

@@ -40,6 +40,11 @@ tier:
   # For a workload identity, set serviceAccountName instead.
   existingSecret: ""
 
+# See docs/develop/schema-registry.md.
+schemaRegistry:
+  # Serves the schema registry on port 8081 of the bootstrap Service, with HTTPS if tls.enabled is true.
+  enabled: false
+
 # A mirror copies topics from another cluster. See docs/start/migration.md.
 mirrors:
   # A Secret with the entry NAME.properties for each mirror, and the files that those name. It is mounted at

@@ -23,7 +23,7 @@
   {{- if not (regexMatch "^[A-Za-z0-9._-]+$" $key) -}}
     {{- fail (printf "config has the key %q, but a key can contain only letters, digits, dots, underscores and hyphens. Write each config as \"key: value\"." $key) -}}
   {{- else if or (hasKey $managed $key) (has $key (list "broker.id" "log.dir" "controller.quorum.bootstrap.servers")) -}}
-    {{- fail (printf "config.%s cannot be set, because the chart derives it. Remove it, and use the values controllers, external, persistence, racks, sasl, tier or tls instead." $key) -}}
+    {{- fail (printf "config.%s cannot be set, because the chart derives it. Remove it, and use the values controllers, external, persistence, racks, sasl, schemaRegistry, tier or tls instead." $key) -}}
   {{- else if kindIs "map" $value -}}
     {{- fail (printf "config.%s is a map, but a config needs a single value. Write the whole key on one line, such as \"log.retention.hours: 72\". With --set, escape its dots: --set 'config.log\\.retention\\.hours=72'." $key) -}}
   {{- else if kindIs "slice" $value -}}
@@ -87,6 +87,9 @@ broker.rack: {{ if $values.racks }}{{ index $values.racks $id | quote }}{{ else 
 # The root of a volume can contain lost+found.
 log.dirs: /var/lib/barnabas/data
 barnabas.http.listeners: http://:9644
+{{- if ($values.schemaRegistry).enabled }}
+barnabas.registry.listeners: {{ $values.tls.enabled | ternary "https" "http" }}://:8081
+{{- end }}
 config.providers: env,dir
 config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfigProvider
 config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider

@@ -10,6 +10,9 @@ spec:
   selector: {{- include "barnabas.selector" . | nindent 4 }}
   ports:
     - {name: tcp-client, port: 9092}
+    {{- if (.Values.schemaRegistry).enabled }}
+    - {name: tcp-registry, port: 8081}
+    {{- end }}
 ---
 # The hostnames of the pods. They must resolve before a pod is ready, because readiness needs a quorum.
 apiVersion: v1

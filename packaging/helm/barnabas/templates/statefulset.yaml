@@ -100,6 +100,9 @@ spec:
             - {name: controller, containerPort: 9093}
             - {name: broker, containerPort: 9094}
             - {name: http, containerPort: 9644}
+            {{- if (.Values.schemaRegistry).enabled }}
+            - {name: registry, containerPort: 8081}
+            {{- end }}
           # The HTTP port opens after the node has found its cluster and recovered its logs. A restart would speed up
           # neither, so this probe allows one day.
           startupProbe:
