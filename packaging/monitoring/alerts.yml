@@ -380,3 +380,11 @@ groups:
         annotations:
           summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
           runbook: docs/develop/share-groups.md#dead-letter-queues
+
+      - alert: BarnabasRegistryUnavailable
+        expr: barnabas_registry_available == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The schema registry cannot read its topic. Run barnabas doctor.
+          runbook: docs/develop/schema-registry.md#troubleshooting

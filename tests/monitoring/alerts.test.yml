@@ -612,3 +612,16 @@ tests:
             exp_annotations:
               summary: The source has records after the cutover, or a group is active in both clusters.
               runbook: docs/start/migration.md#troubleshooting
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_registry_available{job="good"}', values: 1x57 0x2}
+      - {series: 'barnabas_registry_available{job="bad"}', values: 0x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasRegistryUnavailable
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: The schema registry cannot read its topic. Run barnabas doctor.
+              runbook: docs/develop/schema-registry.md#troubleshooting

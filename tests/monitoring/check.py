@@ -141,6 +141,7 @@ def start_node(stack, node):
         "controller.listener.names": "CONTROLLER",
         "controller.quorum.voters": ",".join(f"{voter}@{CONTROLLER[voter]}" for voter in NODES),
         "barnabas.http.listeners": f"http://{HTTP[node]}",
+        "barnabas.registry.listeners": "http://127.0.0.1:0",
         "log.dirs": f"data-{node}",
         "barnabas.tier.url": Path("bucket").resolve().as_uri(),
         "barnabas.mirror.config.dir": Path("mirrors").resolve(),
