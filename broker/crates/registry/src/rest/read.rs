@@ -1,0 +1,238 @@
+//! Finds and lists versions. Results contain only the subjects that the caller may read.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_schema::definition::Format;
+use serde_json::{Value, json};
+
+use super::access::Caller;
+use super::route::{Action, Route};
+use crate::decide;
+use crate::error::{Result, fail};
+use crate::records::{KeyType, parse_guid};
+use crate::store::{Store, Version};
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+const LIST_BYTES_MAX: usize = 32 << 20;
+
+/// The prefix that selects subjects in all contexts.
+const ANY_CONTEXT: &str = ":*:";
+
+type Versions<'a> = Box<dyn Iterator<Item = &'a Arc<Version>> + 'a>;
+
+/// An authorized request and the snapshot that it reads.
+#[derive(Clone, Copy)]
+pub(super) struct Reader<'a> {
+    pub store: &'a Store,
+    pub caller: &'a Caller<'a>,
+    pub route: &'a Route<'a>,
+}
+
+impl<'a> Reader<'a> {
+    /// Returns the version in the path.
+    pub(super) fn version(self) -> Result<&'a Arc<Version>> {
+        decide::version(
+            self.store,
+            &self.route.subject,
+            self.route.version()?,
+            self.route.flag("deleted"),
+        )
+    }
+
+    /// Returns the first readable version with the ID or GUID in the path.
+    pub(super) fn identified(self) -> Result<&'a Arc<Version>> {
+        let (id, principal) = (self.route.argument, self.caller.principal);
+        match self.with_identifier().find(|v| self.caller.may_read(&v.subject)) {
+            Some(version) => Ok(version),
+            None if self.with_identifier().next().is_none() => {
+                fail!(SCHEMA_NOT_FOUND, "Schema {id} not found")
+            }
+            None => fail!(
+                FORBIDDEN,
+                "{principal} needs the permission Read or Write on a topic that uses schema {id}."
+            ),
+        }
+    }
+
+    fn with_identifier(self) -> Versions<'a> {
+        let Self { store, route, .. } = self;
+        if matches!(route.action, Action::ByGuid | Action::IdsByGuid) {
+            return Box::new(
+                parse_guid(route.argument).into_iter().flat_map(move |guid| store.with_guid(guid)),
+            );
+        }
+        let Ok(id) = route.argument.parse::<i32>() else { return Box::new(std::iter::empty()) };
+        let hint =
+            subject::qualify(route.context(), &route.parameter("subject").unwrap_or_default());
+        let (mut context, name) = subject::split(&hint);
+        // A deserializer knows the subject, but not necessarily its context.
+        if context == DEFAULT_CONTEXT
+            && !name.is_empty()
+            && store.find_id(name, id).is_none()
+            && let Some(other) = store.with_id(id).find(|v| subject::split(&v.subject).1 == name)
+        {
+            context = other.context();
+        }
+        let context = context.to_owned();
+        Box::new(store.with_id(id).filter(move |v| v.context() == context))
+    }
+
+    /// Lists the subjects, versions or IDs of the schema in the path.
+    pub(super) fn usages(self) -> Result<String> {
+        self.identified()?;
+        let mut versions = self.visible(&mut self.with_identifier());
+        match self.route.action {
+            Action::SubjectsById => self.subjects(versions),
+            Action::IdsByGuid => {
+                let mut seen = BTreeSet::new();
+                versions.retain(|&v| seen.insert((v.context(), v.id)));
+                self.page(&versions, &|v| json!({ "context": v.context(), "id": v.id }))
+            }
+            _ => self.page(&versions, &|v| json!({ "subject": &*v.subject, "version": v.version })),
+        }
+    }
+
+    pub(super) fn referenced_by(self) -> Result<String> {
+        let target = decide::version(self.store, &self.route.subject, self.route.version()?, true)?;
+        let mut versions = self.visible(&mut self.store.referrers(target));
+        let mut seen = BTreeSet::new();
+        versions.retain(|&v| seen.insert((v.context(), v.id)));
+        self.page(&versions, &|v| json!(v.id))
+    }
+
+    pub(super) fn version_numbers(self) -> Result<String> {
+        let deleted = self.route.flag("deleted") || self.route.flag("deletedOnly");
+        let versions = decide::versions(self.store, &self.route.subject, deleted)?;
+        self.page(&self.visible(&mut versions.into_iter()), &|v| json!(v.version))
+    }
+
+    /// Lists the subjects or schemas that `subjectPrefix` selects. By default, subjects are listed for all contexts.
+    pub(super) fn search(self) -> Result<String> {
+        let Self { store, route, .. } = self;
+        let lists_subjects = route.action == Action::Subjects;
+        let default = if lists_subjects && route.subject.is_empty() { ANY_CONTEXT } else { "" };
+        let prefix = route.parameter("subjectPrefix").unwrap_or_else(|| default.to_owned());
+        let qualified = subject::qualify(route.context(), &prefix);
+        let context = subject::split(&qualified).0;
+        let mut versions = match prefix.strip_prefix(ANY_CONTEXT) {
+            Some(name) => self.visible(
+                &mut store
+                    .with_prefix("")
+                    .filter(|v| subject::split(&v.subject).1.starts_with(name)),
+            ),
+            None => {
+                self.visible(&mut store.with_prefix(&qualified).filter(|v| v.context() == context))
+            }
+        };
+        if lists_subjects {
+            return self.subjects(versions);
+        }
+        if route.flag("latestOnly") {
+            versions = versions
+                .chunk_by(|a, b| a.subject == b.subject)
+                .filter_map(|all| all.last().copied())
+                .collect();
+        }
+        self.page(&versions, &Version::to_json)
+    }
+
+    pub(super) fn contexts(self) -> Value {
+        let readable = self.store.with_prefix(":.").filter(|v| self.caller.may_read(&v.subject));
+        let contexts: BTreeSet<&str> =
+            readable.map(|v| v.context()).chain([DEFAULT_CONTEXT]).collect();
+        json!(contexts)
+    }
+
+    /// Returns the newest version whose metadata has the properties in the query.
+    pub(super) fn by_metadata(self) -> Result<&'a Arc<Version>> {
+        let Self { store, route, .. } = self;
+        let (keys, values) = (route.parameters("key"), route.parameters("value"));
+        let versions = decide::versions(store, &route.subject, route.flag("deleted"))?;
+        let found = versions.into_iter().rfind(|v| {
+            let metadata = v.content.metadata.value();
+            keys.iter().zip(&values).all(|(key, value)| metadata["properties"][key] == *value)
+        });
+        let Some(version) = found else {
+            fail!(SCHEMA_NOT_FOUND, "No version of subject '{}' has this metadata.", route.subject);
+        };
+        Ok(version)
+    }
+
+    pub(super) fn setting(self, kind: KeyType) -> Result<Value> {
+        let scope = self.route.subject.as_str();
+        let effective = self.store.effective(kind, scope);
+        if subject::topic(scope).is_none() || self.route.flag("defaultToGlobal") {
+            return Ok(effective);
+        }
+        match (self.store.setting(kind, scope), kind) {
+            (Some(mut config), KeyType::Config) => {
+                config["compatibilityLevel"] = effective["compatibilityLevel"].clone();
+                Ok(config)
+            }
+            (Some(mode), _) => Ok(mode),
+            (None, KeyType::Config) => {
+                fail!(NO_SUBJECT_CONFIG, "Subject '{scope}' has no compatibility level of its own.")
+            }
+            (None, _) => fail!(NO_SUBJECT_MODE, "Subject '{scope}' has no mode of its own."),
+        }
+    }
+
+    /// Returns the schema in the requested format.
+    pub(super) fn text(self, version: &Version) -> Result<String> {
+        if self.route.wants_serialized()
+            && version.content.schema_type == Format::Protobuf.name()
+            && let Some(serialized) = self.store.parsed(version)?.serialized()
+        {
+            return Ok(serialized);
+        }
+        Ok(version.content.text.clone())
+    }
+
+    pub(super) fn show(self, version: &Version) -> Result<Value> {
+        let mut json = version.to_json();
+        if self.route.wants_serialized() {
+            json["schema"] = Value::String(self.text(version)?);
+        }
+        if self.route.flag("fetchMaxId") {
+            json["maxId"] = json!(self.store.max_id());
+        }
+        Ok(json)
+    }
+
+    fn subjects(self, mut versions: Vec<&Version>) -> Result<String> {
+        versions.dedup_by(|a, b| a.subject == b.subject);
+        if self.route.flag("deletedOnly") {
+            versions.retain(|v| self.store.latest(&v.subject).is_none());
+        }
+        self.page(&versions, &|v| json!(&*v.subject))
+    }
+
+    fn visible<'v>(self, versions: &mut dyn Iterator<Item = &'v Arc<Version>>) -> Vec<&'v Version> {
+        let (deleted, only) = (self.route.flag("deleted"), self.route.flag("deletedOnly"));
+        let selected = versions.filter(|v| if v.deleted { deleted || only } else { !only });
+        selected.filter(|v| self.caller.may_read(&v.subject)).map(|v| &**v).collect()
+    }
+
+    /// Returns the JSON array of the items that `offset` and `limit` select. A negative limit selects all.
+    fn page(self, versions: &[&Version], item: &dyn Fn(&Version) -> Value) -> Result<String> {
+        let number = |name: &str| self.route.parameter(name)?.parse::<usize>().ok();
+        let (offset, limit) =
+            (number("offset").unwrap_or(0), number("limit").unwrap_or(usize::MAX));
+        let mut list = String::from("[");
+        for version in versions.iter().skip(offset).take(limit) {
+            if list.len() > 1 {
+                list.push(',');
+            }
+            list.push_str(&item(version).to_string());
+            if list.len() > LIST_BYTES_MAX {
+                fail!(
+                    TOO_LARGE,
+                    "The list has more than {LIST_BYTES_MAX} bytes. Request it in parts with 'offset' and 'limit'."
+                );
+            }
+        }
+        list.push(']');
+        Ok(list)
+    }
+}

@@ -1,0 +1,210 @@
+//! Maps the method and path of a request to an operation.
+
+use percent_encoding::percent_decode_str;
+
+use crate::error::{Result, fail};
+use crate::records::KeyType;
+use crate::subject::{self, DEFAULT_CONTEXT};
+
+const SUBJECT_BYTES_MAX: usize = 1024;
+
+/// The maximum size of a path or query. Requests over the Kafka protocol are not subject to the limits of the HTTP server.
+const TARGET_BYTES_MAX: usize = 16 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Root,
+    Types,
+    Contexts,
+    Schemas,
+    Subjects,
+    ById,
+    TextById,
+    SubjectsById,
+    VersionsById,
+    ByGuid,
+    IdsByGuid,
+    Versions,
+    Version,
+    Text,
+    ReferencedBy,
+    ByMetadata,
+    Lookup,
+    Check,
+    Get(KeyType),
+    Register,
+    DeleteSubject,
+    DeleteVersion,
+    DeleteContext,
+    Set(KeyType),
+    Unset(KeyType),
+}
+
+/// In a path, `S` is a subject, and `N` is a version, ID or GUID.
+const ROUTES: &[(&str, &[&str], Action)] = &[
+    ("GET", &["schemas", "ids", "N"], Action::ById),
+    ("GET", &["schemas", "ids", "N", "schema"], Action::TextById),
+    ("GET", &["schemas", "ids", "N", "subjects"], Action::SubjectsById),
+    ("GET", &["schemas", "ids", "N", "versions"], Action::VersionsById),
+    ("GET", &["schemas", "guids", "N"], Action::ByGuid),
+    ("GET", &["schemas", "guids", "N", "ids"], Action::IdsByGuid),
+    ("GET", &["schemas", "types"], Action::Types),
+    ("GET", &["schemas"], Action::Schemas),
+    ("GET", &["subjects"], Action::Subjects),
+    ("POST", &["subjects", "S"], Action::Lookup),
+    ("DELETE", &["subjects", "S"], Action::DeleteSubject),
+    ("GET", &["subjects", "S", "metadata"], Action::ByMetadata),
+    ("GET", &["subjects", "S", "versions"], Action::Versions),
+    ("POST", &["subjects", "S", "versions"], Action::Register),
+    ("GET", &["subjects", "S", "versions", "N"], Action::Version),
+    ("DELETE", &["subjects", "S", "versions", "N"], Action::DeleteVersion),
+    ("GET", &["subjects", "S", "versions", "N", "schema"], Action::Text),
+    ("GET", &["subjects", "S", "versions", "N", "referencedby"], Action::ReferencedBy),
+    ("POST", &["compatibility", "subjects", "S", "versions"], Action::Check),
+    ("POST", &["compatibility", "subjects", "S", "versions", "N"], Action::Check),
+    ("GET", &["config"], Action::Get(KeyType::Config)),
+    ("PUT", &["config"], Action::Set(KeyType::Config)),
+    ("DELETE", &["config"], Action::Unset(KeyType::Config)),
+    ("GET", &["config", "S"], Action::Get(KeyType::Config)),
+    ("PUT", &["config", "S"], Action::Set(KeyType::Config)),
+    ("DELETE", &["config", "S"], Action::Unset(KeyType::Config)),
+    ("GET", &["mode"], Action::Get(KeyType::Mode)),
+    ("PUT", &["mode"], Action::Set(KeyType::Mode)),
+    ("DELETE", &["mode"], Action::Unset(KeyType::Mode)),
+    ("GET", &["mode", "S"], Action::Get(KeyType::Mode)),
+    ("PUT", &["mode", "S"], Action::Set(KeyType::Mode)),
+    ("DELETE", &["mode", "S"], Action::Unset(KeyType::Mode)),
+    ("GET", &["contexts"], Action::Contexts),
+    ("DELETE", &["contexts", "N"], Action::DeleteContext),
+    ("GET", &[], Action::Root),
+    ("POST", &[], Action::Root),
+];
+
+/// A parsed request line.
+#[derive(Debug)]
+pub(super) struct Route<'a> {
+    pub action: Action,
+    /// The qualified subject. If the path has none, it denotes the context of the request.
+    pub subject: String,
+    /// The version, ID or GUID, or an empty string.
+    pub argument: &'a str,
+    query: &'a str,
+}
+
+impl<'a> Route<'a> {
+    pub(super) fn parse(method: &str, path: &'a str, query: &'a str) -> Result<Self> {
+        if path.len().max(query.len()) > TARGET_BYTES_MAX {
+            fail!(BAD_REQUEST, "The path or query has more than {TARGET_BYTES_MAX} bytes.");
+        }
+        let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+        let (mut context, segments) = match segments.as_slice() {
+            ["contexts", context, rest @ ..] if !rest.is_empty() => (*context, rest),
+            all => (DEFAULT_CONTEXT, all),
+        };
+        let fits = |pattern: &[&str]| {
+            pattern.len() == segments.len()
+                && pattern
+                    .iter()
+                    .zip(segments)
+                    .all(|(part, segment)| matches!(*part, "S" | "N") || part == segment)
+        };
+        let method = if method == "HEAD" { "GET" } else { method };
+        let Some(&(_, pattern, action)) =
+            ROUTES.iter().find(|route| route.0 == method && fits(route.1))
+        else {
+            if ROUTES.iter().any(|route| fits(route.1)) {
+                fail!(METHOD_NOT_ALLOWED, "The path {path} does not support the method {method}.");
+            }
+            fail!(UNKNOWN_PATH, "The path {path} does not exist.");
+        };
+        let capture = |name: &str| {
+            pattern
+                .iter()
+                .zip(segments)
+                .find(|(part, _)| **part == name)
+                .map(|(_, segment)| *segment)
+        };
+        let (name, argument) = (capture("S"), capture("N").unwrap_or_default());
+        if action == Action::DeleteContext {
+            context = argument;
+        }
+        let context = decode(context);
+        let context = context.trim_matches(':');
+        let context = format!(".{}", context.strip_prefix('.').unwrap_or(context));
+        let subject = subject::qualify(&context, &decode(name.unwrap_or_default()));
+        let route = Self { action, subject, argument, query };
+        if context.contains(':') {
+            fail!(INVALID_SUBJECT, "The context '{context}' must not contain a colon.");
+        }
+        if name.is_some() && !route.is_setting() && subject::topic(&route.subject).is_none() {
+            fail!(
+                INVALID_SUBJECT,
+                "The subject '{}' has no name after its context.",
+                route.subject
+            );
+        }
+        Ok(route)
+    }
+
+    pub(super) fn is_setting(&self) -> bool {
+        matches!(self.action, Action::Get(_) | Action::Set(_) | Action::Unset(_))
+    }
+
+    /// Checks a subject before it is stored. Subjects from another registry can be read and deleted regardless.
+    pub(super) fn check_subject(&self) -> Result<()> {
+        let name = subject::split(&self.subject).1;
+        if self.subject.len() > SUBJECT_BYTES_MAX
+            || self.subject.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER)
+            || matches!(name, "__GLOBAL" | "__EMPTY" | "*")
+            || name.starts_with(":*:")
+        {
+            fail!(
+                INVALID_SUBJECT,
+                "The subject {:?} is reserved or invalid. Use at most {SUBJECT_BYTES_MAX} bytes of UTF-8 without control characters.",
+                self.subject
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn context(&self) -> &str {
+        subject::split(&self.subject).0
+    }
+
+    /// Returns the version in the path, or `None` for the latest.
+    pub(super) fn version(&self) -> Result<Option<i32>> {
+        match (self.argument, self.argument.parse::<i32>()) {
+            ("latest" | "-1", _) => Ok(None),
+            (_, Ok(number @ 1..)) => Ok(Some(number)),
+            (text, _) => fail!(
+                INVALID_VERSION,
+                "The version '{text}' is invalid. Use a positive 32-bit number or 'latest'."
+            ),
+        }
+    }
+
+    /// Returns the values of a query parameter.
+    pub(super) fn parameters(&self, name: &str) -> Vec<String> {
+        let values =
+            self.query.split('&').filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        values.map(|value| decode(&value.replace('+', " "))).collect()
+    }
+
+    pub(super) fn parameter(&self, name: &str) -> Option<String> {
+        self.parameters(name).pop()
+    }
+
+    /// Python clients send `True`.
+    pub(super) fn flag(&self, name: &str) -> bool {
+        self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns whether the client requests Protobuf schemas as descriptors.
+    pub(super) fn wants_serialized(&self) -> bool {
+        self.parameter("format").is_some_and(|format| format == "serialized")
+    }
+}
+
+fn decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
