@@ -51,7 +51,7 @@ mod unclean_recovery;
 pub use alter_configs::{ResolvedChange, resolve_change};
 pub use brokers::unset_min_isr_feature;
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
-pub use internal_topics::replication_factor_feature;
+pub use internal_topics::{registered_replication_factor, replication_factor_feature};
 pub use tier::TIERING_DISABLED;
 
 #[cfg(test)]

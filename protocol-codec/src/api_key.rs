@@ -164,6 +164,7 @@ apis! {
     20006 Tier;
     20007 Schedule;
     20008 Mirror;
+    20009 Registry;
 }
 
 impl ApiKey {

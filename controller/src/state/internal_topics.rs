@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::BrokerId;
 
 use super::{DecisionContext, reassignments};
@@ -31,17 +32,26 @@ fn target_factor(
     topic: &str,
     context: &DecisionContext<'_>,
 ) -> Option<usize> {
+    if topic == SCHEMAS_TOPIC {
+        // Only the brokers that enable the schema registry register a factor.
+        return registered_replication_factor(image, topic);
+    }
     let own = context.rules.internal_replication_factor(topic)?;
     if image.brokers.get(context.node_id).is_some() {
         return Some(own);
     }
-    let registered = image
+    Some(registered_replication_factor(image, topic).unwrap_or(own))
+}
+
+/// Returns the highest replication factor that a broker has registered for `topic`.
+pub fn registered_replication_factor(image: &MetadataImage, topic: &str) -> Option<usize> {
+    image
         .brokers
         .iter()
         .flat_map(|broker| broker.features.iter())
         .filter(|feature| feature.name.strip_prefix(FACTOR_PREFIX) == Some(topic))
-        .filter_map(|feature| usize::try_from(feature.max_supported).ok());
-    Some(registered.max().unwrap_or(own))
+        .filter_map(|feature| usize::try_from(feature.max_supported).ok())
+        .max()
 }
 
 /// Starts reassignments that add the missing replicas. `joining` is a broker that is about to be unfenced.

@@ -74,6 +74,7 @@ mod quorum_hello;
 mod quorum_messages;
 mod read_share_group_state;
 mod read_share_group_state_summary;
+mod registry;
 mod remove_raft_voter;
 mod renew_delegation_token;
 mod sasl_authenticate;

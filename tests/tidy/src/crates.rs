@@ -35,7 +35,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker/crates/balancer", "component"),
     ("broker/crates/schedule", "component"),
     ("broker/crates/tier", "bucket component"),
-    ("broker/crates/restore", "coordinator schedule tier"),
+    ("broker/crates/registry", "coordinator http schedule schema"),
+    ("broker/crates/restore", "registry tier"),
     ("broker/crates/mirror", "component coordinator"),
     ("broker/crates/server", "balancer import mirror quorum quota restore telemetry"),
     ("broker/crates/admin", "client schedule schema"),
@@ -58,7 +59,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ),
     (
         "storage metrics replication component coordinator",
-        "balancer bucket import mirror restore schedule schema telemetry tier",
+        "balancer bucket import mirror registry restore schedule schema telemetry tier",
         "optional features plug into extension points",
     ),
     ("server", "admin", "an edit to the admin client must not rebuild the server"),

@@ -1,8 +1,9 @@
-//! The shared format of the Balancer, Mirror, Schedule and Tier APIs, for both the client and the broker. A request is a
+//! The shared format of the Balancer, Mirror, Registry, Schedule and Tier APIs, for both the client and the broker. A request is a
 //! JSON body, and a response is a JSON body or an error.
 
 pub mod balancer;
 pub mod mirror;
+pub mod registry;
 pub mod schedule;
 pub mod tier;
 
@@ -62,7 +63,7 @@ macro_rules! json_responses {
     )*};
 }
 
-json_responses!(balancer, mirror, schedule, tier);
+json_responses!(balancer, mirror, registry, schedule, tier);
 
 /// Sends a request once and returns the body of its response.
 ///

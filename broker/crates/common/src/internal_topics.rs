@@ -40,3 +40,6 @@ pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 
 /// Name of the internal topic.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// The topic of the schema registry. Unlike an internal topic, it can be written by clients and mirrored.
+pub const SCHEMAS_TOPIC: &str = "_schemas";

@@ -73,4 +73,7 @@ pub enum Link {
     Mirrors,
     /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.
     Produce,
+    /// The reads of the schema registry, which must not wait for its writes.
+    RegistryReads,
+    RegistryWrites,
 }

@@ -297,6 +297,8 @@ macro_rules! api_table {
         => handler [Describe Topic, Read Topic];
     Mirror                       0..=0   mirror                       Clients   Long
         => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
+    Registry                     0..=0   registry                     Clients   Short
+        => handler [Read Topic, Write Topic, Delete Topic, AlterConfigs Topic, AlterConfigs Cluster, Describe Cluster, ClusterAction Cluster];
     } };
 }
 pub(crate) use api_table;

@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use broker_common::fair_share::FairShare;
 use broker_common::internal_topics::OFFSETS_TOPIC;
+use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_common::task::spawn;
 use broker_config::{BrokerConfig, LiveConfig};
+use broker_registry::service::topic::is_in_use;
 use controller::ControllerHandle;
 use controller::command::MutatingClient;
 use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
@@ -82,7 +84,15 @@ impl AutoTopicCreator {
         let topics: Vec<NewTopic> = {
             let mut in_flight = self.in_flight.lock();
             let added = names.into_iter().filter_map(|name| in_flight.add(name, user.as_ref()));
-            added.map(|name| new_topic(name, &config, brokers)).collect()
+            let build = |name: Arc<str>| {
+                if &*name == SCHEMAS_TOPIC && (image.tier.restoring.is_some() || is_in_use(&image))
+                {
+                    schemas_topic(&config, brokers)
+                } else {
+                    new_topic(name, &config, brokers)
+                }
+            };
+            added.map(build).collect()
         };
         if topics.is_empty() {
             return;
@@ -156,6 +166,14 @@ async fn submit(controller: ControllerHandle, command: Command, pending: Pending
             names = ?pending.names, "Topics cannot be created automatically: {error}"
         ),
     }
+}
+
+/// Builds the request for the topic of the schema registry, which is replicated and compacted like the offsets topic.
+fn schemas_topic(config: &BrokerConfig, brokers: usize) -> NewTopic {
+    let mut topic = new_topic(OFFSETS_TOPIC.into(), config, brokers);
+    let disabled = ["remote.storage.enable", "unclean.leader.election.enable"];
+    topic.configs.extend(disabled.map(|name| (name.into(), Some("false".into()))));
+    NewTopic { name: SCHEMAS_TOPIC.into(), num_partitions: 1, ..topic }
 }
 
 /// Builds the request for one topic. An internal topic's replication factor is capped at the number of registered

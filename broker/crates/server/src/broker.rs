@@ -7,6 +7,7 @@ use broker_client::{PeerSecurity, Security};
 use broker_common::address::Address;
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
+use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_common::logging::LogLevels;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::GroupCoordinator;
@@ -16,6 +17,7 @@ use broker_metrics::Metrics;
 use broker_mirror::Mirroring;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
+use broker_registry::service::{Host, Registry};
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
 use broker_replication::fetch_session::FetchSessionCache;
@@ -60,6 +62,7 @@ pub struct Broker {
     share_context: Arc<ShareContext>,
     transaction_context: Arc<TransactionContext>,
     mirroring: Arc<Mirroring>,
+    registry: Arc<Registry>,
     telemetry: Telemetry,
     readiness: Arc<Readiness>,
     restore_gate: Option<Arc<RestoreGate>>,
@@ -176,8 +179,10 @@ impl Broker {
             Arc::new(move |name: &str| auto_topics.create([name], None)),
         );
         let telemetry = Telemetry::default();
+        let restore_gate = parts.tier.clone().map(RestoreGate::new);
         Self {
-            restore_gate: parts.tier.clone().map(RestoreGate::new),
+            registry: new_registry(&parts, node.clone(), restore_gate.clone()),
+            restore_gate,
             parts,
             controller_authorizer,
             fetch_sessions,
@@ -218,6 +223,11 @@ impl Broker {
     /// Returns this broker's part of cluster mirroring.
     pub(crate) fn mirroring(&self) -> &Arc<Mirroring> {
         &self.mirroring
+    }
+
+    /// Returns this broker's part of the schema registry.
+    pub fn registry(&self) -> &Arc<Registry> {
+        &self.registry
     }
 
     /// Returns the progress of this broker in rejoining its ISRs.
@@ -527,6 +537,22 @@ impl Broker {
     pub fn endpoint(&self, broker_id: BrokerId, listener: &str) -> Option<NodeAddress> {
         endpoint(&self.image(), broker_id, listener)
     }
+}
+
+fn new_registry(
+    parts: &BrokerParts,
+    node: Arc<NodeContext>,
+    gate: Option<Arc<RestoreGate>>,
+) -> Arc<Registry> {
+    let auto_topics = parts.auto_topics.clone();
+    Registry::new(Host {
+        node,
+        replicas: parts.replicas.clone(),
+        groups: parts.groups.clone(),
+        authorizer: parts.guards.authorizer.clone(),
+        create_topic: Box::new(move || auto_topics.create([SCHEMAS_TOPIC], None)),
+        pending_restore: Box::new(move || Some(gate.as_ref()?.pending()?.to_string())),
+    })
 }
 
 /// Returns the address of a broker on a listener, if the broker is registered and unfenced and has that listener.

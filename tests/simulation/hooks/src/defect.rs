@@ -69,6 +69,8 @@ listed_enum! {
     DeliversWithoutProducerId,
     /// The log cleaner drops the keyless records of a schedule topic.
     CompactsLikeAnyTopic,
+    /// The leader of `_schemas` issues an ID without reading to the log end.
+    RegistersWithoutCatchUp,
     /// A follower keeps its log although the leader has removed tombstones after its end.
     IgnoresRemovalOffset,
     /// Followers adopt the log start offset of a leader that lacks old records.

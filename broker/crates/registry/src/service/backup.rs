@@ -1,0 +1,118 @@
+//! Copies the records of `_schemas` for a backup of the cluster, and appends them during its restore.
+
+use std::sync::Arc;
+
+use broker_client::json_api::registry::{PeerRequest, Position, TextRecord};
+use broker_common::blocking;
+
+use super::Registry;
+use super::gaps::{TAKEOVER_GAP, WRITER_KEY, skip};
+use super::log::Unavailable;
+use crate::records::{Record, reserve_ids};
+use crate::rest::{Outcome, Response};
+use crate::store::Store;
+
+/// The size at which a request of a restore ends.
+const REQUEST_BYTES: usize = 512 << 10;
+
+impl Registry {
+    /// Returns all committed records and their end. Returns `None` if the registry is disabled, this broker does not
+    /// lead the topic, or the log still ends at `previous`.
+    ///
+    /// # Errors
+    /// The reason that the log cannot be read.
+    pub async fn export(
+        self: &Arc<Self>,
+        previous: Option<Position>,
+    ) -> Result<Option<(Vec<TextRecord>, Position)>, String> {
+        if !self.partition().is_ok_and(|partition| partition.is_leader()) || !self.is_enabled() {
+            return Ok(None);
+        }
+        let text = |error: Unavailable| error.to_string();
+        if Some(self.read_chunk(previous).await.map_err(text)?.next) == previous {
+            return Ok(None);
+        }
+        let (mut records, mut from) = (Vec::new(), None);
+        loop {
+            let chunk = self.read_chunk(from).await.map_err(text)?;
+            if chunk.is_first {
+                records.clear();
+            }
+            let copy = |_: i64, key: &[u8], value: Option<&[u8]>| {
+                // The replay also skips the records that are not text.
+                if !key.is_empty()
+                    && key != WRITER_KEY
+                    && let Ok(key) = str::from_utf8(key)
+                    && let Ok(value) = value.map(str::from_utf8).transpose()
+                {
+                    records.push((key.to_owned(), value.map(str::to_owned)));
+                }
+            };
+            blocking::allow(|| chunk.for_each(copy)).map_err(text)?;
+            if chunk.is_last {
+                return Ok(Some((records, chunk.next)));
+            }
+            from = Some(chunk.next);
+        }
+    }
+
+    /// Appends the records of a backup, and skips the IDs that `lost_clusters` clusters may have issued since. It can
+    /// be repeated.
+    ///
+    /// # Errors
+    /// The reason that a write has failed.
+    pub async fn restore(
+        self: &Arc<Self>,
+        records: Vec<TextRecord>,
+        lost_clusters: i32,
+    ) -> Result<(), String> {
+        let mut store = Store::default();
+        blocking::allow(|| {
+            for (key, value) in &records {
+                _ = store.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
+            }
+        });
+        // A lost cluster may have begun with a takeover.
+        let reserved = skip(store.max_id(), lost_clusters.saturating_mul(3 * TAKEOVER_GAP));
+        drop(store);
+        let mut remaining = records.into_iter();
+        loop {
+            let (mut records, mut bytes) = (Vec::new(), 0);
+            while bytes < REQUEST_BYTES
+                && let Some((key, value)) = remaining.next()
+            {
+                bytes += key.len() + value.as_ref().map_or(0, String::len);
+                records.push((key, value));
+            }
+            // A request without a response could be applied after a later one, so it ends this attempt.
+            let response = self.send_write(PeerRequest::Restore { records, reserved }, false).await;
+            let response = response.map_err(|error| error.message)?;
+            if response.status != 200 {
+                return Err(response.body);
+            }
+            if remaining.as_slice().is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(super) async fn append_restored(
+        self: &Arc<Self>,
+        records: &[TextRecord],
+        reserved: i32,
+    ) -> Result<Response, Unavailable> {
+        if self.host.node.image().tier.restoring.is_none() {
+            return Err("no restore is in progress".into());
+        }
+        let decide = |store: &Store| {
+            let copies = records.iter().cloned().map(|(key, value)| Record {
+                key: key.into_bytes(),
+                value: value.map(String::into_bytes),
+            });
+            // Compaction keeps the last reservation, and those of the backup are lower.
+            let records = copies.chain([reserve_ids(reserved.max(store.max_id()))]).collect();
+            Outcome { records, response: Response { status: 200, body: String::new() } }
+        };
+        self.write(&decide).await
+    }
+}
