@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_registry::service::topic::protect;
 use broker_replication::Partition;
 use broker_replication::deletion::{DelayedDeleteRecords, await_deletions, commit_start_offsets};
 use broker_replication::error_mapping::ToErrorCode;
@@ -84,6 +85,7 @@ fn delete(
     if super::produce::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
+    protect(&broker.image(), topic, "truncated").map_err(|error| error.code)?;
     let partition = broker.replicas().partition(topic, partition_index);
     let absent = || absent_by_name(&broker.image(), topic, partition_index);
     delete_up_to(partition.ok_or_else(absent)?, offset)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker_registry::service::topic::protect;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{DeleteTopicResult, TopicRef};
@@ -27,7 +28,20 @@ pub(crate) async fn handle(
             ApiError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
         return response(fail_all(topics, &disabled));
     }
-    let (topics, rejected) = split_by_authorization(broker, context, topics);
+    let (mut topics, mut rejected) = split_by_authorization(broker, context, topics);
+    topics.retain(|topic| {
+        let image = broker.image();
+        let name = topic.name.as_ref().or_else(|| Some(&image.topics.by_id(&topic.id)?.name));
+        // Deleting a mirror topic is the way to copy it again.
+        let found = name.and_then(|name| image.topics.by_name(name));
+        let name =
+            name.filter(|_| found.is_none_or(|it| image.mirrors.read_only(&it.id).is_none()));
+        let Some(Err(error)) = name.map(|name| protect(&image, name, "deleted")) else {
+            return true;
+        };
+        rejected.extend(fail_all(vec![topic.clone()], &error));
+        false
+    });
     let command = Command::DeleteTopics { topics: topics.clone() };
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, VERSION_STRICT_QUOTA, command).await;
