@@ -164,6 +164,8 @@ fn topic_row(topic: &TopicReport) -> Vec<String> {
     };
     let records = if topic.is_tiered {
         "in the bucket".to_owned()
+    } else if topic.is_registry {
+        "schemas from the backup".to_owned()
     } else if topic.is_schedule {
         "pending records from the backup".to_owned()
     } else {

@@ -12,10 +12,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
+use broker_client::json_api::registry::Position;
 use broker_client::json_api::tier::{GroupOffsets, TopicOffsets};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::view::GroupView;
 use broker_coordinator::share::coordinator::ShareCoordinator;
+use broker_registry::Registry;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
 use broker_tier::owner::OwnerState;
@@ -27,6 +29,7 @@ use self::relay::Peers;
 use crate::error::RestoreError;
 use crate::format::{self, HighWatermarks};
 use crate::node::{CONCURRENT_REQUESTS_MAX, time_ms, topic_defaults};
+use crate::schemas::{self, Schemas};
 
 /// The number of backups that are kept of the metadata and of each series. The older ones replace a corrupt backup.
 const BACKUPS_KEPT: usize = 3;
@@ -35,6 +38,7 @@ const BACKUPS_KEPT: usize = 3;
 #[derive(Default)]
 struct Uploaded {
     metadata: Option<BackupPosition>,
+    schemas: Option<Position>,
     /// The epoch and a hash of the contents of each series.
     offsets: BTreeMap<Series, (u64, u64)>,
 }
@@ -52,11 +56,18 @@ struct Snapshot {
 }
 
 /// Starts the task that uploads backups at each `barnabas.tier.backup.interval.ms`.
-pub(crate) fn start_backups(tier: &Arc<Tier>, groups: Coordinators, peers: Peers) {
-    tier.supervise("backup", move |tier| run(tier, groups.clone(), peers.clone()));
+pub(crate) fn start_backups(
+    tier: &Arc<Tier>,
+    groups: Coordinators,
+    registry: Arc<Registry>,
+    peers: Peers,
+) {
+    tier.supervise("backup", move |tier| {
+        run(tier, groups.clone(), registry.clone(), peers.clone())
+    });
 }
 
-async fn run(tier: Arc<Tier>, groups: Coordinators, peers: Peers) {
+async fn run(tier: Arc<Tier>, groups: Coordinators, registry: Arc<Registry>, peers: Peers) {
     let (mut uploaded, mut last_owner) = (Uploaded::default(), None);
     loop {
         let interval = tier.tier_config().backup_interval;
@@ -73,6 +84,9 @@ async fn run(tier: Arc<Tier>, groups: Coordinators, peers: Peers) {
         let metadata = metadata.map(|error| format!("the metadata backup failed: {error}"));
         let offsets = back_up_offsets(&tier, &groups, &peers, owner, &mut uploaded).await.err();
         let offsets = offsets.map(|error| format!("the backup of the offsets failed: {error}"));
+        let schemas = back_up_schemas(&tier, &registry, &peers, owner, &mut uploaded).await.err();
+        let offsets = offsets
+            .or_else(|| schemas.map(|error| format!("the backup of the schemas failed: {error}")));
         for error in metadata.iter().chain(&offsets) {
             tier.record_error(None, error);
         }
@@ -120,7 +134,9 @@ async fn back_up_metadata(
     {
         // These go first, because only the remaining metadata backup triggers another attempt.
         let offsets = list_offsets(tier.bucket()).await?;
-        let offsets = offsets.iter().filter(|key| key.generation < kept.generation);
+        let needed = schemas::newest(&offsets, kept.generation);
+        let offsets =
+            offsets.iter().filter(|key| key.generation < kept.generation && Some(*key) != needed);
         delete(tier, offsets.map(OffsetsKey::to_string).collect()).await?;
     }
     delete(tier, old.iter().map(MetadataKey::to_string).collect()).await?;
@@ -141,6 +157,34 @@ async fn back_up_offsets(
     if snapshots.is_empty() {
         return Ok(());
     }
+    upload_or_relay(tier, peers, owner, snapshots, uploaded).await
+}
+
+async fn back_up_schemas(
+    tier: &Arc<Tier>,
+    registry: &Arc<Registry>,
+    peers: &Peers,
+    owner: BucketOwner,
+    uploaded: &mut Uploaded,
+) -> Result<(), RestoreError> {
+    // Unlike the leader epoch, this index also orders the leaders of a recreated topic.
+    let epoch = tier.image().last_applied.index;
+    let exported = registry.export(uploaded.schemas).await.map_err(RestoreError::Internal)?;
+    let Some((records, end)) = exported else { return Ok(()) };
+    let contents = [Schemas { end_offset: end.offset, records }];
+    let snapshot = tier.blocking(move || Snapshot::new(Series::Schemas, epoch, &contents)).await?;
+    upload_or_relay(tier, peers, owner, vec![snapshot], uploaded).await?;
+    uploaded.schemas = Some(end);
+    Ok(())
+}
+
+async fn upload_or_relay(
+    tier: &Arc<Tier>,
+    peers: &Peers,
+    owner: BucketOwner,
+    mut snapshots: Vec<Snapshot>,
+    uploaded: &mut Uploaded,
+) -> Result<(), RestoreError> {
     let Err(error) = upload_all(tier, owner, &snapshots, uploaded).await else { return Ok(()) };
     snapshots.retain(|new| uploaded.offsets.get(&new.series) != Some(&(new.epoch, new.hash)));
     if !relay::send_all(tier, peers, owner, snapshots, uploaded).await {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_component::Component;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::share::coordinator::ShareCoordinator;
+use broker_registry::Registry;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use broker_schedule::Scheduler;
@@ -23,6 +24,7 @@ pub struct Backups {
     pub groups: GroupCoordinator,
     pub shares: ShareCoordinator,
     pub scheduler: Arc<Scheduler>,
+    pub registry: Arc<Registry>,
     pub gate: Arc<RestoreGate>,
 }
 
@@ -31,7 +33,12 @@ impl Component for Backups {
         Box::pin(async move {
             let node = self.node.clone();
             let peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
-            start_backups(&self.tier, (self.groups.clone(), self.shares.clone()), peers);
+            start_backups(
+                &self.tier,
+                (self.groups.clone(), self.shares.clone()),
+                self.registry.clone(),
+                peers,
+            );
             start_schedule_backups(&self.tier, self.scheduler.clone());
             self.gate.start().await;
         })

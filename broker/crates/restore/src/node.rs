@@ -8,6 +8,7 @@ use broker_config::describe::{Overrides, topic_subset};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
+use broker_registry::Registry;
 use broker_schedule::Scheduler;
 use broker_tier::Tier;
 use controller::BoxFuture;
@@ -28,6 +29,7 @@ pub struct Node<'a> {
     pub tier: &'a Arc<Tier>,
     pub groups: &'a GroupCoordinator,
     pub scheduler: &'a Scheduler,
+    pub registry: &'a Arc<Registry>,
     /// Returns the connection to another broker.
     pub client_for: &'a (dyn Fn(BrokerId) -> Option<Client> + Sync),
     /// Sends a request to the coordinator of a share partition.

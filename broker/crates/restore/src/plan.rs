@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
 };
-use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker_common::internal_topics::{
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
 use broker_coordinator::transaction::producer_ids::RESTORE_GAP;
 use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
@@ -158,6 +160,7 @@ impl Inputs<'_> {
             name: topic.name.to_string(),
             is_tiered: self.backup.image.is_tiered(&topic.name),
             is_schedule: self.backup.image.is_schedule(&topic.name),
+            is_registry: is_registry(&self.backup.image, topic),
             partitions: partitions.len(),
             replication_factor: factor,
             previous_replication_factor: previous,
@@ -281,14 +284,18 @@ impl Inputs<'_> {
 
 /// Returns the state of a restored mirror topic. It cannot resume, because it may have been promoted after the backup,
 /// and because a restore aborts incomplete transactions. A stopped topic becomes an ordinary one, because its log may
-/// end before its cutover point. So does a schedule topic, to which the restore has to write.
+/// end before its cutover point. So do a schedule topic and `_schemas`, to which the restore has to write.
 fn mirror_state(backup: &MetadataImage, topic: &TopicImage) -> Option<MirrorTopic> {
-    let previous =
-        backup.mirrors.read_only(&topic.id).filter(|_| !backup.is_schedule(&topic.name))?;
+    let is_written = backup.is_schedule(&topic.name) || is_registry(backup, topic);
+    let previous = backup.mirrors.read_only(&topic.id).filter(|_| !is_written)?;
     let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
                   mirror to copy it again.";
     let state = MirrorState::Failed { reason: reason.into() };
     Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
+}
+
+fn is_registry(backup: &MetadataImage, topic: &TopicImage) -> bool {
+    &*topic.name == SCHEMAS_TOPIC && crate::schemas::are_restored(backup)
 }
 
 /// Returns the highest number of replicas that a partition has once its reassignment is complete.

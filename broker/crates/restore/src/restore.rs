@@ -5,7 +5,8 @@
 //!    A read-only restore writes no marker.
 //! 3. Record the backup's key in the metadata. Uploads, backups and garbage collection wait until step 6.
 //! 4. Restore the configs, the quotas and the ACLs of topics and groups, so that no topic exists without them.
-//! 5. Restore the mirrors, the topics, the offsets of groups, the pending records of schedule topics and the users.
+//! 5. Restore the mirrors, the topics, the offsets of groups, the pending records of schedule topics, the schemas
+//!    and the users.
 //! 6. Restore the ACLs of the cluster and end the restore in one step, because they can deny the operator another try.
 
 use std::time::Duration;
@@ -23,7 +24,7 @@ use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
 use crate::plan::{self, Inputs};
 use crate::source::{Backup, read_backup, read_manifests};
-use crate::{access, offsets, schedules, transactions};
+use crate::{access, offsets, schedules, schemas, transactions};
 
 /// A command ends with the topic that reaches this number of partitions. It bounds the size of a metadata log entry.
 const PARTITIONS_PER_COMMAND: usize = 2000;
@@ -126,6 +127,7 @@ async fn preview(
     transactions::find_incomplete(tier.bucket(), &backup.image, &topics, &mut report.warnings)
         .await?;
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
+    schemas::read(tier.bucket(), backup, &mut report).await?;
     access::deleted_users(&backup.image, current, &tier.config(), operator, &mut report.warnings);
     Ok(report)
 }
@@ -177,6 +179,7 @@ async fn execute(
     report.warnings.extend(offsets::restore(node, &groups, generation).await?);
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
     schedules::wait(node, &report).await?;
+    schemas::restore(node, backup, generation, &mut report).await?;
     access::restore_users(controller, &backup.image).await?;
 
     if !is_read_only && read_markers(tier.bucket()).await?.last() != Some(&owner) {

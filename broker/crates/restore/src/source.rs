@@ -75,7 +75,7 @@ pub(crate) async fn read_backup(
 async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), RestoreError> {
     let mut newest = BTreeMap::new();
     for key in list_offsets(bucket).await? {
-        if key.generation == backup.key.generation {
+        if key.generation == backup.key.generation && key.series != Series::Schemas {
             newest.insert(key.series, key);
         }
     }
@@ -91,6 +91,7 @@ async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), Restor
                 backup.groups.extend(format::decode::<Vec<GroupOffsets>>(&name, &bytes)?);
                 backup.offsets_time_ms = backup.offsets_time_ms.max(Some(key.time_ms));
             }
+            Series::Schemas => {}
             Series::HighWatermarks(_) => {
                 for (topic_id, index, offset) in format::decode::<HighWatermarks>(&name, &bytes)? {
                     let known = backup.high_watermarks.entry((topic_id, index)).or_default();

@@ -53,6 +53,8 @@ pub enum Series {
     Shares(i32),
     /// The high watermarks of the partitions that this broker leads.
     HighWatermarks(i32),
+    /// The records of the schema registry. The epoch is the uploader's index in the metadata log.
+    Schemas,
 }
 
 impl MetadataKey {
@@ -76,6 +78,7 @@ impl OffsetsKey {
         let series = match series.split_once('-')? {
             ("groups", shard) => Series::Groups(shard.parse().ok()?),
             ("shares", shard) => Series::Shares(shard.parse().ok()?),
+            ("schemas", "0") => Series::Schemas,
             ("broker", id) => Series::HighWatermarks(id.parse().ok()?),
             _ => return None,
         };
@@ -105,6 +108,7 @@ impl fmt::Display for OffsetsKey {
             Series::Groups(shard) => ("groups", shard),
             Series::Shares(shard) => ("shares", shard),
             Series::HighWatermarks(id) => ("broker", id),
+            Series::Schemas => ("schemas", 0),
         };
         write!(f, "{OFFSETS_PREFIX}{generation}/{kind}-{number}/{epoch}-{sequence}-{time_ms}")
     }

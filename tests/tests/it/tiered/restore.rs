@@ -4,6 +4,7 @@
 
 mod contents;
 mod runbook;
+mod schemas;
 
 use std::fs;
 use std::process::Command;

@@ -137,10 +137,13 @@ pub struct RestoreReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicReport {
     pub name: String,
-    /// A topic that is neither tiered nor a schedule topic is restored without records.
+    /// A topic with none of these three flags is restored without records.
     pub is_tiered: bool,
     #[serde(default)]
     pub is_schedule: bool,
+    /// Whether the records come from the backup of the schema registry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_registry: bool,
     pub partitions: usize,
     pub replication_factor: usize,
     pub previous_replication_factor: usize,

@@ -72,6 +72,7 @@ async fn execute_authorized(
         tier,
         groups: broker.groups(),
         scheduler: broker.scheduler(),
+        registry: broker.registry(),
         client_for: &|id| broker.inter_broker_client(id),
         change_share: &|key, request| {
             let context = broker.share_context().clone();
