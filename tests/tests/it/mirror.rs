@@ -5,6 +5,7 @@ mod copying;
 mod cutover;
 mod ecosystem;
 mod groups;
+mod schemas;
 mod security;
 
 use std::ops::Range;

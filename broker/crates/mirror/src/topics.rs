@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_client::cluster::{Cluster, check};
+use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_common::sort::OrderBy as _;
 use controller::command::{MirrorChange, MirrorTopicChange, NewMirrorTopic};
 use controller::config_rules::ConfigMap;
@@ -208,7 +209,12 @@ fn wanted_configs(
     let source = source.as_ref().map_err(|error| {
         format!("cannot read the configs on the source, which needs DescribeConfigs on the topic: {error}")
     })?;
-    let translated = configs::translate(source, &mirror.config_overrides, &context.node.config());
+    let mut overrides = mirror.config_overrides.clone();
+    if topic == SCHEMAS_TOPIC {
+        // A schema registry needs all records in the local log.
+        overrides.retain(|key, _| !matches!(&**key, "cleanup.policy" | "remote.storage.enable"));
+    }
+    let translated = configs::translate(source, &overrides, &context.node.config());
     report.skipped_configs.extend(translated.skipped);
     Ok(translated.configs)
 }
