@@ -21,6 +21,7 @@ use super::ledger::RecordId;
 use super::operator::{self, Operator};
 use super::plan::{Feature, Plan};
 use super::random::one_in;
+use super::workloads::schemas::{self, Schemas};
 use super::world::{Phase, World, eventually};
 use super::{audit, faults, health, node, report};
 
@@ -32,6 +33,7 @@ struct Scenario {
     destination: &'static World,
     injector: Rc<Injector>,
     group: Rc<Group>,
+    schemas: Schemas,
     /// The records before this one were produced before the last audit.
     first_unaudited: RecordId,
 }
@@ -51,10 +53,19 @@ pub(super) async fn run(plan: Plan) {
     operator::create_topics(source).await;
     let injector = Injector::start([source, destination]);
     injector.repair().await;
-    let mut scenario =
-        Scenario { source, destination, injector, group: Rc::default(), first_unaudited: 0 };
+    let mut scenario = Scenario {
+        source,
+        destination,
+        injector,
+        group: Rc::default(),
+        schemas: Schemas::default(),
+        first_unaudited: 0,
+    };
 
     scenario.announce("the first copy");
+    if source.plan.has(Feature::Schemas) {
+        eventually(async || scenario.schemas.register(source).await).await;
+    }
     Writers::start(source, &scenario.group).await.finish().await;
     scenario.start_mirroring().await;
     scenario.audit("the first copy").await;
@@ -101,6 +112,10 @@ impl Scenario {
         audit::run(source).await;
         replicas::wait_until_identical(source, destination).await;
         audit::run(destination).await;
+        if source.plan.has(Feature::Schemas) {
+            let schema = eventually(async || self.schemas.register(source).await).await;
+            schemas::check(destination, &schema).await;
+        }
         replicas::check_no_restart(source);
         replicas::check_no_restart(destination);
         eventually(async || clients::check_read_only(destination).await).await;

@@ -29,6 +29,7 @@ pub(crate) enum Feature {
     FollowerReads,
     /// ACLs, quotas, SCRAM users, dynamic configs and feature levels change.
     Settings,
+    Schemas,
 
     Shutdown,
     Kill,
@@ -178,6 +179,8 @@ impl Plan {
         let is_enabled = |feature: &Feature| match feature {
             Feature::FlushEveryMessage | Feature::DataLoss => one_in(8),
             Feature::Mirroring => false,
+            // A random number would change the other features of the seeds in regressions.txt.
+            Feature::Schemas => seed % 4 == 3,
             _ => one_in(rarity),
         };
         Self {
@@ -229,6 +232,10 @@ impl Plan {
         ] {
             features.remove(&unused);
         }
+        if self.has(DataLoss) {
+            // The last step expects exactly one topic to diverge.
+            features.remove(&Schemas);
+        }
         if !self.has(Tiering) {
             features.remove(&BucketFaults);
         }
@@ -272,6 +279,12 @@ impl Plan {
             "share.coordinator.state.topic.min.isr",
         ] {
             configs.push(format!("{key}={}", self.min_insync_replicas));
+        }
+        // The last broker of a cluster takes part without a listener.
+        let is_last = id == *self.brokers.end() && id != *self.brokers.start();
+        if self.has(Feature::Schemas) && self.brokers.contains(&id) && !is_last {
+            configs
+                .push(format!("barnabas.registry.listeners=http://{}:8081", kernel::address(id)));
         }
         let of_feature = |feature: &Feature| match feature {
             Feature::Tiering => TIERING,

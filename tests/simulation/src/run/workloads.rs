@@ -5,6 +5,7 @@ mod delivery;
 pub(super) mod groups;
 pub(super) mod producer;
 pub(super) mod records;
+pub(super) mod schemas;
 mod settings;
 pub(super) mod transactions;
 
@@ -22,6 +23,9 @@ pub(super) fn start(world: &'static World) {
     }
     if world.plan.has(Feature::Transactions) {
         transactions::start(world);
+    }
+    if world.plan.has(Feature::Schemas) {
+        world.spawn(Role::Reader, "the clients of the schema registry", schemas::run(world));
     }
     if world.plan.has(Feature::Settings) {
         world.spawn(Role::Reader, "the client of the settings", settings::run(world));

@@ -85,6 +85,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         DeliversBeforeCommit | DeliversWithoutProducerId => {
             (replicas > 1, &[DelayedDelivery, NetworkPartition])
         }
+        RegistersWithoutCatchUp => (replicas > 1, &[Schemas, NetworkPartition]),
         DeliversBySystemClock => (true, &[DelayedDelivery, ClockJump]),
         KeepsIncompleteReplica | FollowsUnconfirmedStart => {
             (min_insync > 1 && plan.local_retention_ms < 0, &[Tiering, ToggleTiering, ReplaceNode])

@@ -129,6 +129,10 @@ async fn fail_over(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) 
         1 => _ = mirror.begin_promotion().await,
         _ => {}
     }
+    if source.plan.has(Feature::Schemas) {
+        // A paused mirror loses this schema.
+        _ = scenario.schemas.register(source).await;
+    }
     source.start_burst();
     sleep(millis(0..=pick(&[30, 1_000]))).await;
     if kind == Kind::FailoverWithoutSource {

@@ -131,6 +131,8 @@ impl Mirror {
     /// Selects the topics that are in none of `states`, or are not mirror topics.
     fn topics_outside(&self, status: &MirrorStatus, states: &[TopicState]) -> Selection {
         let names = Topic::of(&self.destination.plan).into_iter().map(|it| it.name().to_owned());
+        let has_schemas = self.destination.plan.has(Feature::Schemas);
+        let names = names.chain(has_schemas.then(|| "_schemas".to_owned()));
         let is_outside = |name: &String| {
             !status.topics.iter().any(|it| it.topic == *name && states.contains(&it.state))
         };
