@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn restored_records_are_decoded_and_lost_ids_are_not_issued_again() {
-    let bucket = TestBucket::default();
+    let bucket = TestBucket::directory();
     let start = || {
         let mut node = tiered_node(&bucket);
         let registry = Registry::on(&mut node);
