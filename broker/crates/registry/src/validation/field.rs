@@ -9,6 +9,7 @@ use broker_schema::wire::{self, Payload, SchemaId};
 use protocol_codec::ErrorCode;
 use protocol_codec::records::RecordView;
 
+use crate::error::RegistryError;
 use crate::store::{Store, Version};
 
 /// The reason why a key or value is invalid.
@@ -33,8 +34,8 @@ pub(super) struct FieldCheck<'a> {
 struct Resolved<'a> {
     id: SchemaId,
     version: &'a Version,
-    /// It is set if the data is validated.
-    schema: Option<Arc<ParsedSchema>>,
+    /// It is set if the data is validated. The store does not cache a failure.
+    schema: Option<Result<Arc<ParsedSchema>, RegistryError>>,
 }
 
 impl<'a> FieldCheck<'a> {
@@ -63,6 +64,9 @@ impl<'a> FieldCheck<'a> {
             self.last = Some(self.resolve(id, payload)?);
         }
         let Some(Resolved { schema: Some(schema), .. }) = &self.last else { return Ok(()) };
+        let schema = schema.as_ref().map_err(|error| {
+            self.invalid(&format!("has the invalid schema {id}: {}", error.message))
+        })?;
         schema
             .validate(payload)
             .map_err(|error| self.invalid(&format!("does not match schema {id}: {error}")))
@@ -96,10 +100,7 @@ impl<'a> FieldCheck<'a> {
             );
             Violation { code: Rejection::STALE, ..self.invalid(&problem) }
         })?;
-        let schema = (self.mode != ValidationMode::Id).then(|| store.parsed(version)).transpose();
-        let schema = schema.map_err(|error| {
-            self.invalid(&format!("has the invalid schema {id}: {}", error.message))
-        })?;
+        let schema = (self.mode != ValidationMode::Id).then(|| store.parsed(version));
         Ok(Resolved { id, version, schema })
     }
 
