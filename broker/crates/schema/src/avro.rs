@@ -1,149 +1,304 @@
-//! Converts between Avro's binary encoding and plain JSON with `apache-avro`.
+//! Parses Avro schemas into a graph of types, which the submodules compare and use to convert values.
 //!
-//! In plain JSON, a union value appears without its type name, a decimal is a string, and bytes that are not UTF-8 are
-//! `{"base64": "..."}`. Other logical types appear as their underlying type.
+//! The `apache-avro` crate cannot safely parse an untrusted schema: it copies a type for each alias and each enclosing
+//! record, and it expands nested default values in exponential time.
+//!
+//! Names and default values are not checked against the specification, because existing registries hold schemas that
+//! violate it, such as namespaces with hyphens.
+//!
+//! Values are converted to and from plain JSON: a union value appears without its type name, a decimal is a string, and
+//! bytes that are not UTF-8 are `{"base64": "..."}`. Other logical types appear as their underlying type.
 
+mod compatibility;
 mod decode;
 mod encode;
+mod print;
 
-use std::collections::HashMap;
-use std::sync::{Arc, Once};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use apache_avro::schema::ResolvedSchema;
-use apache_avro::{AvroResult, Schema, util, validator};
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
-
-use super::{Budget, DEPTH_MAX, SchemaError, ValueError, check_name};
-
-/// The longest string, bytes or fixed value. The library allocates the declared length before it reads.
-const LENGTH_MAX: usize = 32 << 20;
+pub(crate) use self::print::print;
+use crate::document::Json;
+use crate::{Budget, SchemaError, check_name};
 
 /// The largest size and scale of a decimal that is shown as a number. Converting one takes quadratic time.
 const DECIMAL_MAX: usize = 512;
 
-/// The deepest JSON nesting in a schema. This is also the limit of `serde_json`.
-const SCHEMA_DEPTH_MAX: usize = 128;
+/// The estimated memory of one type, field or name, without its text.
+const NODE_BYTES: usize = 128;
 
-/// The estimated memory of one parsed type, field or name.
-const NODE_BYTES: usize = 256;
+/// An index into [`AvroSchema::types`].
+type TypeId = usize;
 
-/// The custom field attribute that holds the default value as JSON text.
-const DEFAULT_ATTRIBUTE: &str = "barnabas.default";
-
-/// A record schema whose fields are the referenced schemas and, last, the schema itself.
 #[derive(Clone, Debug)]
-pub(super) struct AvroSchema(Arc<Schema>);
+pub(crate) struct AvroSchema {
+    types: Arc<[Type]>,
+    root: TypeId,
+}
+
+/// An Avro type. Only decimals have a `scale`. `index` maps the name of a field or symbol to its position.
+#[derive(Debug)]
+enum Type {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    String,
+    Bytes { scale: Option<usize> },
+    Array(TypeId),
+    Map(TypeId),
+    Union(Vec<TypeId>),
+    Fixed { name: Name, size: usize, scale: Option<usize> },
+    Enum { name: Name, symbols: Vec<String>, index: BTreeMap<String, usize>, has_default: bool },
+    Record { name: Name, fields: Vec<Field>, index: BTreeMap<String, usize> },
+}
+
+#[derive(Debug)]
+struct Name {
+    full: String,
+    aliases: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+struct Field {
+    name: String,
+    aliases: Vec<String>,
+    type_id: TypeId,
+    /// The default value as JSON text.
+    default: Option<String>,
+}
+
+impl Type {
+    fn primitive(name: &str, scale: Option<usize>) -> Option<Self> {
+        Some(match name {
+            "null" => Self::Null,
+            "boolean" => Self::Boolean,
+            "int" => Self::Int,
+            "long" => Self::Long,
+            "float" => Self::Float,
+            "double" => Self::Double,
+            "string" => Self::String,
+            "bytes" => Self::Bytes { scale },
+            _ => return None,
+        })
+    }
+
+    /// Returns the name of the type in Avro's JSON encoding.
+    fn name(&self) -> &str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean => "boolean",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::String => "string",
+            Self::Bytes { .. } => "bytes",
+            Self::Array(_) => "array",
+            Self::Map(_) => "map",
+            Self::Union(_) => "union",
+            Self::Fixed { name, .. } | Self::Enum { name, .. } | Self::Record { name, .. } => {
+                &name.full
+            }
+        }
+    }
+}
 
 impl AvroSchema {
     /// Parses `texts`, in which each schema follows the schemas that it references. The last one describes the values.
-    pub(super) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, SchemaError> {
-        configure_library();
-        let mut fields = Vec::new();
-        for (index, text) in texts.iter().enumerate() {
-            fields.push(
-                json!({ "name": format!("f{index}"), "type": reduce(parse(text)?, 1, budget)? }),
-            );
+    pub(crate) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, SchemaError> {
+        let documents = texts.iter().map(|text| Json::parse(text, budget));
+        Self::new(&documents.collect::<Result<Vec<_>, _>>()?, budget)
+    }
+
+    /// Like [`Self::parse`], for texts that are already parsed as JSON.
+    pub(crate) fn new(documents: &[Json<'_>], budget: &mut Budget) -> Result<Self, SchemaError> {
+        let mut parser =
+            Parser { types: vec![Type::Null], names: BTreeMap::new(), first: 0, budget };
+        let mut root = 0;
+        for document in documents {
+            parser.first = parser.types.len();
+            root = parser.parse(document, "")?;
         }
-        // The library's own support for references recurses from one schema into the next.
-        let all = json!({ "type": "record", "name": "BarnabasSchemas", "fields": fields });
-        Ok(Self(Arc::new(Schema::parse(all).map_err(ValueError::Avro)?)))
+        Ok(Self { types: parser.types.into(), root })
     }
 
-    /// Returns the schema of the values and all named types.
-    fn resolve(&self) -> Result<(&Schema, ResolvedSchema<'_>), ValueError> {
-        let missing = ValueError::Malformed("the schema is missing");
-        let Schema::Record(all) = &*self.0 else { return Err(missing) };
-        let root = all.fields.last().ok_or(missing)?;
-        Ok((&root.schema, ResolvedSchema::new(&self.0)?))
+    /// Returns the full name of the top-level type.
+    pub(crate) fn name(&self) -> &str {
+        self.types[self.root].name()
     }
 }
 
-/// Copies the attributes of a type or field that affect its encoding, and charges their memory to `budget`.
-///
-/// The library cannot safely parse an untrusted schema: it copies a type for each alias and each enclosing record, and it
-/// expands nested default values in exponential time.
-fn reduce(schema: &RawValue, depth: usize, budget: &mut Budget) -> Result<Value, SchemaError> {
-    if depth > SCHEMA_DEPTH_MAX {
-        return Err(SchemaError::TooDeep { limit: SCHEMA_DEPTH_MAX });
+struct Parser<'a> {
+    types: Vec<Type>,
+    names: BTreeMap<String, TypeId>,
+    /// The first type of the current document. A document may repeat a definition from its references.
+    first: TypeId,
+    budget: &'a mut Budget,
+}
+
+impl Parser<'_> {
+    fn parse(&mut self, json: &Json<'_>, namespace: &str) -> Result<TypeId, SchemaError> {
+        self.budget.charge(NODE_BYTES)?;
+        let parsed = match (json.as_array(), json.as_str().or(json.text("type"))) {
+            (Some(branches), _) => self.union(branches, namespace)?,
+            (_, Some(kind)) if is_definition(json) => return self.define(kind, json, namespace),
+            (_, Some("array")) => {
+                Type::Array(self.parse(required(json, "items", Some)?, namespace)?)
+            }
+            (_, Some("map")) => Type::Map(self.parse(required(json, "values", Some)?, namespace)?),
+            (_, Some(name)) => match Type::primitive(name, decimal_scale(json)) {
+                Some(primitive) => primitive,
+                None => {
+                    let found = self.names.get(&qualify(name, namespace)).or(self.names.get(name));
+                    return found.copied().ok_or_else(|| SchemaError::Undefined(name.to_owned()));
+                }
+            },
+            (None, None) => return Err(SchemaError::attribute("type", json.print(false))),
+        };
+        self.types.push(parsed);
+        Ok(self.types.len() - 1)
     }
-    // Each enclosing record adds three levels: the type, its list of fields and the field.
-    let copies = 1 + depth / 3;
-    budget.charge(NODE_BYTES * copies)?;
-    let text = schema.get();
-    if text.starts_with('"') {
-        return Ok(check_name(&parse::<String>(text)?)?.into());
+
+    fn union(&mut self, branches: &[Json<'_>], namespace: &str) -> Result<Type, SchemaError> {
+        let branches = branches.iter().map(|branch| self.parse(branch, namespace));
+        let branches = branches.collect::<Result<Vec<_>, _>>()?;
+        if branches.iter().any(|id| matches!(self.types[*id], Type::Union(_))) {
+            return Err(SchemaError::Unsupported("a union cannot directly contain another union"));
+        }
+        index("union branch", branches.iter().map(|id| self.types[*id].name()))?;
+        Ok(Type::Union(branches))
     }
-    if text.starts_with('[') {
-        let items = parse::<Vec<&RawValue>>(text)?;
-        return items.into_iter().map(|item| reduce(item, depth + 1, budget)).collect();
+
+    fn define(
+        &mut self,
+        kind: &str,
+        json: &Json<'_>,
+        namespace: &str,
+    ) -> Result<TypeId, SchemaError> {
+        let full = self.name(
+            required(json, "name", Json::as_str)?,
+            json.text("namespace").unwrap_or(namespace),
+        )?;
+        let (namespace, _) = split(&full);
+        let id = self.types.len();
+        let is_repeated =
+            self.names.insert(full.clone(), id).is_some_and(|earlier| earlier >= self.first);
+        if is_repeated || Type::primitive(&full, None).is_some() {
+            return Err(SchemaError::Repeated { kind: "type", name: full });
+        }
+        // A recursive type needs its name while its fields are parsed.
+        let name = |aliases| Name { full: full.clone(), aliases };
+        self.types.push(Type::Fixed { name: name(BTreeSet::new()), size: 0, scale: None });
+        let name = name(self.aliases(json, namespace)?.into_iter().collect());
+        self.types[id] = match kind {
+            "fixed" => {
+                let size = required(json, "size", Json::as_count)?;
+                Type::Fixed {
+                    name,
+                    size,
+                    scale: decimal_scale(json).filter(|_| size <= DECIMAL_MAX),
+                }
+            }
+            "enum" => {
+                let symbols = self.names(json, "symbols", "")?;
+                let index = index("symbol", symbols.iter().map(String::as_str))?;
+                let default = json.text("default");
+                if default.is_some_and(|symbol| !index.contains_key(symbol)) {
+                    return Err(SchemaError::attribute("default", json.print(false)));
+                }
+                Type::Enum { name, symbols, index, has_default: default.is_some() }
+            }
+            _ => {
+                let mut fields = Vec::new();
+                for field in required(json, "fields", Json::as_array)? {
+                    fields.push(Field {
+                        name: self.name(required(field, "name", Json::as_str)?, "")?,
+                        aliases: self.aliases(field, "")?,
+                        type_id: self.parse(required(field, "type", Some)?, namespace)?,
+                        default: field.get("default").map(|default| default.print(false)),
+                    });
+                }
+                let index = index("field", fields.iter().map(|field| field.name.as_str()))?;
+                Type::Record { name, fields, index }
+            }
+        };
+        Ok(id)
     }
-    let object: HashMap<String, &RawValue> = parse(text)?;
-    let string = |key| object.get(key).and_then(|value| parse::<String>(value.get()).ok());
-    let number = |key| object.get(key).and_then(|value| parse::<usize>(value.get()).ok());
-    // These keys are always present, because the library copies an earlier type if one is missing.
-    let mut reduced = json!({ "fields": null, "symbols": null, "size": number("size") });
-    for key in ["type", "name", "namespace", "fields", "symbols", "items", "values"] {
-        if let Some(value) = object.get(key).filter(|value| value.get() != "null") {
-            reduced[key] = reduce(value, depth + 1, budget)?;
+
+    fn aliases(&mut self, json: &Json<'_>, namespace: &str) -> Result<Vec<String>, SchemaError> {
+        match json.get("aliases") {
+            None | Some(Json::Null) => Ok(Vec::new()),
+            Some(_) => self.names(json, "aliases", namespace),
         }
     }
-    if reduced["type"] == "error" && object.contains_key("fields") {
-        reduced["type"] = "record".into();
-    }
-    if let Some(default) = object.get("default") {
-        budget.charge(default.get().len() * copies)?;
-        reduced[DEFAULT_ATTRIBUTE] = default.get().into();
-    }
-    let (size, scale) = (number("size").unwrap_or(0), number("scale").unwrap_or(0));
-    if size > LENGTH_MAX {
-        return Err(SchemaError::FixedTooLarge { size, limit: LENGTH_MAX });
-    }
-    if string("logicalType").as_deref() == Some("decimal")
-        && (reduced["type"] == "bytes" || reduced["type"] == "fixed")
-        && size.max(scale) <= DECIMAL_MAX
-    {
-        reduced["logicalType"] = "decimal".into();
-        (reduced["scale"], reduced["precision"]) = (scale.into(), DECIMAL_MAX.into());
-    }
-    Ok(reduced)
-}
 
-fn parse<'a, T: serde::Deserialize<'a>>(text: &'a str) -> Result<T, ValueError> {
-    serde_json::from_str(text).map_err(ValueError::InvalidAvroSchema)
-}
+    fn names(
+        &mut self,
+        json: &Json<'_>,
+        key: &'static str,
+        namespace: &str,
+    ) -> Result<Vec<String>, SchemaError> {
+        required(json, key, Json::as_strings)?
+            .iter()
+            .map(|name| self.name(name, namespace))
+            .collect()
+    }
 
-/// Applies the settings that the library keeps per process.
-fn configure_library() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        util::max_allocation_bytes(LENGTH_MAX);
-        // A union and its branch count as two levels.
-        util::max_decode_recursion_depth(2 * DEPTH_MAX);
-        // These calls fail only if a validator is already set, and no other code sets one.
-        let _ = validator::set_schema_name_validator(Box::new(AnyName));
-        let _ = validator::set_schema_namespace_validator(Box::new(AnyName));
-        let _ = validator::set_record_field_name_validator(Box::new(AnyName));
-    });
-}
-
-/// Accepts names that violate the Avro specification but occur in registries, such as namespaces with hyphens.
-struct AnyName;
-
-impl validator::SchemaNameValidator for AnyName {
-    fn validate(&self, name: &str) -> AvroResult<usize> {
-        Ok(name.rfind('.').map_or(0, |dot| dot + 1))
+    fn name(&mut self, name: &str, namespace: &str) -> Result<String, SchemaError> {
+        let full = qualify(name, namespace);
+        if split(&full).1.is_empty() || full.starts_with('.') {
+            return Err(SchemaError::Unsupported("a name or a part of it is empty"));
+        }
+        self.budget.charge(NODE_BYTES + 2 * check_name(&full)?.len())?;
+        Ok(full)
     }
 }
 
-impl validator::SchemaNamespaceValidator for AnyName {
-    fn validate(&self, _: &str) -> AvroResult<()> {
-        Ok(())
+/// Returns whether `json` defines a named type.
+fn is_definition(json: &Json<'_>) -> bool {
+    matches!(json.text("type"), Some("record" | "error" | "enum" | "fixed"))
+}
+
+fn required<'a, T>(
+    json: &'a Json<'a>,
+    key: &'static str,
+    convert: fn(&'a Json<'a>) -> Option<T>,
+) -> Result<T, SchemaError> {
+    json.get(key).and_then(convert).ok_or_else(|| SchemaError::attribute(key, json.print(false)))
+}
+
+/// Maps each name to its position, and rejects duplicates.
+fn index<'a>(
+    kind: &'static str,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<BTreeMap<String, usize>, SchemaError> {
+    let mut index = BTreeMap::new();
+    for name in names {
+        if index.insert(name.to_owned(), index.len()).is_some() {
+            return Err(SchemaError::Repeated { kind, name: name.to_owned() });
+        }
+    }
+    Ok(index)
+}
+
+fn decimal_scale(json: &Json<'_>) -> Option<usize> {
+    let scale = json.get("scale").and_then(Json::as_count).unwrap_or(0);
+    (json.text("logicalType") == Some("decimal") && scale <= DECIMAL_MAX).then_some(scale)
+}
+
+/// Returns the full name for a name that occurs in `namespace`.
+fn qualify(name: &str, namespace: &str) -> String {
+    if name.contains('.') || namespace.is_empty() {
+        name.strip_prefix('.').unwrap_or(name).to_owned()
+    } else {
+        format!("{namespace}.{name}")
     }
 }
 
-impl validator::RecordFieldNameValidator for AnyName {
-    fn validate(&self, _: &str) -> AvroResult<()> {
-        Ok(())
-    }
+/// Splits a full name into its namespace and its simple name.
+fn split(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
 }

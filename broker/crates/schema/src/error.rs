@@ -41,10 +41,14 @@ pub(super) enum SchemaError {
     Descriptor(#[from] DescriptorError),
     #[error("the schema type {0} is not supported")]
     UnsupportedType(String),
-    #[error("the schema is nested more than {limit} JSON levels deep")]
-    TooDeep { limit: usize },
-    #[error("a fixed type has {size} bytes, but the limit is {limit}")]
-    FixedTooLarge { size: usize, limit: usize },
+    #[error("the attribute \"{key}\" is missing or invalid in {object:.200}")]
+    Attribute { key: &'static str, object: String },
+    #[error("a schema must be an object or a boolean, but is {0:.200}")]
+    NotASchema(String),
+    #[error("{0:.200} is not defined; define it in the schema or add a reference")]
+    Undefined(String),
+    #[error("the {kind} {name} is defined twice")]
+    Repeated { kind: &'static str, name: String },
     #[error("a name has {0} bytes, but the limit is {NAME_BYTES_MAX}")]
     NameTooLong(usize),
     #[error("the name {0} is reserved")]
@@ -53,6 +57,12 @@ pub(super) enum SchemaError {
     InvalidMapEntry(String),
     #[error("{0}")]
     Unsupported(&'static str),
+}
+
+impl SchemaError {
+    pub(super) fn attribute(key: &'static str, object: String) -> Self {
+        Self::Attribute { key, object }
+    }
 }
 
 /// The shortened message of a failure to load a schema. It is cached in place of the schema.
@@ -66,8 +76,6 @@ pub enum ValueError {
     #[error(transparent)]
     Schema(#[from] SchemaUnavailable),
     #[error(transparent)]
-    Avro(#[from] apache_avro::Error),
-    #[error(transparent)]
     Protobuf(#[from] DecodeError),
     #[error(transparent)]
     Json(#[from] serde_json::Error),
@@ -77,8 +85,8 @@ pub enum ValueError {
     Utf8(#[from] FromUtf8Error),
     #[error("invalid JSON: {0}")]
     InvalidJson(serde_json::Error),
-    #[error("invalid Avro schema: {0}")]
-    InvalidAvroSchema(serde_json::Error),
+    #[error("the value does not satisfy the schema's \"{0}\"")]
+    Keyword(&'static str),
     #[error("{0}")]
     Malformed(&'static str),
     #[error("decoding needs more than the limit of {0} bytes")]

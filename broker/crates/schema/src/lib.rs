@@ -5,13 +5,19 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod avro;
+pub mod definition;
+mod document;
 mod error;
+mod json_schema;
 mod output;
 mod proto_file;
 mod protobuf;
 pub mod source;
 #[cfg(test)]
 mod tests;
+mod verdict;
+pub mod wire;
+mod work;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;

@@ -1,160 +1,191 @@
-//! Renders an Avro value as JSON while the library decodes it.
-//!
-//! No tree of values is built, and every value adds to the output. The output limit therefore bounds both memory and time,
-//! even for an array of values that take no encoded bytes.
+//! Reads Avro's binary encoding, to validate a value or to render it as JSON. No tree of values is built.
 
-use std::cell::Cell;
-use std::fmt;
-
-use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::NamesRef;
-use apache_avro::{BigDecimal, Decimal, Schema};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde::de::{
-    Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess,
-    VariantAccess as _, Visitor,
-};
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
 use serde_json::json;
 
-use super::{AvroSchema, DECIMAL_MAX};
+use super::{AvroSchema, DECIMAL_MAX, Type, TypeId};
 use crate::ValueError;
 use crate::output::Output;
+use crate::work::Work;
 
-thread_local! {
-    /// Passes arguments to [`Rendered::deserialize`], because the library does not accept a `DeserializeSeed`.
-    static ARGUMENTS: Cell<Option<(AvroSchema, Output)>> = const { Cell::new(None) };
-}
+/// Nulls and records take no bytes, so a payload may have this many values, plus [`VALUES_PER_BYTE`] for each byte.
+const BASE_VALUES: usize = 256;
+const VALUES_PER_BYTE: usize = 16;
 
 impl AvroSchema {
     /// Renders one encoded value, which must take all of `bytes`, as at most `bytes_max` bytes of JSON.
-    pub(crate) fn to_json(&self, mut bytes: &[u8], bytes_max: usize) -> Result<String, ValueError> {
-        let (root, resolved) = self.resolve()?;
-        let reader = GenericDatumReader::builder(root).resolved_writer_schemata(resolved).build();
-        ARGUMENTS.set(Some((self.clone(), Output::new(bytes.len(), bytes_max))));
-        let rendered = reader.and_then(|reader| reader.read_deser::<Rendered>(&mut bytes));
-        let Rendered(output) = rendered?;
-        match bytes.len() {
-            0 => output.finish(),
-            count => Err(ValueError::TrailingBytes(count)),
-        }
-    }
-}
-
-struct Rendered(Output);
-
-impl<'de> Deserialize<'de> for Rendered {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (avro, mut out) =
-            ARGUMENTS.take().ok_or_else(|| D::Error::custom("the schema is missing"))?;
-        let (schema, resolved) = avro.resolve().map_err(D::Error::custom)?;
-        Renderer { schema, names: resolved.get_names(), out: &mut out }
-            .deserialize(deserializer)?;
-        Ok(Self(out))
-    }
-}
-
-/// Renders one value. It follows the schema because serde does not report the scale of a decimal.
-struct Renderer<'a> {
-    schema: &'a Schema,
-    names: &'a NamesRef<'a>,
-    out: &'a mut Output,
-}
-
-impl Renderer<'_> {
-    /// Returns the renderer for an item, a field or a union branch.
-    fn child<'b, E: Error>(&'b mut self, schema: Option<&'b Schema>) -> Result<Renderer<'b>, E> {
-        let schema = schema.ok_or_else(|| E::custom("the value does not match the schema"))?;
-        Ok(Renderer { schema, names: self.names, out: self.out })
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Renderer<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(mut self, deserializer: D) -> Result<(), D::Error> {
-        if let Schema::Ref { name } = self.schema {
-            self.schema = self.names.get(name).copied().unwrap_or(self.schema);
-        }
-        if let Schema::Union(_) = self.schema {
-            return deserializer.deserialize_enum("", &[], self);
-        }
-        self.out.separate().map_err(D::Error::custom)?;
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Renderer<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an Avro value")
+    pub(crate) fn to_json(&self, bytes: &[u8], bytes_max: usize) -> Result<String, ValueError> {
+        let mut out = Output::new(bytes.len(), bytes_max);
+        // Every value adds to the output, whose limit therefore also bounds the time.
+        self.read(bytes, Some(&mut out), usize::MAX)?;
+        out.finish()
     }
 
-    fn visit_unit<E: Error>(self) -> Result<(), E> {
-        self.out.raw("null").map_err(E::custom)
+    /// Checks that `bytes` is exactly one encoded value. Allocates only for an error.
+    pub(crate) fn validate(&self, bytes: &[u8]) -> Result<(), ValueError> {
+        self.read(bytes, None, BASE_VALUES + VALUES_PER_BYTE * bytes.len())
     }
 
-    fn visit_bool<E: Error>(self, value: bool) -> Result<(), E> {
-        self.out.value(&value).map_err(E::custom)
-    }
-
-    fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
-        self.out.value(&value).map_err(E::custom)
-    }
-
-    fn visit_f64<E: Error>(self, value: f64) -> Result<(), E> {
-        self.out.float(value).map_err(E::custom)
-    }
-
-    fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
-        self.out.value(value).map_err(E::custom)
-    }
-
-    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<(), E> {
-        let written = match (self.schema, std::str::from_utf8(bytes)) {
-            (Schema::Decimal(decimal), _) if (1..=DECIMAL_MAX).contains(&bytes.len()) => {
-                let digits = Decimal::new(bytes).map_err(E::custom)?.into();
-                self.out.value(&BigDecimal::new(digits, decimal.scale as i64).to_plain_string())
+    fn read(
+        &self,
+        input: &[u8],
+        out: Option<&mut Output>,
+        values_max: usize,
+    ) -> Result<(), ValueError> {
+        let mut reader =
+            Reader { types: &self.types, input, out, work: Work::new(values_max), field: None };
+        match (reader.value(self.root), reader.field) {
+            (Err(error), Some(field)) => Err(error.within(field)),
+            (Ok(()), _) if !reader.input.is_empty() => {
+                Err(ValueError::TrailingBytes(reader.input.len()))
             }
-            (Schema::Bytes | Schema::Fixed(_), Ok(text)) => self.out.value(text),
-            _ => self.out.value(&json!({ "base64": BASE64_STANDARD.encode(bytes) })),
-        };
-        written.map_err(E::custom)
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(mut self, access: A) -> Result<(), A::Error> {
-        if let Schema::Union(union) = self.schema {
-            let (index, branch) = access.variant::<serde_json::Number>()?;
-            let schema = index.as_u64().and_then(|index| union.variants().get(index as usize));
-            return branch.newtype_variant_seed(self.child::<A::Error>(schema)?);
+            (result, _) => result,
         }
-        let (symbol, _) = access.variant::<serde_json::Value>()?;
-        self.out.value(&symbol).map_err(A::Error::custom)
+    }
+}
+
+struct Reader<'a> {
+    types: &'a [Type],
+    input: &'a [u8],
+    out: Option<&'a mut Output>,
+    work: Work,
+    /// The innermost field that is being read.
+    field: Option<&'a str>,
+}
+
+impl<'a> Reader<'a> {
+    fn value(&mut self, id: TypeId) -> Result<(), ValueError> {
+        self.work.enter()?;
+        match &self.types[id] {
+            Type::Union(branches) => self.choose(branches).and_then(|branch| self.value(*branch)),
+            Type::Array(items) => self.blocks(*items, false),
+            Type::Map(values) => self.blocks(*values, true),
+            Type::Record { fields, .. } => {
+                self.write(|out| out.raw("{"))?;
+                for field in fields {
+                    self.write(|out| out.key(&field.name))?;
+                    let outer = self.field.replace(&field.name);
+                    self.value(field.type_id)?;
+                    self.field = outer;
+                }
+                self.write(|out| out.raw("}"))
+            }
+            Type::Null => self.write(|out| out.raw("null")),
+            Type::Boolean => match self.array()? {
+                [byte @ (0 | 1)] => self.write(|out| out.value(&(byte == 1))),
+                _ => Err(ValueError::Malformed("a boolean is neither 0 nor 1")),
+            },
+            Type::Int => self.int().and_then(|number| self.write(|out| out.value(&number))),
+            Type::Long => self.varint(64).and_then(|number| self.write(|out| out.value(&number))),
+            Type::Float => self
+                .array()
+                .and_then(|bytes| self.write(|out| out.float(f32::from_le_bytes(bytes).into()))),
+            Type::Double => self
+                .array()
+                .and_then(|bytes| self.write(|out| out.float(f64::from_le_bytes(bytes)))),
+            Type::String => self.string().and_then(|text| self.write(|out| out.value(text))),
+            Type::Bytes { scale } => self.length().and_then(|size| self.bytes(size, *scale)),
+            Type::Fixed { size, scale, .. } => self.bytes(*size, *scale),
+            Type::Enum { symbols, .. } => {
+                self.choose(symbols).and_then(|symbol| self.write(|out| out.value(symbol)))
+            }
+        }?;
+        self.work.leave();
+        Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
-        let schema =
-            if let Schema::Array(array) = self.schema { Some(&*array.items) } else { None };
-        self.out.raw("[").map_err(A::Error::custom)?;
-        while items.next_element_seed(self.child::<A::Error>(schema)?)?.is_some() {}
-        self.out.raw("]").map_err(A::Error::custom)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut entries: A) -> Result<(), A::Error> {
-        self.out.raw("{").map_err(A::Error::custom)?;
-        let mut index = 0;
-        // The library provides field names only through `deserialize_any`, which `String` does not call.
-        while let Some(serde_json::Value::String(key)) = entries.next_key()? {
-            let schema = match self.schema {
-                Schema::Record(record) => record.fields.get(index).map(|field| &field.schema),
-                Schema::Map(map) => Some(&*map.types),
-                _ => None,
-            };
-            self.out.key(&key).map_err(A::Error::custom)?;
-            entries.next_value_seed(self.child::<A::Error>(schema)?)?;
-            index += 1;
+    fn blocks(&mut self, items: TypeId, is_map: bool) -> Result<(), ValueError> {
+        self.write(|out| out.raw(if is_map { "{" } else { "[" }))?;
+        loop {
+            let count = self.varint(64)?;
+            if count == 0 {
+                return self.write(|out| out.raw(if is_map { "}" } else { "]" }));
+            }
+            let size = if count < 0 { Some(self.length()?) } else { None };
+            let before = self.input.len();
+            for _ in 0..count.unsigned_abs() {
+                if is_map {
+                    let key = self.string()?;
+                    self.write(|out| out.key(key))?;
+                }
+                self.write(Output::separate)?;
+                self.value(items)?;
+            }
+            if size.is_some_and(|size| size != before - self.input.len()) {
+                return Err(ValueError::Malformed("a block does not have its declared size"));
+            }
         }
-        self.out.raw("}").map_err(A::Error::custom)
     }
+
+    fn bytes(&mut self, size: usize, scale: Option<usize>) -> Result<(), ValueError> {
+        let bytes = self.take(size)?;
+        self.write(|out| match (scale, std::str::from_utf8(bytes)) {
+            (Some(scale), _) if (1..=DECIMAL_MAX).contains(&size) => out.value(
+                &BigDecimal::new(BigInt::from_signed_bytes_be(bytes), scale as i64)
+                    .to_plain_string(),
+            ),
+            (None, Ok(text)) => out.value(text),
+            _ => out.value(&json!({ "base64": BASE64_STANDARD.encode(bytes) })),
+        })
+    }
+
+    fn write(
+        &mut self,
+        write: impl FnOnce(&mut Output) -> Result<(), ValueError>,
+    ) -> Result<(), ValueError> {
+        self.out.as_deref_mut().map_or(Ok(()), write)
+    }
+
+    fn choose<T>(&mut self, choices: &'a [T]) -> Result<&'a T, ValueError> {
+        choices.get(self.length()?).ok_or(ValueError::Malformed(
+            "the index of a union branch or enum symbol is out of range",
+        ))
+    }
+
+    fn string(&mut self) -> Result<&'a str, ValueError> {
+        let size = self.length()?;
+        std::str::from_utf8(self.take(size)?)
+            .map_err(|_| ValueError::Malformed("a string is not valid UTF-8"))
+    }
+
+    fn length(&mut self) -> Result<usize, ValueError> {
+        self.int()?.try_into().map_err(|_| ValueError::Malformed("a length or index is negative"))
+    }
+
+    fn int(&mut self) -> Result<i64, ValueError> {
+        self.varint(32)
+    }
+
+    /// Reads a zigzag-encoded integer of at most `bits` bits.
+    fn varint(&mut self, bits: u32) -> Result<i64, ValueError> {
+        let (mut value, mut shift) = (0_u64, 0);
+        loop {
+            let [byte] = self.array()?;
+            if bits - shift < 7 && byte >> (bits - shift) != 0 {
+                return Err(ValueError::Malformed("an integer is too large for its type"));
+            }
+            value |= u64::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                return Ok((value >> 1) as i64 ^ -((value & 1) as i64));
+            }
+            shift += 7;
+        }
+    }
+
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], ValueError> {
+        let (bytes, rest) = self.input.split_first_chunk().ok_or_else(truncated)?;
+        self.input = rest;
+        Ok(*bytes)
+    }
+
+    fn take(&mut self, size: usize) -> Result<&'a [u8], ValueError> {
+        self.input.split_off(..size).ok_or_else(truncated)
+    }
+}
+
+fn truncated() -> ValueError {
+    ValueError::Malformed("the value is truncated")
 }

@@ -1,155 +1,173 @@
-//! Converts plain JSON to an Avro value, which the library then encodes.
+//! Converts plain JSON to Avro's binary encoding.
 //!
 //! A union value uses the first branch that it fits. To select another branch, name its type as Avro's JSON encoding does:
-//! `{"long": 3}`. The library's own conversion is not used because it ignores unknown fields and replaces unknown symbols.
+//! `{"long": 3}`.
 
-use apache_avro::schema::{InnerDecimalSchema, NamesRef, RecordField};
-use apache_avro::types::Value as Avro;
-use apache_avro::writer::datum::GenericDatumWriter;
-use apache_avro::{BigDecimal, Decimal, Schema};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use bigdecimal::BigDecimal;
 use serde_json::Value;
 
-use super::{AvroSchema, DECIMAL_MAX, DEFAULT_ATTRIBUTE, parse};
+use super::{AvroSchema, DECIMAL_MAX, Field, Type, TypeId};
 use crate::{Budget, DEPTH_MAX, ValueError};
 
+/// The charge for each attempt to encode a value, in addition to its bytes.
+const ATTEMPT_BYTES: usize = 64;
+
 impl AvroSchema {
-    /// Encodes `json`. Converted values and failed attempts to match a union are charged to `budget`.
+    /// Encodes `json`. Encoded values and failed attempts to match a union are charged to `budget`.
     pub(crate) fn to_bytes(&self, json: &Value, budget: Budget) -> Result<Vec<u8>, ValueError> {
-        let (root, resolved) = self.resolve()?;
-        let mut converter = Converter { names: resolved.get_names(), budget, is_default: false };
-        let value = converter.value(root, json, 0)?;
-        let writer =
-            GenericDatumWriter::builder(root).resolved_schemata(resolved).validate(false).build();
-        Ok(writer?.write_value_to_vec(value)?)
+        let mut writer = Writer { types: &self.types, out: Vec::new(), budget, is_default: false };
+        writer.value(self.root, json, 0)?;
+        Ok(writer.out)
     }
 }
 
-struct Converter<'a> {
-    names: &'a NamesRef<'a>,
+struct Writer<'a> {
+    types: &'a [Type],
+    out: Vec<u8>,
     budget: Budget,
     /// True within a default value, where each character of a string stands for one byte.
     is_default: bool,
 }
 
-impl Converter<'_> {
-    fn value(&mut self, schema: &Schema, json: &Value, depth: usize) -> Result<Avro, ValueError> {
-        self.budget.charge(size_of::<Avro>())?;
+impl Writer<'_> {
+    fn value(&mut self, id: TypeId, json: &Value, depth: usize) -> Result<(), ValueError> {
+        self.budget.charge(ATTEMPT_BYTES)?;
         if depth > 2 * DEPTH_MAX {
             return Err(ValueError::Malformed("the value is nested too deeply"));
         }
-        let names = self.names;
-        let schema = match schema {
-            Schema::Ref { name } => names.get(name).copied().unwrap_or(schema),
-            other => other,
-        };
-        let converted = match (schema, json) {
-            (Schema::Null, Value::Null) => Some(Avro::Null),
-            (Schema::Boolean, Value::Bool(value)) => Some(Avro::Boolean(*value)),
-            (Schema::Int, _) => json.as_i64().and_then(|n| n.try_into().ok()).map(Avro::Int),
-            (Schema::Long, _) => json.as_i64().map(Avro::Long),
-            (Schema::Float, _) => float(json).map(|number| Avro::Float(number as f32)),
-            (Schema::Double, _) => float(json).map(Avro::Double),
-            (Schema::String, Value::String(text)) => Some(Avro::String(text.clone())),
-            (Schema::Bytes, _) => self.bytes(json).map(Avro::Bytes),
-            (Schema::Fixed(fixed), _) => {
-                let bytes = self.bytes(json).filter(|bytes| bytes.len() == fixed.size);
-                bytes.map(|bytes| Avro::Fixed(fixed.size, bytes))
+        match (&self.types[id], json) {
+            (Type::Union(branches), _) => self.union(branches, json, depth)?,
+            (Type::Array(id), Value::Array(items)) => {
+                self.long(items.len() as i64);
+                for (index, item) in items.iter().enumerate() {
+                    self.value(*id, item, depth + 1)
+                        .map_err(|error| error.within(format!("[{index}]")))?;
+                }
+                self.out.extend((!items.is_empty()).then_some(0));
             }
-            (Schema::Decimal(decimal), _) => {
-                let is_bytes = self.is_default || json.is_object();
-                let bytes = if is_bytes { self.bytes(json) } else { unscaled(json, decimal.scale) };
-                let bytes = bytes.filter(|bytes| match &decimal.inner {
-                    InnerDecimalSchema::Fixed(fixed) => bytes.len() <= fixed.size,
-                    InnerDecimalSchema::Bytes => true,
-                });
-                bytes.and_then(|bytes| Decimal::new(bytes).ok()).map(Avro::Decimal)
+            (Type::Map(id), Value::Object(entries)) => {
+                self.long(entries.len() as i64);
+                for (key, value) in entries {
+                    self.budget.charge(key.len())?;
+                    self.sized(key.as_bytes());
+                    self.value(*id, value, depth + 1).map_err(|error| error.within(key))?;
+                }
+                self.out.extend((!entries.is_empty()).then_some(0));
             }
-            (Schema::Enum(schema), Value::String(symbol)) => {
-                let index = schema.symbols.iter().position(|known| known == symbol);
-                index.map(|index| Avro::Enum(index as u32, symbol.clone()))
-            }
-            (Schema::Union(union), _) => Some(self.union(union.variants(), json, depth)?),
-            (Schema::Array(array), Value::Array(items)) => {
-                let items = items.iter().enumerate().map(|(index, item)| {
-                    self.value(&array.items, item, depth + 1)
-                        .map_err(|error| error.within(format!("[{index}]")))
-                });
-                Some(Avro::Array(items.collect::<Result<_, _>>()?))
-            }
-            (Schema::Map(map), Value::Object(entries)) => {
-                let entries = entries.iter().map(|(key, value)| {
-                    let value = self.value(&map.types, value, depth + 1);
-                    value.map(|value| (key.clone(), value)).map_err(|error| error.within(key))
-                });
-                Some(Avro::Map(entries.collect::<Result<_, _>>()?))
-            }
-            (Schema::Record(record), Value::Object(object)) => {
-                if let Some(unknown) = object.keys().find(|key| !record.lookup.contains_key(*key)) {
+            (Type::Record { fields, index, .. }, Value::Object(object)) => {
+                if let Some(unknown) = object.keys().find(|key| !index.contains_key(*key)) {
                     return Err(ValueError::UnknownField(unknown.clone()));
                 }
-                let fields = record.fields.iter();
-                let fields = fields.map(|field| self.field(field, object.get(&field.name), depth));
-                Some(Avro::Record(fields.collect::<Result<_, _>>()?))
+                for field in fields {
+                    self.field(field, object.get(&field.name), depth)?;
+                }
             }
-            _ => None,
-        };
-        converted.ok_or_else(|| ValueError::WrongType {
-            expected: type_name(schema),
-            found: json.to_string(),
-        })
+            (other, _) => {
+                let before = self.out.len();
+                if self.scalar(other, json).is_none() {
+                    let found = json.to_string();
+                    self.budget.charge(found.len())?;
+                    return Err(ValueError::WrongType { expected: other.name().to_owned(), found });
+                }
+                self.budget.charge(self.out.len() - before)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the value does not have the expected type.
+    fn scalar(&mut self, expected: &Type, json: &Value) -> Option<()> {
+        match expected {
+            Type::Null => json.as_null()?,
+            Type::Boolean => self.out.push(json.as_bool()?.into()),
+            Type::Int => self.long(i32::try_from(json.as_i64()?).ok()?.into()),
+            Type::Long => self.long(json.as_i64()?),
+            Type::Float => self.out.extend((float(json)? as f32).to_le_bytes()),
+            Type::Double => self.out.extend(float(json)?.to_le_bytes()),
+            Type::String => self.sized(json.as_str()?.as_bytes()),
+            Type::Enum { index, .. } => self.long(*index.get(json.as_str()?)? as i64),
+            Type::Bytes { scale } => self.sized(&self.decimal_or_bytes(json, *scale)?),
+            Type::Fixed { size, scale, .. } => {
+                let bytes = self.decimal_or_bytes(json, *scale)?;
+                let padding =
+                    size.checked_sub(bytes.len()).filter(|count| *count == 0 || scale.is_some())?;
+                let sign = if matches!(bytes.first(), Some(0x80..)) { 0xff } else { 0 };
+                self.out.extend(std::iter::repeat_n(sign, padding).chain(bytes));
+            }
+            _ => return None,
+        }
+        Some(())
     }
 
     fn field(
         &mut self,
-        field: &RecordField,
+        field: &Field,
         json: Option<&Value>,
         depth: usize,
-    ) -> Result<(String, Avro), ValueError> {
-        let name = &field.name;
-        let default = field.custom_attributes.get(DEFAULT_ATTRIBUTE).and_then(Value::as_str);
-        let value = match (json, default) {
-            (Some(json), _) => self.value(&field.schema, json, depth + 1),
+    ) -> Result<(), ValueError> {
+        let result = match (json, &field.default) {
+            (Some(json), _) => self.value(field.type_id, json, depth + 1),
             (None, Some(default)) => {
-                self.budget.charge(name.len() + default.len())?;
-                let default: Value = parse(default)?;
+                // A parsed value is much larger than its text.
+                self.budget.charge(default.len() * ATTEMPT_BYTES)?;
+                let default: Value = serde_json::from_str(default)?;
                 let was_default = std::mem::replace(&mut self.is_default, true);
-                let value = self.value(&field.schema, &default, depth + 1);
+                let result = self.value(field.type_id, &default, depth + 1);
                 self.is_default = was_default;
-                value
+                result
             }
-            (None, None) => return Err(ValueError::MissingField(name.clone())),
+            (None, None) => return Err(ValueError::MissingField(field.name.clone())),
         };
-        value.map(|value| (name.clone(), value)).map_err(|error| error.within(name))
+        result.map_err(|error| error.within(&field.name))
     }
 
-    fn union(
-        &mut self,
-        branches: &[Schema],
-        json: &Value,
-        depth: usize,
-    ) -> Result<Avro, ValueError> {
+    fn union(&mut self, branches: &[TypeId], json: &Value, depth: usize) -> Result<(), ValueError> {
+        let types = self.types;
+        self.budget.charge(size_of_val(branches))?;
         let mut attempts: Vec<_> =
-            (0_u32..).zip(branches).map(|(index, branch)| (index, branch, json)).collect();
+            (0_i64..).zip(branches).map(|(index, id)| (index, *id, json)).collect();
         // An integer prefers a branch that does not round it.
-        attempts.sort_by_key(|(_, branch, _)| {
-            json.is_i64() && matches!(branch, Schema::Float | Schema::Double)
+        attempts.sort_by_key(|(_, id, _)| {
+            json.is_i64() && matches!(types[*id], Type::Float | Type::Double)
         });
         if let Some(object) = json.as_object().filter(|object| object.len() == 1) {
-            let named = |(index, branch)| Some((index, branch, object.get(&type_name(branch))?));
-            attempts.extend((0_u32..).zip(branches).find_map(named));
+            let named = attempts
+                .iter()
+                .find_map(|&(index, id, _)| Some((index, id, object.get(types[id].name())?)));
+            attempts.extend(named);
         }
         let mut last_error = ValueError::Malformed("the value fits no branch of the union");
-        for (index, branch, json) in attempts {
-            match self.value(branch, json, depth + 1) {
-                Ok(value) => return Ok(Avro::Union(index, Box::new(value))),
+        let start = self.out.len();
+        for (index, id, json) in attempts {
+            self.out.truncate(start);
+            self.long(index);
+            match self.value(id, json, depth + 1) {
+                Ok(()) => return Ok(()),
                 // The error of another branch is more helpful than "expected null".
-                Err(_) if matches!(branch, Schema::Null) => {}
+                Err(_) if matches!(types[id], Type::Null) => {}
                 Err(error) => last_error = error,
             }
         }
         Err(last_error)
+    }
+
+    fn long(&mut self, number: i64) {
+        let zigzag = ((number << 1) ^ (number >> 63)) as u64;
+        prost_reflect::prost::encoding::encode_varint(zigzag, &mut self.out);
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        self.long(bytes.len() as i64);
+        self.out.extend_from_slice(bytes);
+    }
+
+    fn decimal_or_bytes(&self, json: &Value, scale: Option<usize>) -> Option<Vec<u8>> {
+        match scale {
+            Some(scale) if !self.is_default && !json.is_object() => unscaled(json, scale),
+            _ => self.bytes(json),
+        }
     }
 
     fn bytes(&self, json: &Value) -> Option<Vec<u8>> {
@@ -163,15 +181,6 @@ impl Converter<'_> {
             }
             _ => None,
         }
-    }
-}
-
-/// Returns the name of a type in Avro's JSON encoding.
-fn type_name(schema: &Schema) -> String {
-    match (schema.name(), schema) {
-        (Some(name), _) => name.fullname(None),
-        (None, Schema::Decimal(_)) => "bytes".to_owned(),
-        (None, other) => other.to_string().to_lowercase(),
     }
 }
 

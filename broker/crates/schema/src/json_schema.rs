@@ -1,0 +1,154 @@
+//! JSON Schema, drafts 4 to 2020-12, as a graph of keywords that serves both validation and comparison.
+//!
+//! Validation libraries have no limit on their work, and 40 levels of `$ref` can demand 2^40 steps. Here every step is
+//! counted. `format` and the content keywords are annotations, as they are by default in the current drafts.
+
+mod compatibility;
+mod compile;
+mod pattern;
+mod resolve;
+mod validate;
+
+use self::pattern::Pattern;
+use crate::document::{Json, Number};
+use crate::work::{Undecided, Work};
+
+/// An index into [`JsonSchema::nodes`].
+type NodeId = usize;
+
+/// The node of an omitted subschema. It accepts every value, but does not mark it as evaluated.
+const ABSENT: NodeId = 0;
+
+/// The node of the whole schema.
+const ROOT: NodeId = 1;
+
+/// A set of JSON types, with one bit for each.
+type Types = u8;
+
+const NULL: Types = 1;
+const BOOLEAN: Types = 2;
+const INTEGER: Types = 4;
+const FRACTION: Types = 8;
+const STRING: Types = 16;
+const ARRAY: Types = 32;
+const OBJECT: Types = 64;
+const NUMBER: Types = INTEGER | FRACTION;
+const ANY: Types = 127;
+
+#[derive(Debug)]
+pub(crate) struct JsonSchema {
+    /// The subschemas. A value must satisfy all keywords of a subschema.
+    nodes: Vec<Vec<Keyword>>,
+    has_unevaluated: bool,
+    pub(crate) title: Option<String>,
+}
+
+#[derive(Debug)]
+struct Keyword {
+    name: &'static str,
+    /// The types that the keyword restricts. It accepts all values of other types.
+    types: Types,
+    rule: Rule,
+    children: Vec<NodeId>,
+    /// The steps that a comparison of `rule` with another rule takes.
+    weight: usize,
+}
+
+#[derive(Debug, PartialEq)]
+enum Rule {
+    /// Rejects every value. `type` applies this rule to the types that it does not list.
+    Never,
+    /// The values are sorted.
+    Enum(Vec<Json<'static>>),
+    Bound(Bound),
+    MultipleOf(Number),
+    Pattern(Pattern),
+    Unique,
+    /// The names are sorted.
+    Required(Vec<String>),
+    /// Has a child for each of the sorted names, for each pattern, and for all other properties.
+    Properties {
+        names: Vec<String>,
+        patterns: Vec<Pattern>,
+    },
+    PropertyNames,
+    /// Applies its child to an object that has this property.
+    Dependent(String),
+    /// Has a child for each leading item, and one for all other items.
+    Items,
+    Contains {
+        min: usize,
+        max: usize,
+        evaluates: bool,
+    },
+    /// Also represents `$ref`.
+    AllOf,
+    AnyOf,
+    OneOf,
+    Not,
+    /// The children are `if`, `then` and `else`.
+    If,
+    /// Follows all other keywords of its node.
+    Unevaluated,
+}
+
+/// A limit for a number, or for the length of a string, array or object.
+#[derive(Debug, PartialEq)]
+struct Bound {
+    limit: Number,
+    is_max: bool,
+    is_exclusive: bool,
+}
+
+impl Bound {
+    fn allows(&self, number: Number) -> bool {
+        if number == self.limit { !self.is_exclusive } else { (number < self.limit) == self.is_max }
+    }
+}
+
+impl Keyword {
+    /// Appends the subschemas that this keyword applies to the property `name`.
+    fn property(
+        &self,
+        name: &str,
+        nodes: &mut Vec<NodeId>,
+        work: &mut Work,
+    ) -> Result<(), Undecided> {
+        work.spend(1 + name.len() / 64)?;
+        let Rule::Properties { names, patterns } = &self.rule else { return Ok(()) };
+        let before = nodes.len();
+        if let Ok(index) = names.binary_search_by(|known| known.as_str().cmp(name)) {
+            nodes.push(self.children[index]);
+        }
+        for (pattern, child) in patterns.iter().zip(&self.children[names.len()..]) {
+            if pattern.matches(name, work)? {
+                nodes.push(*child);
+            }
+        }
+        if nodes.len() == before {
+            nodes.push(self.last());
+        }
+        Ok(())
+    }
+
+    /// Returns the subschema that [`Rule::Items`] applies to an item.
+    fn item(&self, index: usize) -> NodeId {
+        self.children.get(index).copied().unwrap_or(self.last())
+    }
+
+    fn last(&self) -> NodeId {
+        self.children.last().copied().unwrap_or(ABSENT)
+    }
+}
+
+fn type_of(value: &Json<'_>) -> Types {
+    match value {
+        Json::Null => NULL,
+        Json::Bool(_) => BOOLEAN,
+        Json::Number(Number::Float(number)) if number.fract() != 0.0 => FRACTION,
+        Json::Number(_) => INTEGER,
+        Json::String(_) => STRING,
+        Json::Array(_) => ARRAY,
+        Json::Object(_) => OBJECT,
+    }
+}
