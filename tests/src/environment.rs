@@ -59,6 +59,12 @@ pub fn bouncy_castle() -> String {
     class_path("bouncycastle")
 }
 
+/// Returns the class path of the Avro library.
+#[must_use]
+pub fn avro_jars() -> String {
+    class_path("avro")
+}
+
 /// Returns the class path of the Kafka broker `2.8.2` or `3.9.1`, including ZooKeeper.
 #[must_use]
 pub fn old_kafka(version: &str) -> String {

@@ -3,6 +3,7 @@
 //! Every test with `ecosystem::` in its path is ignored, and `./test ecosystem` runs them. A slow test that shares
 //! helpers with fast ones stays in their file, inside a nested `mod ecosystem`.
 
+mod avro;
 mod connect;
 mod container;
 mod dev;
