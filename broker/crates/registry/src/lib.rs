@@ -3,6 +3,7 @@
 //! docs/internals/schema-registry.md explains the design.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+mod cpu_limit;
 mod decide;
 pub mod error;
 pub mod listener;

@@ -9,13 +9,11 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::settings::parse_object;
+use crate::cpu_limit::{CPU_TIME_MAX, CpuLimit};
 use crate::error::{Result, fail};
 use crate::records::{KeyType, Reference};
 use crate::store::{Content, Object, REFERENCES_MAX, Store, Version, digest};
 use crate::subject;
-
-/// The maximum text that one compatibility check compares, summed over all pairs of schemas.
-const COMPARED_BYTES_MAX: usize = 32 << 20;
 
 /// The body of a registration, lookup or compatibility check.
 #[derive(Debug, Deserialize)]
@@ -53,6 +51,7 @@ pub(crate) struct Candidate<'a> {
     fingerprint: [u8; 16],
     normalize: bool,
     config: Value,
+    limit: CpuLimit,
 }
 
 impl<'a> Candidate<'a> {
@@ -62,6 +61,7 @@ impl<'a> Candidate<'a> {
         request: &'a SchemaRequest,
         normalize: bool,
     ) -> Result<Self> {
+        let limit = CpuLimit::start();
         let config = store.effective(KeyType::Config, subject);
         let normalize = normalize || config["normalize"] == true;
         let context = subject::split(subject).0;
@@ -91,7 +91,31 @@ impl<'a> Candidate<'a> {
             content.rule_set =
                 merged([&config["defaultRuleSet"], &rules, &config["overrideRuleSet"]]);
         }
-        Ok(Self { store, subject, request, content, parsed, fingerprint, normalize, config })
+        let candidate = Self {
+            store,
+            subject,
+            request,
+            content,
+            parsed,
+            fingerprint,
+            normalize,
+            config,
+            limit,
+        };
+        // The first search parses the versions. Their fingerprints are kept, so a retry gets further.
+        for version in store.versions(subject).rev() {
+            let is_slow = !version.has_fingerprint(normalize);
+            if candidate.matches(version) && !version.deleted {
+                break;
+            }
+            if is_slow && version.has_fingerprint(normalize) && candidate.limit.is_exceeded() {
+                fail!(
+                    TIMEOUT,
+                    "The versions of subject '{subject}' are still being parsed. Retry the request."
+                );
+            }
+        }
+        Ok(candidate)
     }
 
     /// Returns the newest version of the subject that has this schema.
@@ -128,13 +152,12 @@ impl<'a> Candidate<'a> {
                 && only.is_none_or(|only| v.version == only)
                 && (group.is_none() || group_of(&v.content) == group)
         });
-        let (mut conflicts, mut compared) = (Vec::new(), 0);
-        for version in versions.take(count) {
-            compared += version.content.text.len() + self.content.text.len();
-            if compared > COMPARED_BYTES_MAX {
+        let mut conflicts = Vec::new();
+        for (compared, version) in versions.take(count).enumerate() {
+            if compared > 0 && self.limit.is_exceeded() {
                 fail!(
                     TOO_LARGE,
-                    "The level {level} would compare more than {COMPARED_BYTES_MAX} bytes of schemas. Delete old versions, or use a level that is not transitive."
+                    "The level {level} has reached the limit of {CPU_TIME_MAX:?} after {compared} versions. Delete old versions, or use a level that is not transitive."
                 );
             }
             let number = version.version;

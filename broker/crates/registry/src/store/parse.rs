@@ -88,12 +88,17 @@ impl Store {
         version: &Version,
         resolution: &mut Resolution<'a>,
     ) -> Result<Arc<ParsedSchema>> {
+        if let Some(error) = version.derived.failure.get() {
+            return Err((**error).clone());
+        }
         // The references of a cached schema count too. Otherwise an accepted schema could exceed the limits after a restart.
         let imports = self.imports(version.context(), &version.content, resolution)?;
         if let Some(parsed) = self.cached(version) {
             return Ok(parsed);
         }
-        let parsed = Arc::new(parse(&version.content, &imports)?);
+        let parsed = Arc::new(parse(&version.content, &imports).inspect_err(|error| {
+            version.derived.failure.get_or_init(|| Box::new(error.clone()));
+        })?);
         *version.derived.parsed.lock() = Arc::downgrade(&parsed);
         let size = parsed.estimated_bytes();
         let mut cache = self.cache.lock();

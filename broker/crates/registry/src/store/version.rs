@@ -8,6 +8,7 @@ use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
+use crate::error::RegistryError;
 use crate::records::{OWNER, Record, Reference, SchemaValue, parse_guid};
 use crate::subject;
 
@@ -73,6 +74,8 @@ pub(crate) fn digest(bytes: &[u8]) -> [u8; 16] {
 pub(super) struct Derived {
     /// The cache owns the schema.
     pub parsed: Mutex<Weak<ParsedSchema>>,
+    /// The error in the text. A missing reference is not kept, because it can arrive later.
+    pub failure: OnceLock<Box<RegistryError>>,
     pub canonical: OnceLock<[u8; 16]>,
     pub normalized: OnceLock<[u8; 16]>,
 }
@@ -123,6 +126,12 @@ impl Version {
         version.deleted = value.deleted.unwrap_or(false);
         version.unknown = Object::new(Value::Object(value.unknown));
         version
+    }
+
+    /// Returns whether the store knows the fingerprint, or that there is none, without parsing.
+    pub(crate) fn has_fingerprint(&self, normalize: bool) -> bool {
+        let cell = if normalize { &self.derived.normalized } else { &self.derived.canonical };
+        cell.get().is_some() || self.derived.failure.get().is_some()
     }
 
     pub(crate) fn context(&self) -> &str {
