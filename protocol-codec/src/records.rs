@@ -42,5 +42,6 @@ pub use record::{Header, Headers, MalformedRecord, RecordIter, RecordView};
 pub use stream::ReadError;
 pub use validate::{
     CompressedCheck, ProduceRules, RecordError, RejectedRecord, RejectionReason, validate_produce,
+    validate_produce_copying,
 };
 pub use validated::ValidatedBatch;

@@ -35,6 +35,9 @@ mod zstd;
 /// Output size per step for codecs that have no blocks of their own.
 const WINDOW: usize = 64 * 1024;
 
+/// The largest output that a [`Decompressor`] copies.
+const COPY_BYTES_MAX: usize = 4 << 20;
+
 /// An error during decompression.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum DecompressError {
@@ -90,6 +93,8 @@ pub struct Decompressor<'a> {
     end: usize,
     produced: usize,
     limit: usize,
+    /// Receives the output of a codec, and is emptied if that exceeds [`COPY_BYTES_MAX`].
+    pub(super) copy: Option<&'a mut Vec<u8>>,
 }
 
 impl std::fmt::Debug for Decompressor<'_> {
@@ -115,7 +120,7 @@ impl<'a> Decompressor<'a> {
             Compression::Lz4 => CodecStream::Lz4(lz4::Stream::new(input)?),
             Compression::Zstd => CodecStream::Zstd(zstd::Stream::new(input, &mut scratch)?),
         };
-        Ok(Self { stream, scratch, start: 0, end: 0, produced: 0, limit })
+        Ok(Self { stream, scratch, start: 0, end: 0, produced: 0, limit, copy: None })
     }
 
     /// Returns the unconsumed output, decompressing more if there is none. The slice is empty at the end.
@@ -189,6 +194,13 @@ impl<'a> Decompressor<'a> {
         }
         self.produced += produced;
         (self.start, self.end) = (0, produced);
+        match &mut self.copy {
+            Some(copy) if self.produced > COPY_BYTES_MAX => copy.clear(),
+            Some(copy) => {
+                copy.extend_from_slice(self.scratch.window.get(..produced).unwrap_or_default())
+            }
+            None => {}
+        }
         Ok(())
     }
 }

@@ -66,10 +66,12 @@ pub(super) fn walk<E: From<ReadError>>(
     kind: Compression,
     count: i32,
     limits: DecompressLimits,
+    copy: Option<&mut Vec<u8>>,
     mut each: impl FnMut(RecordMeta) -> Result<ControlFlow<()>, E>,
 ) -> Result<PayloadSizes, E> {
     let mut input =
         Decompressor::new(kind, payload, limits.total).map_err(ReadError::Decompress)?;
+    input.copy = copy;
     let mut left = count;
     let mut flow = ControlFlow::Continue(());
     while left > 0 && flow.is_continue() {

@@ -282,18 +282,36 @@ impl RecordError {
 ///
 /// # Errors
 /// The reason why the batch is rejected.
+#[inline]
 pub fn validate_produce(
     records: &Bytes,
     rules: &ProduceRules,
     now_ms: i64,
 ) -> Result<ValidatedBatch, RecordError> {
+    validate_produce_copying(records, rules, now_ms, None)
+}
+
+/// Like [`validate_produce`], but also replaces `copy` with the decompressed records. It is left empty if the batch is not
+/// decompressed or its records exceed 4 MiB.
+///
+/// # Errors
+/// The reason why the batch is rejected.
+pub fn validate_produce_copying(
+    records: &Bytes,
+    rules: &ProduceRules,
+    now_ms: i64,
+    mut copy: Option<&mut Vec<u8>>,
+) -> Result<ValidatedBatch, RecordError> {
+    if let Some(copy) = &mut copy {
+        copy.clear();
+    }
     let batch = one_batch(records, rules)?;
     let view = batch.view();
     check_header(&view, rules)?;
     let compression = view.header().attributes.compression().map_err(|_| {
         RecordError::Compression("the compression type of the record batch is unknown")
     })?;
-    let scan = check_records(&view, compression, rules, now_ms)?;
+    let scan = check_records(&view, compression, rules, now_ms, copy)?;
 
     let mut header = *view.header();
     set_timestamps(&mut header, &scan, rules, now_ms);
@@ -381,6 +399,7 @@ fn check_records(
     compression: Compression,
     rules: &ProduceRules,
     now_ms: i64,
+    copy: Option<&mut Vec<u8>>,
 ) -> Result<RecordScan, RecordError> {
     let header = view.header();
     let mut check = RecordCheck::new(header, rules, now_ms);
@@ -399,7 +418,7 @@ fn check_records(
                 total: rules.decompressed_budget,
                 record: rules.max_record_bytes,
             };
-            stream::walk(view.payload(), kind, header.records_count, limits, |shape| {
+            stream::walk(view.payload(), kind, header.records_count, limits, copy, |shape| {
                 check.record(shape.timestamp_delta, shape.offset_delta, shape.has_key)?;
                 Ok::<_, RecordError>(ControlFlow::Continue(()))
             })?

@@ -54,8 +54,10 @@ pub struct ProducedBatch<'a> {
     pub batch: &'a ValidatedBatch,
     /// A broker writes records that the cluster has already accepted, so no producer can react to a rejection.
     pub is_own_write: bool,
-    /// [`ProduceCheck::refresh`] has succeeded for this request.
-    pub is_refreshed: bool,
+    /// The decompressed records of `batch`, or nothing if the validation has not kept them.
+    pub decompressed: &'a [u8],
+    /// The result of [`ProduceCheck::refresh`], or `None` if this request has not called it.
+    pub refreshed: Option<bool>,
 }
 
 /// The reason why a [`ProduceCheck`] rejects a batch.

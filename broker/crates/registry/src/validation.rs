@@ -8,7 +8,6 @@ mod field;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
 use broker_common::prometheus::exposition::Exposition;
 use broker_component::{
@@ -22,18 +21,16 @@ use controller::{BoxFuture, MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::decompress;
-use protocol_codec::records::{Compression, RecordIter, ValidatedBatch};
+use protocol_codec::records::{Compression, RecordIter};
 use storage::LogConfig;
 
 use self::field::{FieldCheck, Violation};
+use crate::cpu_limit::{CPU_TIME_MAX, CpuLimit};
 use crate::service::Registry;
 use crate::store::Store;
 
 /// The largest batch that is decompressed for validation.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
-
-/// How long a Produce request waits for the registry before it fails with a retriable error.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The topic policy of schema validation, and the component that exports its metric. Clones share their state.
 #[derive(Clone, Debug, Default)]
@@ -128,14 +125,14 @@ impl SchemaCheck {
         }
     }
 
-    /// Returns the first invalid record, with [`Rejection::STALE`] if its schema is unknown, and the number of invalid
+    /// Returns the first invalid record, with [`Rejection::STALE`] if a refresh is needed, and the number of invalid
     /// records. Only [`ValidationMode::Count`] reads beyond the first.
     fn scan(
         &self,
         store: &Store,
         topic: &str,
         config: ValidationConfig,
-        batch: &ValidatedBatch,
+        produced: &ProducedBatch<'_>,
     ) -> Option<(Rejection, u64)> {
         let reject = |code, index, reason: &str| Rejection {
             code,
@@ -144,7 +141,7 @@ impl SchemaCheck {
                 "Record {index} of the batch fails the schema validation of topic {topic}, because {reason}."
             ),
         };
-        let Some(bytes) = plain_records(batch) else {
+        let Some(bytes) = plain_records(produced) else {
             let reason = format!(
                 "the batch has more than {DECOMPRESSED_BYTES_MAX} bytes uncompressed: lower batch.size"
             );
@@ -156,11 +153,20 @@ impl SchemaCheck {
         let mut values = config
             .value
             .map(|it| FieldCheck::new(store, topic, ("value", VALUE_HEADER), it, config.mode));
+        let limit = parses_schemas(config).then(CpuLimit::start);
         let (mut first, mut count) = (None, 0);
-        for (index, record) in (0..).zip(RecordIter::new(&bytes, batch.header().records_count)) {
+        for (index, record) in
+            (0..).zip(RecordIter::new(&bytes, produced.batch.header().records_count))
+        {
             let Ok(record) = record else {
                 return Some((reject(ErrorCode::InvalidRecord, index, "it is malformed"), 1));
             };
+            if limit.as_ref().is_some_and(CpuLimit::is_exceeded) {
+                let reason = format!(
+                    "checking the batch takes more than {CPU_TIME_MAX:?}: lower batch.size"
+                );
+                return Some((reject(ErrorCode::MessageTooLarge, index, &reason), count + 1));
+            }
             let key = match self.rules {
                 Rules::Own(_) => record.key,
                 // A tombstone cancels a scheduled record, and is not delivered.
@@ -176,7 +182,10 @@ impl SchemaCheck {
                     },
                 );
             if let Err(Violation { code, reason }) = checked {
-                first = first.or_else(|| Some(reject(code, index, &reason)));
+                if code == Rejection::STALE && produced.refreshed != Some(true) {
+                    return Some((reject(code, index, &reason), 0));
+                }
+                first = first.or_else(|| Some(reject(ErrorCode::InvalidRecord, index, &reason)));
                 count += 1;
                 if config.mode != ValidationMode::Count {
                     break;
@@ -206,46 +215,49 @@ impl ProduceCheck for SchemaCheck {
             tracing::warn!("{message}");
             return retry(message);
         };
-        let loading = || retry("This broker has not loaded the latest schemas yet.".to_owned());
-        if !registry.is_loaded() && !produced.is_refreshed {
-            // A broker without listeners loads the schemas on demand, and counting never waits for a refresh.
+        if !registry.is_loaded() {
+            // A broker without listeners loads the schemas on demand.
             registry.request_round();
-            return loading();
+            return retry("This broker is loading the schemas.".to_owned());
         }
-        let store = registry.store();
-        let Some((mut rejection, count)) = self.scan(&store, topic, config, produced.batch) else {
+        let Some((rejection, count)) = self.scan(&registry.store(), topic, config, produced) else {
             return Ok(());
         };
-        if rejection.code == Rejection::STALE && !only_counts {
-            if !produced.is_refreshed {
-                return loading();
+        if rejection.code == Rejection::STALE {
+            // The request refreshes and checks again. Counting does not wait for a registry that is unavailable.
+            if produced.refreshed.is_none() && !registry.is_failing() {
+                return Err(rejection);
             }
-            rejection.code = ErrorCode::InvalidRecord;
+            return retry("This broker has not loaded the latest schemas yet.".to_owned());
         }
         self.validation.count(topic, count, &rejection.message);
         if only_counts { Ok(()) } else { Err(rejection) }
     }
 
     fn is_slow(&self, produced: &ProducedBatch<'_>) -> bool {
-        self.resolve(produced).is_some_and(|(_, config)| {
-            config.mode != ValidationMode::Id
-                || config.key.into_iter().chain(config.value).any(|it| it != NameStrategy::Topic)
-        })
+        self.resolve(produced).is_some_and(|(_, config)| parses_schemas(config))
     }
 
     fn refresh(&self) -> BoxFuture<bool> {
         let registry = self.validation.enabled_registry();
         Box::pin(async move {
             let Some(registry) = registry else { return false };
-            matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, registry.catch_up()).await, Ok(Ok(())))
+            registry.catch_up().await.is_ok()
         })
     }
 }
 
 /// Returns the uncompressed records of a valid batch, or `None` if they are too large.
-fn plain_records(batch: &ValidatedBatch) -> Option<Cow<'_, [u8]>> {
+fn plain_records<'a>(produced: &ProducedBatch<'a>) -> Option<Cow<'a, [u8]>> {
+    let ProducedBatch { batch, decompressed, .. } = *produced;
     match batch.header().attributes.compression().ok()? {
         Compression::None => Some(Cow::Borrowed(&batch.payload()[..])),
+        _ if !decompressed.is_empty() => Some(Cow::Borrowed(decompressed)),
         codec => decompress(codec, batch.payload(), DECOMPRESSED_BYTES_MAX).ok().map(Cow::Owned),
     }
+}
+
+fn parses_schemas(config: ValidationConfig) -> bool {
+    config.mode != ValidationMode::Id
+        || config.key.into_iter().chain(config.value).any(|it| it != NameStrategy::Topic)
 }

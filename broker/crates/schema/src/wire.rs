@@ -42,6 +42,7 @@ pub struct Payload<'a> {
 ///
 /// `header` is the value of the record's last [`KEY_HEADER`] or [`VALUE_HEADER`]. As in Confluent's deserializers, it takes
 /// precedence over a prefix, even if it is malformed.
+#[inline]
 pub fn find<'a>(header: Option<&'a [u8]>, data: &'a [u8]) -> Option<(SchemaId, Payload<'a>)> {
     let (id, rest) = match header.unwrap_or(data).split_first()? {
         (&MAGIC, rest) => {

@@ -401,3 +401,25 @@ fn recompresses_with_topic_codec() {
         }
     }
 }
+
+#[test]
+fn the_copy_has_all_decompressed_records_or_none() {
+    for kind in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        for (size, is_copied) in [(200_000, true), (5 << 20, false)] {
+            let [compressed, plain] = [kind, Compression::None].map(|kind| {
+                let mut batch = builder(kind);
+                batch.append(NOW, None, Some(&vec![7; size]), &[]).unwrap();
+                batch.build().unwrap()
+            });
+            let mut copy = vec![1];
+            super::validate_produce_copying(
+                &compressed,
+                &ProduceRules::default(),
+                NOW,
+                Some(&mut copy),
+            )
+            .unwrap();
+            assert!(if is_copied { copy[..] == plain[61..] } else { copy.is_empty() }, "{kind:?}");
+        }
+    }
+}

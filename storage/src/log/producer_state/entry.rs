@@ -157,7 +157,8 @@ impl ProducerStateEntry {
     }
 
     /// Returns the retained batch with the same epoch and sequences as `batch`.
-    pub(super) fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
+    #[must_use]
+    pub fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
         if batch.producer_epoch != self.producer_epoch {
             return None;
         }

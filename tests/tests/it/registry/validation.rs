@@ -1,7 +1,7 @@
 //! The validation of produced records.
 
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::produce::PartitionProduceResponse;
+use protocol_codec::messages::produce::{PartitionProduceResponse, Request};
 use protocol_codec::records::{BatchBuilder, Compression, Header};
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -146,6 +146,8 @@ fn a_scheduled_record_is_validated_only_when_it_is_produced() {
     produce(client, SCHEDULE, record(Some(b"cancelled"), None, &[])).unwrap();
     produce(client, SCHEDULE, value(&valid)).unwrap();
     registry.delete("/subjects/orders-value").ok();
+    // A read makes the broker catch up with the deletion.
+    assert_eq!(registry.get("/subjects/orders-value/versions").status, 404);
     assert_eq!(produce(client, TARGET, value(&valid)), Err(0));
     let mut target = PartitionClient::new(&node.bootstrap(), TARGET);
     wait_until("the record is delivered", || (target.end_offset() == 1).then_some(()));
@@ -180,4 +182,46 @@ fn a_cluster_without_a_registry_names_the_missing_config() {
     let result = &response.responses[0].partition_responses[0];
     assert_eq!(result.error_code, ErrorCode::NotEnoughReplicas.code());
     assert!(format!("{result:?}").contains("barnabas.registry.listeners"), "{result:?}");
+}
+
+#[test]
+fn a_refresh_keeps_the_order_and_a_retry_outlives_its_schema() {
+    let (node, _broker, registry) = start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_topic(client, "orders", 1, &[VALUES]);
+    assert_eq!(produce(client, "orders", value(ORDER)), Err(0));
+    let valid = framed(registry.register("orders-value", &avro_record("a")), ORDER);
+    let first = || value(&valid).producer(7, 0, 0);
+    // The tombstone needs no refresh, so it could overtake the first batch.
+    for batch in [first(), record(Some(b"key"), None, &[]).producer(7, 0, 1)] {
+        client.send(9, &produce_request("orders", batch, &[]));
+    }
+    for offset in 0..2 {
+        let response = client.receive::<Request>(9).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
+    }
+    registry.delete("/subjects/orders-value").ok();
+    wait_until("the ID is invalid", || produce(client, "orders", value(&valid)).err());
+    assert_eq!(produce(client, "orders", first()), Ok(0));
+}
+
+#[test]
+fn an_error_names_fields_only_of_the_subjects_of_its_topic() {
+    let (node, _broker, registry) = start();
+    let client = &mut Client::connect(&node.bootstrap());
+    for (topic, subject, is_named) in [("Topic", "Topic-value", true), ("Record", "Order", false)] {
+        let strategy = format!("io.confluent.kafka.serializers.subject.{topic}NameStrategy");
+        let strategy = ("confluent.value.subject.name.strategy", strategy.as_str());
+        create_topic(
+            client,
+            topic,
+            1,
+            &[VALUES, strategy, ("barnabas.schema.validation.mode", "full")],
+        );
+        let invalid = framed(registry.register(subject, &avro_record("salary")), &ORDER[..1]);
+        assert_eq!(produce(client, topic, value(&invalid)), Err(0));
+        let response =
+            format!("{:?}", client.call(9, &produce_request(topic, value(&invalid), &[])));
+        assert_eq!(response.contains("salary"), is_named, "{response}");
+    }
 }

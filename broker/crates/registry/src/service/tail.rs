@@ -67,6 +67,11 @@ impl Registry {
         self.tail.published.borrow().served > 0
     }
 
+    /// Returns whether the last attempt to read the topic has failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.tail.published.borrow().error.is_some()
+    }
+
     /// Waits until [`Registry::store`] has all writes that were acknowledged before the call.
     ///
     /// # Errors

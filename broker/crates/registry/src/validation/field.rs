@@ -1,5 +1,7 @@
 //! Checks the keys or the values of one batch.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use broker_component::Rejection;
@@ -9,8 +11,8 @@ use broker_schema::wire::{self, Payload, SchemaId};
 use protocol_codec::ErrorCode;
 use protocol_codec::records::RecordView;
 
-use crate::error::RegistryError;
 use crate::store::{Store, Version};
+use crate::subject;
 
 /// The reason why a key or value is invalid.
 pub(super) struct Violation {
@@ -29,13 +31,15 @@ pub(super) struct FieldCheck<'a> {
     mode: ValidationMode,
     /// The schema of the previous record, which most records of a batch share.
     last: Option<Resolved<'a>>,
+    /// The results of earlier searches, each of which can visit many subjects.
+    found: BTreeMap<SchemaId, &'a Version>,
 }
 
 struct Resolved<'a> {
     id: SchemaId,
     version: &'a Version,
-    /// It is set if the data is validated. The store does not cache a failure.
-    schema: Option<Result<Arc<ParsedSchema>, RegistryError>>,
+    /// It is set if the data is validated.
+    schema: Option<Arc<ParsedSchema>>,
 }
 
 impl<'a> FieldCheck<'a> {
@@ -46,10 +50,11 @@ impl<'a> FieldCheck<'a> {
         strategy: NameStrategy,
         mode: ValidationMode,
     ) -> Self {
-        Self { store, topic, field, header, strategy, mode, last: None }
+        Self { store, topic, field, header, strategy, mode, last: None, found: BTreeMap::new() }
     }
 
     /// Checks `data`, which is the key or the value of `record`.
+    #[inline]
     pub(super) fn check(&mut self, record: &RecordView<'_>, data: &[u8]) -> Result<(), Violation> {
         let header = record.headers.filter(|it| it.key == self.header.as_bytes()).last();
         let Some((id, payload)) = wire::find(header.and_then(|it| it.value), data) else {
@@ -58,60 +63,61 @@ impl<'a> FieldCheck<'a> {
         // One Protobuf schema can have several record names.
         let is_known = self.last.as_ref().is_some_and(|last| {
             last.id == id
-                && (self.strategy == NameStrategy::Topic || self.accepts(last.version, payload))
+                && (self.strategy == NameStrategy::Topic
+                    || self.accepts(last.version, last.version, payload))
         });
         if !is_known {
             self.last = Some(self.resolve(id, payload)?);
         }
         let Some(Resolved { schema: Some(schema), .. }) = &self.last else { return Ok(()) };
-        let schema = schema.as_ref().map_err(|error| {
-            self.invalid(&format!("has the invalid schema {id}: {}", error.message))
-        })?;
-        schema
-            .validate(payload)
-            .map_err(|error| self.invalid(&format!("does not match schema {id}: {error}")))
+        schema.validate(payload).map_err(|error| self.mismatch(id, &error))
     }
 
-    fn resolve(&self, id: SchemaId, payload: Payload<'_>) -> Result<Resolved<'a>, Violation> {
+    #[inline(never)]
+    fn resolve(&mut self, id: SchemaId, payload: Payload<'_>) -> Result<Resolved<'a>, Violation> {
         let store = self.store;
         let subject = match self.strategy {
             NameStrategy::Topic => [self.topic, "-", self.field].concat(),
             NameStrategy::Record => "<record name>".to_owned(),
             NameStrategy::TopicRecord => [self.topic, "-<record name>"].concat(),
         };
-        let accepts = |version: &&Arc<Version>| self.accepts(version, payload);
-        // Many subjects can share a schema, so the search is only for record names and other contexts.
-        let found = match id {
-            SchemaId::Id(id) => {
-                let id = id.cast_signed();
-                store
-                    .find_id(&subject, id)
-                    .filter(accepts)
-                    .or_else(|| store.with_id(id).find(accepts))
-            }
-            SchemaId::Guid(guid) => store
-                .find_guid(&subject, guid)
-                .filter(accepts)
-                .or_else(|| store.with_guid(guid).find(accepts)),
-        };
-        let version = found.ok_or_else(|| {
+        let likely = self.found.get(&id).copied().or_else(|| match id {
+            SchemaId::Id(id) => store.find_id(&subject, id.cast_signed()).map(|it| &**it),
+            SchemaId::Guid(guid) => store.find_guid(&subject, guid).map(|it| &**it),
+        });
+        let likely = likely.filter(|it| self.accepts(it, it, payload));
+        let Some(version) = likely.or_else(|| self.search(id, payload)) else {
             let problem = format!(
                 "has schema {id}, which is not a version of subject {subject}: register it there"
             );
-            Violation { code: Rejection::STALE, ..self.invalid(&problem) }
-        })?;
-        let schema = (self.mode != ValidationMode::Id).then(|| store.parsed(version));
-        Ok(Resolved { id, version, schema })
+            return Err(Violation { code: Rejection::STALE, ..self.invalid(&problem) });
+        };
+        let schema = (self.mode != ValidationMode::Id).then(|| store.parsed(version)).transpose();
+        Ok(Resolved { id, version, schema: schema.map_err(|error| self.mismatch(id, &error))? })
     }
 
-    /// Returns whether `version` belongs to the subject of `payload`, in any context, and is not deleted.
-    fn accepts(&self, version: &Version, payload: Payload<'_>) -> bool {
-        let qualified = version.subject.strip_prefix(":.").and_then(|it| it.split_once(':'));
-        let subject = qualified.map_or(&*version.subject, |(_, subject)| subject);
+    /// Finds a subject that has a record name or is in another context. Subjects that share a schema parse it once.
+    fn search(&mut self, id: SchemaId, payload: Payload<'_>) -> Option<&'a Version> {
+        let store = self.store;
+        let versions: Vec<&'a Arc<Version>> = match id {
+            SchemaId::Id(id) => store.with_id(id.cast_signed()).collect(),
+            SchemaId::Guid(guid) => store.with_guid(guid).collect(),
+        };
+        let version: &'a Arc<Version> = versions
+            .chunk_by(|a, b| Arc::ptr_eq(&a.content, &b.content))
+            .find_map(|same| same.iter().copied().find(|it| self.accepts(it, same[0], payload)))?;
+        self.found.insert(id, version);
+        Some(&**version)
+    }
+
+    /// Returns whether `version` belongs to the subject of `payload`, in any context, and is not deleted. The record name
+    /// comes from `equal`, which has the same schema.
+    fn accepts(&self, version: &Version, equal: &Version, payload: Payload<'_>) -> bool {
+        let subject = subject::split(&version.subject).1;
         let suffix = subject.strip_prefix(self.topic).and_then(|it| it.strip_prefix('-'));
         let is_record_name = |name: &str| {
             self.store
-                .parsed(version)
+                .parsed(equal)
                 .is_ok_and(|schema| schema.record_name(payload).as_deref() == Some(name))
         };
         !version.deleted
@@ -120,6 +126,15 @@ impl<'a> FieldCheck<'a> {
                 NameStrategy::Record => is_record_name(subject),
                 NameStrategy::TopicRecord => suffix.is_some_and(is_record_name),
             }
+    }
+
+    /// Only the topic's own subjects have its ACLs, so the error describes no other schema.
+    #[cold]
+    fn mismatch(&self, id: SchemaId, error: &dyn Display) -> Violation {
+        self.invalid(&match self.strategy {
+            NameStrategy::Topic => format!("does not match schema {id}: {error}"),
+            _ => format!("does not match schema {id}"),
+        })
     }
 
     #[cold]

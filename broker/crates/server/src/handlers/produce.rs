@@ -175,6 +175,13 @@ fn has_transactional(request: &Request) -> bool {
     })
 }
 
+/// Returns whether `batch` is the retry of a batch that `log` has.
+#[cold]
+fn is_duplicate(log: &Log, batch: &ValidatedBatch) -> bool {
+    let batch = ProducerBatch::from(batch.header());
+    log.producer(batch.producer_id).is_some_and(|state| state.find_duplicate(&batch).is_some())
+}
+
 /// Returns a response with the same error for every partition.
 fn error_response(request: &Request, code: ErrorCode) -> Response {
     let reject = |data: &PartitionProduceData| {
@@ -405,7 +412,8 @@ impl<'a> ProduceContext<'a> {
         if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
             return Err(BatchRejection::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
         }
-        let batch = match self.validator.validate(records, &config, &mut turn) {
+        let mut copy = config.produce_checks.is_some().then(Vec::new);
+        let batch = match self.validator.validate(records, &config, &mut turn, copy.as_mut()) {
             Some(Ok(batch)) => batch,
             None => {
                 self.enqueue(partition, records, placement);
@@ -421,15 +429,21 @@ impl<'a> ProduceContext<'a> {
                 return Err(if is_early { rejection } else { rejection.with_log_start(log) });
             }
         };
-        if config.produce_checks.is_some() {
+        if let Some(copy) = copy {
             let at = partition.topic_partition();
-            let checked = self.validator.run_checks(self.broker, at, &batch, &config, &mut turn);
-            if checked.as_ref().is_err_and(|rejection| rejection.code == Rejection::STALE) {
-                self.record_retriable(partition, log, records);
-            }
-            if !checked? {
-                self.enqueue(partition, records, placement);
-                return Ok(None);
+            match self.validator.run_checks(at, &batch, &copy, &config, &mut turn) {
+                Ok(false) => {
+                    self.enqueue(partition, records, placement);
+                    return Ok(None);
+                }
+                // The rules can change before a retry, whose producer must still learn that the batch was appended.
+                Err(rejection) if !is_duplicate(log, &batch) => {
+                    if rejection.code == Rejection::STALE {
+                        self.record_retriable(partition, log, records);
+                    }
+                    return Err(rejection.into());
+                }
+                _ => {}
             }
         }
         drop(turn);

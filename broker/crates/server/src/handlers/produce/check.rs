@@ -8,13 +8,12 @@ use bytes::Bytes;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
-    validate_produce,
+    validate_produce_copying,
 };
 use simulation_hooks::Defect;
 use storage::{Compaction, CompressionType, LogConfig, TimestampType, TopicPartition};
 
 use super::queue::Turn;
-use crate::broker::Broker;
 
 /// The decompressed bytes that one request may validate inline: about a millisecond of work.
 const DECOMPRESSED_INLINE_MAX: usize = 1 << 20;
@@ -39,18 +38,20 @@ pub(super) struct BatchValidator {
 pub(super) enum Refresh {
     NotNeeded,
     Needed(Arc<dyn ProduceCheck>),
-    Succeeded,
-    Failed,
+    Done(bool),
 }
 
 impl BatchValidator {
     /// Validates a batch: inline while the request's decompressed size is small, and as blocking work after that. The
     /// size is only known during decompression. Returns `None` if blocking work has to wait for a turn.
+    ///
+    /// `copy` receives the decompressed records.
     pub(super) fn validate(
         &mut self,
         records: &Bytes,
         config: &LogConfig,
         turn: &mut Turn<'_>,
+        mut copy: Option<&mut Vec<u8>>,
     ) -> Option<Result<ValidatedBatch, RecordError>> {
         let now_ms = self.now_ms;
         let mut rules = produce_rules(config, self.version, self.compressed);
@@ -67,12 +68,14 @@ impl BatchValidator {
         let mut checked = match work {
             ValidationCost::Short => {
                 rules.decompressed_budget = budget;
-                validate_produce(records, &rules, now_ms)
+                validate_produce_copying(records, &rules, now_ms, copy.as_deref_mut())
             }
-            ValidationCost::Long => blocking::allow(|| self.validate_slow(records, &rules, turn)),
-            ValidationCost::Heavy => {
-                blocking::allow_heavy(|| self.validate_slow(records, &rules, turn))
+            ValidationCost::Long => {
+                blocking::allow(|| self.validate_slow(records, &rules, turn, copy.as_deref_mut()))
             }
+            ValidationCost::Heavy => blocking::allow_heavy(|| {
+                self.validate_slow(records, &rules, turn, copy.as_deref_mut())
+            }),
         };
         let has_decompressed =
             !matches!(checked, Err(RecordError::Records(ReadError::Decompress(_))));
@@ -82,7 +85,7 @@ impl BatchValidator {
             if !turn.try_take() {
                 return None;
             }
-            checked = blocking::allow(|| self.validate_slow(records, &rules, turn));
+            checked = blocking::allow(|| self.validate_slow(records, &rules, turn, copy));
         }
         let decompressed = checked.as_ref().map_or(budget, ValidatedBatch::decompressed_bytes);
         self.decompressed = self.decompressed.saturating_add(decompressed);
@@ -96,13 +99,14 @@ impl BatchValidator {
         records: &Bytes,
         rules: &ProduceRules,
         turn: &Turn<'_>,
+        copy: Option<&mut Vec<u8>>,
     ) -> Result<ValidatedBatch, RecordError> {
         let configured = usize::try_from(turn.broker.config().max_decompressed_batch_bytes);
         let limit = configured.ok().filter(|_| !self.is_own_write).unwrap_or(usize::MAX);
         let rules = ProduceRules { decompressed_budget: limit, ..rules.clone() };
         let exceeded =
             RecordError::Records(ReadError::Decompress(DecompressError::TooLarge { limit }));
-        validate_produce(records, &rules, self.now_ms).inspect_err(|error| {
+        validate_produce_copying(records, &rules, self.now_ms, copy).inspect_err(|error| {
             if *error == exceeded {
                 tracing::warn!(
                     principal = %turn.context.connection.principal(),
@@ -117,18 +121,19 @@ impl BatchValidator {
     #[inline(never)]
     pub(super) fn run_checks(
         &mut self,
-        broker: &Broker,
         partition: &TopicPartition,
         batch: &ValidatedBatch,
+        decompressed: &[u8],
         config: &LogConfig,
         turn: &mut Turn<'_>,
     ) -> Result<bool, Rejection> {
         let produced = ProducedBatch {
-            node: broker.node(),
+            node: turn.broker.node(),
             partition,
             batch,
             is_own_write: self.is_own_write,
-            is_refreshed: matches!(self.refresh, Refresh::Succeeded),
+            decompressed,
+            refreshed: if let Refresh::Done(result) = self.refresh { Some(result) } else { None },
         };
         let checks = produce_checks(config);
         let is_long = batch.size().max(batch.decompressed_bytes())
@@ -149,7 +154,7 @@ impl BatchValidator {
     /// Refreshes the check that a queued batch waits for, if there is one.
     pub(super) async fn refresh_check(&mut self) {
         if let Refresh::Needed(check) = &self.refresh {
-            self.refresh = if check.refresh().await { Refresh::Succeeded } else { Refresh::Failed };
+            self.refresh = Refresh::Done(check.refresh().await);
         }
     }
 }
