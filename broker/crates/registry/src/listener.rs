@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Extension, Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use broker_client::json_api::registry::RestRequest;
 use broker_common::fair_pool::{Charge, FairPool};
@@ -143,7 +143,7 @@ impl Server {
     ) -> Result<(u16, Bytes), RegistryError> {
         let (head, body) = request.into_parts();
         // Other clients may use any name of the node, such as that of a load balancer.
-        if (guard::is_browser(&head.headers) || head.headers.contains_key(header::ORIGIN))
+        if may_be_web_page(&head.headers)
             && let Some(reason) = guard::rejection(&head.headers, &self.node.config())
         {
             return Err(RegistryError::new(FORBIDDEN, reason));
@@ -185,6 +185,12 @@ impl Server {
             Bytes::from_owner(ChargedBody { text: response.body, _charge: charge }),
         ))
     }
+}
+
+fn may_be_web_page(headers: &HeaderMap) -> bool {
+    // The `fetch` of Node.js resembles a browser, but a browser sends both or neither of these, and a page can set neither.
+    let is_node = headers.contains_key("sec-fetch-mode") && !headers.contains_key("sec-fetch-site");
+    headers.contains_key(header::ORIGIN) || (guard::is_browser(headers) && !is_node)
 }
 
 async fn read_text(body: Body) -> Result<String, RegistryError> {
