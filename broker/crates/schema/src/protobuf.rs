@@ -92,11 +92,12 @@ impl ProtobufSchema {
     /// returns the name of the message type, unless that is the first type in the file.
     pub(super) fn to_json(
         &self,
-        mut bytes: &[u8],
+        bytes: &[u8],
         bytes_max: usize,
     ) -> Result<(String, Option<String>), ValueError> {
-        let descriptor = self
-            .read_indexes(&mut bytes)
+        let (descriptor, bytes) = self
+            .read_indexes(bytes, true)
+            .or_else(|| self.read_indexes(bytes, false))
             .ok_or(ValueError::Malformed("the message indexes match no message type"))?;
         let is_first = self.0.messages().next().as_ref() == Some(&descriptor);
         let name = (!is_first).then(|| descriptor.full_name().to_owned());
@@ -132,15 +133,21 @@ impl ProtobufSchema {
     }
 
     /// Reads the position of a message type in the file and in each enclosing type. An empty list means the first type.
-    fn read_indexes(&self, bytes: &mut &[u8]) -> Option<MessageDescriptor> {
-        let mut next = || usize::try_from(read_varint(bytes).ok()?).ok();
+    /// Only some serializers count the entry types of maps, which are never the type of a record.
+    fn read_indexes<'a>(
+        &self,
+        mut bytes: &'a [u8],
+        counts_entries: bool,
+    ) -> Option<(MessageDescriptor, &'a [u8])> {
+        let mut next = || usize::try_from(read_varint(&mut bytes).ok()?).ok();
         let count = next()?;
         let mut message = self.0.messages().nth(if count == 0 { 0 } else { next()? })?;
         for _ in 1..count {
-            let child = message.child_messages().nth(next()?)?;
+            let is_counted = |child: &MessageDescriptor| counts_entries || !child.is_map_entry();
+            let child = message.child_messages().filter(is_counted).nth(next()?)?;
             message = child;
         }
-        Some(message)
+        (count < 2 || !message.is_map_entry()).then_some((message, bytes))
     }
 }
 

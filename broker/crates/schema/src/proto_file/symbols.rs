@@ -43,6 +43,8 @@ pub(super) struct Message {
     pub(super) numbers: HashMap<String, u64>,
     pub(super) required: Vec<u64>,
     pub(super) nested: Vec<String>,
+    /// The positions in `nested` of the types that are not map entries.
+    pub(super) declared: Vec<usize>,
     pub(super) is_map_entry: bool,
     pub(super) is_proto3: bool,
 }
@@ -219,9 +221,10 @@ impl Linker<'_> {
         let mut message = Message {
             name: name.to_owned(),
             nested: self.define(name, &mut source.nested_type, &mut source.extension)?,
-            is_map_entry: source.options.as_ref().is_some_and(|options| {
-                options.map_entry() || is_set(&options.uninterpreted_option, "map_entry")
-            }),
+            declared: (0..source.nested_type.len())
+                .filter(|index| !is_map_entry(&source.nested_type[*index]))
+                .collect(),
+            is_map_entry: is_map_entry(source),
             is_proto3: self.is_proto3,
             ..Message::default()
         };
@@ -322,5 +325,11 @@ pub(super) fn is_set(options: &[UninterpretedOption], name: &str) -> bool {
     options.iter().any(|option| {
         matches!(&*option.name, [part] if part.name_part == name && !part.is_extension)
             && option.identifier_value() == "true"
+    })
+}
+
+fn is_map_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(|options| {
+        options.map_entry() || is_set(&options.uninterpreted_option, "map_entry")
     })
 }

@@ -211,3 +211,19 @@ fn validation_checks_indexes_required_fields_and_groups() {
     assert!(check(&[2, 4]).unwrap_err().contains("indexes"));
     assert!(check(&[vec![0], vec![123; 1000]].concat()).unwrap_err().contains("levels deep"));
 }
+
+#[test]
+fn indexes_may_count_or_skip_map_entries() {
+    let file = parse(
+        "syntax = 'proto3';
+         message M { map<string, M> m = 1; message A { int32 a = 1; } message B { string b = 1; } }",
+    );
+    let is_valid = |body: &[u8]| file.validate(Payload { indexes: None, body }).is_ok();
+    // The indexes are zigzag-encoded.
+    assert_eq!([0, 2, 4].map(|index| is_valid(&[4, 0, index, 8, 1])), [true, true, false]);
+    assert_eq!([0, 2, 4].map(|index| is_valid(&[4, 0, index, 10, 0])), [false, true, true]);
+    let body = &[4, 0, 0, 8, 1];
+    assert_eq!(file.record_name(Payload { indexes: None, body }).unwrap(), "M.A");
+    let codec = crate::ProtobufSchema::parse(&[file.serialized()], &mut Budget::new(32 << 20));
+    assert_eq!(codec.unwrap().to_json(body, 1 << 20).unwrap().0, r#"{"a":1}"#);
+}

@@ -23,27 +23,49 @@ const GROUP_END: u64 = 4;
 pub(super) const FIXED32: u64 = 5;
 
 impl ProtoFile {
-    /// Checks that the payload is a message of the type that its indexes select.
+    /// Checks that the payload is a message of the type that its indexes select, in either numbering.
     pub(crate) fn validate(&self, payload: Payload<'_>) -> Result<(), InvalidPayload> {
         let unknown = || InvalidPayload("the message indexes match no message type".to_owned());
-        let (message, mut body) = self.select(payload).ok_or_else(unknown)?;
-        self.check_message(message, &mut body, None, 0).map_err(InvalidPayload)
+        let mut failure: Option<(&Message, String)> = None;
+        for counts_entries in [true, false] {
+            if let Some((message, mut body)) = self.select(payload, counts_entries)
+                && failure.as_ref().is_none_or(|(tried, _)| tried.name != message.name)
+            {
+                let Err(reason) = self.check_message(message, &mut body, None, 0) else {
+                    return Ok(());
+                };
+                failure.get_or_insert((message, reason));
+            }
+        }
+        Err(failure.map_or_else(unknown, |(_, reason)| InvalidPayload(reason)))
     }
 
     /// Returns the full name of the payload's message type.
     pub(crate) fn record_name(&self, payload: Payload<'_>) -> Option<String> {
-        Some(self.select(payload)?.0.name.trim_start_matches('.').to_owned())
+        let (message, _) = self.select(payload, true).or_else(|| self.select(payload, false))?;
+        Some(message.name.trim_start_matches('.').to_owned())
     }
 
     /// Reads the position of a message type in the file and in each enclosing type. An empty list means the first type.
-    fn select<'a>(&self, payload: Payload<'a>) -> Option<(&Message, &'a [u8])> {
+    ///
+    /// Serializers that read a descriptor count the entry types of maps, and those that read text do not. An entry type is
+    /// never the type of a record.
+    fn select<'a>(
+        &self,
+        payload: Payload<'a>,
+        counts_entries: bool,
+    ) -> Option<(&Message, &'a [u8])> {
         let mut bytes = payload.indexes.unwrap_or(payload.body);
         let mut next = || usize::try_from(read_varint(&mut bytes).ok()?).ok();
         let count = next()?;
         let first = if count == 0 { 0 } else { next()? };
         let mut message = self.symbols.message(self.symbols.messages.get(first)?)?;
         for _ in 1..count {
-            message = self.symbols.message(message.nested.get(next()?)?)?;
+            let index = if counts_entries { next()? } else { *message.declared.get(next()?)? };
+            message = self
+                .symbols
+                .message(message.nested.get(index)?)
+                .filter(|child| !child.is_map_entry)?;
         }
         Some((message, if payload.indexes.is_some() { payload.body } else { bytes }))
     }
