@@ -1,4 +1,5 @@
-//! A schema registry client for Confluent's wire format: a zero byte, a four-byte schema ID and the encoded value.
+//! Avro, Protobuf and JSON Schema. [`definition`] parses and compares schemas for the built-in registry, and [`Codec`]
+//! converts records to and from JSON with the schemas of any registry.
 //!
 //! Neither the records nor the registry are trusted. Responses, parsed schemas, the cache and decoded values are limited in
 //! bytes, and every recursion is limited in depth.
@@ -296,7 +297,13 @@ impl Download<'_> {
             }
             let subject = escape(&subject);
             let path = format!("subjects/{subject}/versions/{version}{}", self.query);
-            self.add(get_existing(self.source, &path)?)?;
+            // Old records still need a soft-deleted reference.
+            let separator = if self.query.is_empty() { '?' } else { '&' };
+            let referenced = match get_json(self.source, &path)? {
+                Some(referenced) => referenced,
+                None => get_existing(self.source, &format!("{path}{separator}deleted=true"))?,
+            };
+            self.add(referenced)?;
         }
         self.texts.push(response.schema);
         Ok(())
