@@ -11,7 +11,7 @@ use broker_admin::records::FieldView;
 use broker_client::cluster::Cluster;
 use broker_schedule::format::{PROGRESS_KEY, Progress};
 use broker_schema::source::Source;
-use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded, SchemaRef};
+use broker_schema::{COMMAND_VALUE_BYTES_MAX, Codec, Decoded, SchemaRef, wire};
 use regex::bytes::Regex;
 use storage::TopicPartition;
 
@@ -25,6 +25,9 @@ use crate::cli::log::Decoder;
 use crate::cli::output::print_stderr;
 use crate::cli::schema;
 use crate::cli::zone::ZoneArgs;
+
+/// Unless decoding is requested, lookups stop after this many failures. Binary data would otherwise cost one per record.
+const FAILED_LOOKUPS_MAX: usize = 10;
 
 /// The output is flushed once it exceeds this size.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -57,8 +60,10 @@ pub(in crate::cli) struct Printer {
 struct Registry {
     source: Box<dyn Source>,
     codec: Codec,
-    /// False if no option asked for decoding. Binary data may then only resemble a schema ID, so one warning is enough.
+    /// False if decoding is only the default, in which case binary data may merely resemble a schema ID.
     is_requested: bool,
+    /// The number of lookups after which the key, or the value, could not be decoded.
+    failed_lookups: [usize; 2],
     has_warned: bool,
 }
 
@@ -67,14 +72,27 @@ impl Registry {
         self.is_requested || !self.source.is_disabled()
     }
 
-    fn decode(&mut self, data: &[u8]) -> Option<(String, SchemaRef)> {
+    /// Decodes a key (`part` 0) or a value (`part` 1).
+    fn decode(&mut self, part: usize, data: &[u8]) -> Option<(String, SchemaRef)> {
+        let (id, _) = wire::find(None, data)?;
+        let is_limited = !self.is_requested && !self.codec.is_cached(&*self.source, id);
+        if is_limited && self.failed_lookups[part] == FAILED_LOOKUPS_MAX {
+            return None;
+        }
         match self.codec.decode(&*self.source, data) {
             Decoded::Json(json, schema) => Some((json, schema)),
             Decoded::Plain | Decoded::Unreadable { is_first: false, .. } => None,
             Decoded::Unreadable { reason, is_first: true } => {
+                self.failed_lookups[part] += usize::from(is_limited);
                 if self.is_requested || (self.applies() && !self.has_warned) {
                     print_stderr(&format!(
                         "{reason}; records that cannot be decoded are printed unchanged"
+                    ));
+                } else if is_limited && self.failed_lookups[part] == FAILED_LOOKUPS_MAX {
+                    print_stderr(&format!(
+                        "stopped looking up the schemas of {} after {FAILED_LOOKUPS_MAX} failures; pass \
+                         --schema to look up all of them, or --raw for binary data",
+                        ["keys", "values"][part]
                     ));
                 }
                 self.has_warned = true;
@@ -260,6 +278,7 @@ impl Printer {
             source: schema::source(cluster, args.registry.as_deref()),
             codec: Codec::new(COMMAND_VALUE_BYTES_MAX),
             is_requested,
+            failed_lookups: [0; 2],
             has_warned: false,
         });
     }
@@ -269,7 +288,8 @@ impl Printer {
         let Some(registry) = self.registry.as_mut().filter(|registry| registry.applies()) else {
             return [None, None];
         };
-        records::schema_encoded(record).map(|data| registry.decode(&data?))
+        let [key, value] = records::schema_encoded(record);
+        [(0, key), (1, value)].map(|(part, data)| registry.decode(part, &data?))
     }
 
     fn passes_filters(
