@@ -1,6 +1,6 @@
-//! Copies another registry with its IDs, versions and configs. Repeating a copy adds what is missing.
+//! Copies another registry with its IDs, versions and configs. A repeated copy adds the missing versions.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_schema::FetchError;
@@ -19,8 +19,10 @@ pub struct Export {
     subjects: BTreeSet<String>,
     /// Each version follows those that it references. Old records still need the soft-deleted ones.
     versions: Vec<Version>,
-    /// The path and the request body of each config.
-    configs: Vec<(String, Value)>,
+    /// The request body of each config by its path.
+    configs: BTreeMap<String, Map<String, Value>>,
+    /// The subjects whose own mode is READONLY. The global mode is not copied, because operators set it to migrate.
+    read_only: BTreeSet<String>,
 }
 
 #[derive(Debug)]
@@ -47,6 +49,10 @@ impl Export {
             let path = format!("subjects/{}/versions", escape(subject));
             let all: Vec<i64> = get_existing(source, &format!("{path}?deleted=true"))?;
             let live: Vec<i64> = get_json(source, &path)?.unwrap_or_default();
+            let mode: Option<Value> = get_json(source, &format!("mode/{}", escape(subject)))?;
+            if mode.is_some_and(|mode| mode["mode"] == "READONLY") {
+                export.read_only.insert(subject.clone());
+            }
             for number in all {
                 let mut body: Map<String, Value> =
                     get_existing(source, &format!("{path}/{number}?deleted=true"))?;
@@ -69,7 +75,7 @@ impl Export {
                 if let Some(level) = config.remove("compatibilityLevel") {
                     config.insert("compatibility".to_owned(), level);
                 }
-                export.configs.push((path, config.into()));
+                export.configs.insert(path, config);
             }
         }
         Ok(export)
@@ -97,7 +103,7 @@ impl Export {
         result
     }
 
-    /// Adds the path and the earlier value of each mode that it changes to `modes`.
+    /// Adds the path and the final value of each mode that it changes to `modes`.
     async fn write(
         &self,
         cluster: &Cluster,
@@ -110,7 +116,8 @@ impl Export {
             let earlier =
                 optional(get::<Value>(cluster, &path).await)?.filter(|mode| *mode != import);
             exchange(cluster, "PUT", &format!("{path}?force=true"), &import).await?;
-            modes.push((path, earlier));
+            let copied = self.read_only.contains(subject).then(|| json!({"mode": "READONLY"}));
+            modes.push((path, copied.or(earlier)));
         }
         for Version { subject, number, body, .. } in &self.versions {
             let path = format!("subjects/{}/versions", escape(subject));
@@ -124,8 +131,28 @@ impl Export {
                 optional(exchange(cluster, "DELETE", &path, &Value::Null).await)?;
             }
         }
-        for (path, config) in &self.configs {
-            exchange(cluster, "PUT", path, config).await?;
+        self.write_configs(cluster).await
+    }
+
+    /// Writes the configs without affecting other subjects. If there are any, each copied subject gets its inherited config
+    /// as its own.
+    async fn write_configs(&self, cluster: &Cluster) -> Result<(), ClusterError> {
+        let existing = super::subjects(cluster, true).await?;
+        if existing.iter().all(|subject| self.subjects.contains(subject)) {
+            for (path, config) in &self.configs {
+                exchange(cluster, "PUT", path, &json!(config)).await?;
+            }
+            return Ok(());
+        }
+        for subject in &self.subjects {
+            let own = Some(subject.as_str());
+            let mut config = Map::new();
+            for scope in [None, context_prefix(subject), own] {
+                config.extend(self.configs.get(&config_path(scope)).cloned().unwrap_or_default());
+            }
+            if !config.is_empty() {
+                exchange(cluster, "PUT", &config_path(own), &Value::Object(config)).await?;
+            }
         }
         Ok(())
     }
