@@ -10,6 +10,7 @@
 #
 # The web console is at https://localhost:9644, and your browser warns about it unless it trusts that CA. The other two
 # nodes serve it on ports 9645 and 9646, also inside their containers, because the session cookie is named after the port.
+# The schema registry is at https://localhost:8081, and on ports 8082 and 8083. It accepts the same users and passwords.
 x-node: &node
   # The certificates service builds this image.
   image: barnabas:latest
@@ -40,6 +41,7 @@ x-environment: &environment
   KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:admin;User:CN=node
+  BARNABAS_REGISTRY_LISTENERS: https://:8081
   # /metrics would show the names of topics and groups without authentication.
   BARNABAS_HTTP_METRICS_ENABLE: "false"
   # Applies only if the user has never existed in the cluster. Change the password with kafka-configs.sh.
@@ -55,7 +57,10 @@ services:
 
   barnabas-1:
     <<: *node
-    ports: ["${BARNABAS_PORT:-9092}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"]
+    ports:
+      - "${BARNABAS_PORT:-9092}:9092"
+      - "127.0.0.1:${BARNABAS_CONSOLE_PORT:-9644}:9644"
+      - "127.0.0.1:${BARNABAS_SCHEMA_PORT:-8081}:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: 1
@@ -65,7 +70,10 @@ services:
 
   barnabas-2:
     <<: *node
-    ports: ["${BARNABAS_PORT_2:-9093}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9645"]
+    ports:
+      - "${BARNABAS_PORT_2:-9093}:9092"
+      - "127.0.0.1:${BARNABAS_CONSOLE_PORT_2:-9645}:9645"
+      - "127.0.0.1:${BARNABAS_SCHEMA_PORT_2:-8082}:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: 2
@@ -75,7 +83,10 @@ services:
 
   barnabas-3:
     <<: *node
-    ports: ["${BARNABAS_PORT_3:-9094}:9092", "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9646"]
+    ports:
+      - "${BARNABAS_PORT_3:-9094}:9092"
+      - "127.0.0.1:${BARNABAS_CONSOLE_PORT_3:-9646}:9646"
+      - "127.0.0.1:${BARNABAS_SCHEMA_PORT_3:-8083}:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: 3
