@@ -1,7 +1,11 @@
 """Runs the schema registry scenario with Confluent's Python serializers."""
 
+import base64
 import json
+import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
@@ -88,7 +92,25 @@ def consume(namespace):
         print(f"read {topic}:", *sorted(names), flush=True)
 
 
+def protoc(text):
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "schema.proto").write_text(text, encoding="utf-8")
+        subprocess.run([sys.executable, "-m", "grpc_tools.protoc", "-I.", "-oout", "schema.proto"], cwd=directory, check=True)
+        return descriptor_pb2.FileDescriptorSet.FromString(Path(directory, "out").read_bytes()).file[0]
+
+
+def compare(path):
+    """Checks that protoc compiles a file and the registry's text of it to the same descriptor, which has the same ID."""
+    subject, text = Path(path).name, Path(path).read_text(encoding="utf-8")
+    schema_id = connect().register_schema(subject, Schema(text, "PROTOBUF"))
+    printed = connect().get_schema(schema_id).schema_str
+    descriptor = protoc(text)
+    assert protoc(printed) == descriptor, printed
+    encoded = base64.b64encode(descriptor.SerializeToString()).decode()
+    assert connect().lookup_schema(subject, Schema(encoded, "PROTOBUF")).schema_id == schema_id
+
+
 for line in sys.stdin:
-    command, argument = line.split()
-    {"produce": produce, "consume": consume}[command](argument)
+    command, argument = line.strip().split(maxsplit=1)
+    {"produce": produce, "consume": consume, "compare": compare}[command](argument)
     print("finished", command, argument, flush=True)

@@ -70,6 +70,17 @@ fn serializers_exchange_all_formats_while_the_leader_is_killed() {
     }
 }
 
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn protoc_compiles_the_returned_text_to_the_original_descriptor() {
+    let (_node, broker, registry) = super::start();
+    let fixtures = workspace().join("broker/crates/schema/src/proto_file/fixtures");
+    let input = format!("compare {0}/order.proto\ncompare {0}/legacy.proto\n", fixtures.display());
+    let mut command = Command::new(workspace().join("tests/clients/run"));
+    command.arg("registry-python").arg(broker.bootstrap()).arg(registry.url());
+    assert_eq!(output_of(&mut command, &input).ok().matches("finished compare").count(), 2);
+}
+
 fn assert_cli_decodes(bootstrap: &str, topic: &str) {
     let mut command = Command::new(barnabas_binary());
     let text = output_of(command.args(["consume", topic, "-b", bootstrap]), "").ok();

@@ -98,6 +98,53 @@ fn a_repeated_copy_keeps_ids_references_deletions_and_levels() {
 }
 
 #[test]
+fn a_copy_keeps_read_only_subjects_and_changes_no_other_subject() {
+    let ((_old_node, _old_broker, old), (_node, broker, new)) = (start(), start());
+    let copy = || run(&broker, &format!("schema copy --from {}", old.url()), "").ok();
+    let level = |path: &str| new.get(path).ok()["compatibilityLevel"].clone();
+    old.register("copied", &avro_record("first"));
+    old.put("/mode/copied", &json!({"mode": "READONLY"})).ok();
+    old.put("/config", &json!({"compatibility": "FULL"})).ok();
+    copy();
+    new.register("local", &avro_record("second"));
+    old.put("/config", &json!({"compatibility": "NONE"})).ok();
+    old.put("/mode", &json!({"mode": "READONLY"})).ok();
+    copy();
+    assert_eq!(level("/config"), "FULL");
+    assert_eq!(level("/config/copied"), "NONE");
+    assert_eq!(new.get("/mode/copied").ok()["mode"], "READONLY");
+    assert_eq!(new.get("/mode").ok()["mode"], "READWRITE");
+}
+
+#[test]
+fn consume_limits_the_lookups_for_binary_data() {
+    let (_node, broker, registry) = start();
+    registry.register("t-key", &avro_record("id"));
+    registry.register("t-value", &avro_record("item"));
+    let binary = Vec::from_iter((1000..1020).map(|id| format!("\0{id}|text\n"))).concat();
+    let _ = run(&broker, "produce t -p 0 -K |", &binary).ok();
+    let _ = run(&broker, "produce t -p 0 -K | --schema", r#"{"id":"k"}|{"item":"x"}"#).ok();
+    let limited = run(&broker, "consume t --format %k=%v", "");
+    assert!(limited.stderr.contains("keys after 10 failures"), "{}", limited.stderr);
+    assert!(limited.ok().ends_with(r#"k={"item":"x"}"#));
+    let all = run(&broker, "consume t --format %k=%v --schema", "").ok();
+    assert!(all.ends_with(r#"{"id":"k"}={"item":"x"}"#), "{all}");
+}
+
+#[test]
+fn records_stay_readable_after_their_schema_and_its_reference_are_soft_deleted() {
+    let (_node, broker, registry) = start();
+    registry.register("z.proto", &proto3("message Z { int32 n = 1; }"));
+    let schema = proto3("import \"z.proto\"; message A { Z z = 1; }");
+    registry.register("t-value", &referring(schema, "z.proto"));
+    let line = "{\"z\":{\"n\":1}}\n";
+    let _ = run(&broker, "produce t --schema", line).ok();
+    registry.delete("/subjects/t-value").ok();
+    registry.delete("/subjects/z.proto").ok();
+    assert_eq!(run(&broker, "consume t", "").ok(), line);
+}
+
+#[test]
 fn both_tools_encode_and_decode_without_configuration() {
     const ORDER: &str = r#"{"item":"x"}"#;
     let (_node, broker, registry, address) = start_with_console();
