@@ -12,7 +12,7 @@ use crate::avro::{self, AvroSchema};
 use crate::document::Json;
 use crate::json_schema::JsonSchema;
 use crate::proto_file::ProtoFile;
-pub use crate::verdict::{Incompatibility, InvalidPayload, InvalidSchema};
+pub use crate::rejection::{Incompatibility, InvalidPayload, InvalidSchema};
 use crate::wire::Payload;
 use crate::{
     Budget, FetchError, REFERENCES_MAX, SCHEMA_BYTES_MAX, SCHEMA_TEXT_BYTES_MAX, SchemaError,

@@ -13,10 +13,10 @@ mod json_schema;
 mod output;
 mod proto_file;
 mod protobuf;
+mod rejection;
 pub mod source;
 #[cfg(test)]
 mod tests;
-mod verdict;
 pub mod wire;
 mod work;
 

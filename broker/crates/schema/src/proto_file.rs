@@ -23,7 +23,7 @@ use self::options::Form;
 use self::print::Style;
 use self::symbols::Symbols;
 use crate::Budget;
-use crate::verdict::InvalidSchema;
+use crate::rejection::InvalidSchema;
 
 /// The limit for the bytes that one compilation allocates or hashes. It allows about 10,000 fields.
 const WORK_BYTES_MAX: usize = 64 << 20;

@@ -1,6 +1,6 @@
 //! Limits the steps and the recursion of a validation or a comparison, and collects the findings of a comparison.
 
-use crate::verdict::{INCOMPATIBILITIES_MAX, Incompatibility};
+use crate::rejection::{INCOMPATIBILITIES_MAX, Incompatibility};
 use crate::{ValueError, shorten};
 
 /// The deepest recursion. References make a schema deeper than its text.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{AvroSchema, Field, Type, TypeId, split};
-use crate::verdict::Incompatibility;
+use crate::rejection::Incompatibility;
 use crate::work::{Report, Undecided};
 
 impl AvroSchema {

@@ -17,7 +17,7 @@ fn validate(schema: &ParsedSchema, body: &[u8]) -> Result<(), String> {
 }
 
 /// Returns the rule and path of the first incompatibility, or `ok`.
-fn verdict(reader: &ParsedSchema, writer: &ParsedSchema) -> String {
+fn broken_rules(reader: &ParsedSchema, writer: &ParsedSchema) -> String {
     let found = ParsedSchema::incompatibilities(reader, writer);
     found.first().map_or("ok".to_owned(), |first| format!("{}{}", first.rule, first.path))
 }
@@ -83,7 +83,7 @@ fn indirect_references_are_resolved() {
         ],
     );
     assert_eq!(validate(&json, br#"[{"f":1},{}]"#).unwrap_err(), "/1: the field f is missing");
-    assert_eq!(verdict(&avro, &json), "SCHEMA_TYPE_CHANGED/");
+    assert_eq!(broken_rules(&avro, &json), "SCHEMA_TYPE_CHANGED/");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn an_incompatibility_names_the_rule_and_the_field() {
         parse(Format::Avro, &format!(r#"{{"type":"record","name":"R","fields":[{field}]}}"#))
     };
     for [reader, writer, expected] in rows(avro) {
-        assert_eq!(verdict(&record(reader), &record(writer)), expected, "{reader}");
+        assert_eq!(broken_rules(&record(reader), &record(writer)), expected, "{reader}");
     }
     let json = r##"
         {"properties":{"a":{"type":"string"}}} {} PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL/a
@@ -115,7 +115,7 @@ fn an_incompatibility_names_the_rule_and_the_field() {
         {"pattern":"(?=a)"} {"pattern":"(?=a)","maxLength":1} ok"##;
     for [reader, writer, expected] in rows(json) {
         assert_eq!(
-            verdict(&parse(Format::Json, reader), &parse(Format::Json, writer)),
+            broken_rules(&parse(Format::Json, reader), &parse(Format::Json, writer)),
             expected,
             "{reader}"
         );
@@ -160,10 +160,10 @@ fn expensive_checks_end_with_an_error() {
         parse(Format::Json, &json!({"$ref": "#/levels/0", "levels": levels}).to_string())
     };
     assert!(validate(&doubling(1), b"1").unwrap_err().contains("too many steps"));
-    assert_eq!(verdict(&doubling(2), &doubling(1)), "TOO_COMPLEX/");
+    assert_eq!(broken_rules(&doubling(2), &doubling(1)), "TOO_COMPLEX/");
     let cycle = parse(Format::Json, r##"{"anyOf":[{"$ref":"#"}]}"##);
     assert!(validate(&cycle, b"1").unwrap_err().contains("recursion"));
-    assert_eq!(verdict(&cycle, &parse(Format::Json, "{}")), "TOO_COMPLEX/");
+    assert_eq!(broken_rules(&cycle, &parse(Format::Json, "{}")), "TOO_COMPLEX/");
     let nulls = parse(Format::Avro, r#"{"type":"array","items":"null"}"#);
     assert!(
         validate(&nulls, &[0xfe, 0xfe, 0xfe, 0xfe, 1, 0]).unwrap_err().contains("too many steps")
@@ -239,8 +239,8 @@ fn a_compatible_json_schema_accepts_all_generated_documents_of_the_writer() {
         });
         let [reader, writer] = texts.each_ref().map(|text| parse(Format::Json, text));
         if texts[0] == texts[1] {
-            assert_eq!(verdict(&reader, &writer), "ok", "{texts:?}");
-        } else if verdict(&reader, &writer) == "ok" {
+            assert_eq!(broken_rules(&reader, &writer), "ok", "{texts:?}");
+        } else if broken_rules(&reader, &writer) == "ok" {
             compatible_changes += 1;
             for document in &documents {
                 let accepts = |schema| validate(schema, document.as_bytes()).is_ok();

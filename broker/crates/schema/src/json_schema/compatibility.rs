@@ -11,7 +11,7 @@ use super::{
     type_of,
 };
 use crate::document::{Json, Number};
-use crate::verdict::Incompatibility;
+use crate::rejection::Incompatibility;
 use crate::work::{Report, Undecided, Work};
 
 /// The levels of properties that are searched for one that distinguishes the branches of a `oneOf`.

@@ -7,7 +7,7 @@ use prost_reflect::DescriptorPool;
 use super::symbols::Symbols;
 use super::{WORK_BYTES_MAX, invalid, text};
 use crate::Budget;
-use crate::verdict::InvalidSchema;
+use crate::rejection::InvalidSchema;
 
 pub(super) struct BuiltIn {
     pub(super) name: String,

@@ -9,7 +9,7 @@ use super::ProtoFile;
 use super::print::type_name;
 use super::symbols::{Field, Message, Symbol, Symbols};
 use super::validate::{LENGTH, wire_type};
-use crate::verdict::{INCOMPATIBILITIES_MAX, Incompatibility};
+use crate::rejection::{INCOMPATIBILITIES_MAX, Incompatibility};
 
 impl ProtoFile {
     /// Returns the reasons why `reader` cannot read all messages of `writer`.

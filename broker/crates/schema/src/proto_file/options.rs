@@ -15,7 +15,7 @@ use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use super::symbols::{Field, Message, Symbol, Symbols, candidates, join};
 use super::validate::{FIXED32, FIXED64, LENGTH, VARINT, read_number, wire_type};
 use super::{built_in, charge, invalid, text};
-use crate::verdict::InvalidSchema;
+use crate::rejection::InvalidSchema;
 use crate::{Budget, DEPTH_MAX};
 
 /// Field numbers in `descriptor.proto`.

@@ -10,7 +10,7 @@ use prost_reflect::prost_types::{
 };
 
 use super::{built_in, charge, invalid, text};
-use crate::verdict::InvalidSchema;
+use crate::rejection::InvalidSchema;
 use crate::{Budget, NAME_BYTES_MAX};
 
 /// The estimated memory of a declaration without its names.

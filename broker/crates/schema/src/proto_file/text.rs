@@ -3,7 +3,7 @@
 use prost_reflect::prost_types::FileDescriptorProto;
 
 use super::{charge, invalid};
-use crate::verdict::InvalidSchema;
+use crate::rejection::InvalidSchema;
 use crate::{Budget, NAME_BYTES_MAX};
 
 /// The estimated memory of a token in the parser's syntax tree and in the descriptor.

@@ -9,7 +9,7 @@ use protocol_codec::records::varint::read_varint;
 use super::ProtoFile;
 use super::symbols::{Field, Message};
 use crate::DEPTH_MAX;
-use crate::verdict::InvalidPayload;
+use crate::rejection::InvalidPayload;
 use crate::wire::Payload;
 
 pub(super) const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
