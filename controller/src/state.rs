@@ -43,6 +43,7 @@ mod random;
 mod reassignments;
 mod restore;
 pub mod schedule;
+mod schema_losses;
 mod scram;
 mod tier;
 pub mod topic_name;
@@ -52,6 +53,7 @@ pub use alter_configs::{ResolvedChange, resolve_change};
 pub use brokers::unset_min_isr_feature;
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use internal_topics::{registered_replication_factor, replication_factor_feature};
+pub use schema_losses::possible_schema_losses;
 pub use tier::TIERING_DISABLED;
 
 #[cfg(test)]
@@ -249,6 +251,7 @@ pub fn decide(
             }
         };
     balancer::observe(image, command, &outcome, context.now_ms, &mut records);
+    schema_losses::count_recovery(image, &mut records);
     CommandDecision { records, outcome, budget }
 }
 

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use broker_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::{BrokerId, Uuid};
 use simulation_hooks::Defect;
 
-use super::DecisionContext;
 use super::partition_update::{PartitionUpdate, await_recovery};
+use super::{DecisionContext, schema_losses};
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{
@@ -50,6 +51,9 @@ pub(super) fn apply_event(
             // The only replica stays the leader. If it may have lost records, it gets a new leader epoch.
             if event == BrokerEvent::UncleanRestart(id) && partition.leader == Some(id) {
                 out.push(bump_leader_epoch(topic, partition_id, id));
+            }
+            if event == BrokerEvent::UncleanRestart(id) && &*topic.name == SCHEMAS_TOPIC {
+                schema_losses::count_if(image, out, |_, _| true);
             }
             continue;
         }
