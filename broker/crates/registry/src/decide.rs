@@ -27,9 +27,17 @@ pub struct Limits {
     pub max_principal_bytes: usize,
 }
 
+impl Limits {
+    /// Returns the limits for a broker with `bytes` of memory: an eighth of it up to 512 MiB, and half of that per principal.
+    pub fn for_memory(bytes: u64) -> Self {
+        let max_bytes = usize::try_from(bytes / 8).unwrap_or(usize::MAX).min(512 << 20);
+        Self { max_bytes, max_principal_bytes: max_bytes / 2 }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
-        Self { max_bytes: 512 << 20, max_principal_bytes: 256 << 20 }
+        Self::for_memory(u64::MAX)
     }
 }
 

@@ -59,6 +59,15 @@ impl<'a> Request<'a> {
         self.route().is_ok_and(|route| is_immutable(route.action) && !route.flag("fetchMaxId"))
     }
 
+    /// Returns whether the request selects a version by its schema or number, so that newer versions do not affect it.
+    pub fn names_one_version(&self) -> bool {
+        self.route().is_ok_and(|route| match route.action {
+            Action::Register | Action::Lookup => true,
+            Action::Version | Action::Text => matches!(route.version(), Ok(Some(_))),
+            _ => false,
+        })
+    }
+
     fn route(&self) -> Result<Route<'a>> {
         Route::parse(self.method, self.path, self.query)
     }

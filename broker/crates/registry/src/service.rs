@@ -47,6 +47,7 @@ pub struct Host {
     pub replicas: Arc<ReplicaManager>,
     pub groups: GroupCoordinator,
     pub authorizer: Arc<dyn Authorizer>,
+    pub limits: Limits,
     /// Starts creating `_schemas`.
     pub create_topic: Box<dyn Fn() + Send + Sync>,
     /// Returns the reason that applications must wait for a restore of the cluster.
@@ -114,36 +115,50 @@ impl Registry {
             return Err(RegistryError::new(STORE_ERROR, reason));
         }
         let request = borrow(&owned);
-        if request.is_write() {
+        let error = if request.is_write() {
             self.as_caller(context, |caller| rest::authorize_write(caller, request))?;
             let (principal, host) = (context.connection.principal(), context.connection.peer.ip());
             let _turn = self.writers.acquire(principal.clone()).await;
             // A repeated deletion would report that its target does not exist.
             let is_repeatable = request.method != "DELETE";
             let principal = (principal.kind.to_string(), principal.name.to_string());
-            let write = PeerRequest::Write { principal, host, request: owned };
-            return self.send_write(write, is_repeatable).await;
-        }
-        if request.is_immutable() && self.is_loaded() {
-            let response = self.read(context, request).await;
-            if !matches!(response.status, 403 | 404) {
+            let write = PeerRequest::Write { principal, host, request: owned.clone() };
+            match self.send_write(write, is_repeatable).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            }
+        } else {
+            if request.is_immutable() && self.is_loaded() {
+                let response = self.read(context, request).await.response;
+                if !matches!(response.status, 403 | 404) {
+                    return Ok(response);
+                }
+            }
+            match self.catch_up().await {
+                Ok(()) => return Ok(self.read(context, request).await.response),
+                Err(error) => error,
+            }
+        };
+        // A producer whose schema is registered can start without a leader.
+        if request.names_one_version() {
+            let Outcome { records, response } = self.read(context, request).await;
+            if records.is_empty() && response.status == 200 {
                 return Ok(response);
             }
         }
-        self.catch_up().await?;
-        Ok(self.read(context, request).await)
+        Err(error)
     }
 
-    async fn read(&self, context: &RequestContext, request: Request<'_>) -> Response {
+    async fn read(&self, context: &RequestContext, request: Request<'_>) -> Outcome {
         if request.is_cheap() {
-            return self.decide(&self.store(), context, request).response;
+            return self.decide(&self.store(), context, request);
         }
         let _turn = self.readers.acquire(context.connection.principal().clone()).await;
-        blocking::allow(|| self.decide(&self.store(), context, request).response)
+        blocking::allow(|| self.decide(&self.store(), context, request))
     }
 
     fn decide(&self, store: &Store, context: &RequestContext, request: Request<'_>) -> Outcome {
-        self.as_caller(context, |caller| rest::handle(store, caller, request, Limits::default()))
+        self.as_caller(context, |caller| rest::handle(store, caller, request, self.host.limits))
     }
 
     fn as_caller<T>(&self, context: &RequestContext, act: impl FnOnce(&Caller<'_>) -> T) -> T {
@@ -170,7 +185,7 @@ impl Component for Registry {
     }
 
     fn collect(&self, out: &mut Exposition) {
-        if !self.tail.is_started() {
+        if !self.tail.is_started() || !self.is_enabled() {
             return;
         }
         self.tail.collect(out);

@@ -17,6 +17,7 @@ use broker_metrics::Metrics;
 use broker_mirror::Mirroring;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
+use broker_registry::rest::Limits;
 use broker_registry::service::{Host, Registry};
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
@@ -33,6 +34,7 @@ use broker_security::{
 };
 use broker_telemetry::Telemetry;
 use broker_tier::Tier;
+use broker_transport::budget::memory_limit;
 use controller::config_rules::AclExceptions;
 use controller::{ControllerHandle, MetadataImage};
 use protocol_codec::{BrokerId, StrBytes};
@@ -550,6 +552,7 @@ fn new_registry(
         replicas: parts.replicas.clone(),
         groups: parts.groups.clone(),
         authorizer: parts.guards.authorizer.clone(),
+        limits: Limits::for_memory(memory_limit()),
         create_topic: Box::new(move || auto_topics.create([SCHEMAS_TOPIC], None)),
         pending_restore: Box::new(move || Some(gate.as_ref()?.pending()?.to_string())),
     })

@@ -8,8 +8,14 @@ use tests::cluster::{Cluster, wait_until};
 use tests::environment::rounds;
 use tests::registry::{Registry, TOPIC, avro_record};
 
+use crate::commands::run_cli;
+
 fn start() -> (Cluster, [Registry; 3]) {
-    let mut cluster = Cluster::new(&[]);
+    start_with(&[])
+}
+
+fn start_with(properties: &[(&str, &str)]) -> (Cluster, [Registry; 3]) {
+    let mut cluster = Cluster::new(properties);
     let registries = Registry::on_cluster(&mut cluster);
     cluster.start_all();
     cluster.wait_until_healthy();
@@ -30,6 +36,43 @@ fn a_write_on_one_node_is_visible_on_another_at_once() {
             assert_eq!(reader.get("/subjects/orders-value/versions/latest").id(), id);
         }
     }
+}
+
+#[test]
+fn ids_are_consecutive_across_restarts_of_the_leader() {
+    let (mut cluster, registries) = start();
+    assert_eq!(registries[0].register("first", &avro_record("first")), 1);
+    cluster.wait_until_healthy();
+    cluster.stop(cluster.leader(TOPIC, 0, -1));
+    cluster.start_all();
+    assert_eq!(registries[0].register("second", &avro_record("second")), 2);
+}
+
+#[test]
+fn known_schemas_outlive_the_leader_and_an_unclean_election_skips_their_ids() {
+    let (mut cluster, [registry, ..]) = start_with(&[("offsets.topic.replication.factor", "1")]);
+    let bootstrap = cluster.bootstrap_of(1);
+    let _ = run_cli(
+        &bootstrap,
+        "topic create _schemas --replica-assignment 3 --set cleanup.policy=compact",
+    )
+    .ok();
+    let schema = avro_record("lost");
+    let lost = registry.register("lost", &schema);
+    assert_eq!(registry.get("/subjects/lost/versions/latest").id(), lost);
+    cluster.kill(3);
+    assert_eq!(registry.get("/subjects/lost/versions/1").id(), lost);
+
+    cluster.wipe(3);
+    cluster.start_all();
+    wait_until("the empty replica leads", || {
+        let _ = run_cli(&bootstrap, "cluster elect --unclean --yes");
+        let topic = cluster.metadata(3, Some(TOPIC))?.topics.pop()?;
+        let has_leader = topic.partitions.first()?.leader_id == 3;
+        (has_leader && registry.try_send("GET", "/subjects", "").ok()?.status == 200).then_some(())
+    });
+    assert_eq!(registry.get("/subjects").ok(), json!([]));
+    assert!(registry.register("new", &avro_record("new")) > lost);
 }
 
 #[test]

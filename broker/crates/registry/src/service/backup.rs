@@ -6,7 +6,7 @@ use broker_client::json_api::registry::{PeerRequest, Position, TextRecord};
 use broker_common::blocking;
 
 use super::Registry;
-use super::gaps::{TAKEOVER_GAP, WRITER_KEY, skip};
+use super::gaps::{RESTORE_GAP, WRITER_KEY, skip};
 use super::log::Unavailable;
 use crate::records::{Record, reserve_ids};
 use crate::rest::{Outcome, Response};
@@ -72,8 +72,7 @@ impl Registry {
                 _ = store.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
             }
         });
-        // A lost cluster may have begun with a takeover.
-        let reserved = skip(store.max_id(), lost_clusters.saturating_mul(3 * TAKEOVER_GAP));
+        let reserved = skip(store.max_id(), lost_clusters.saturating_mul(RESTORE_GAP));
         drop(store);
         let mut remaining = records.into_iter();
         loop {

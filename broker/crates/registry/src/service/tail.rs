@@ -13,7 +13,7 @@ use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_common::prometheus::exposition::Exposition;
 use broker_common::task::spawn;
 use controller::Command;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -52,6 +52,10 @@ pub(super) struct Tail {
     /// The number of requests for a round. The first one starts the task.
     requested: AtomicU64,
     wake: Notify,
+    /// The number of metadata updates that have started.
+    updates: AtomicU64,
+    /// The number of the last successful metadata update. It is locked during an update.
+    updated: Mutex<u64>,
     skipped: AtomicU64,
     pub(super) stopped: CancellationToken,
 }
@@ -75,8 +79,34 @@ impl Registry {
     /// Waits until [`Registry::store`] has all writes that were acknowledged before the call.
     ///
     /// # Errors
-    /// The topic is unavailable or still loading after five seconds, or the broker is shutting down.
+    /// The controller or the topic is unavailable for five seconds, or the broker is shutting down.
     pub async fn catch_up(self: &Arc<Self>) -> Result<(), RegistryError> {
+        let reason = match timeout(CATCH_UP_TIMEOUT, self.update_metadata()).await {
+            Ok(Ok(())) => None,
+            Ok(Err(error)) => Some(error.to_string()),
+            Err(_) => Some("the controller does not respond".to_owned()),
+        };
+        let Some(reason) = reason else { return self.replay().await };
+        let message = format!("The leader of {SCHEMAS_TOPIC} is unknown: {reason}; retry later");
+        Err(RegistryError::new(STORE_ERROR, message))
+    }
+
+    /// Learns of a new topic or leader, because a replaced leader lacks the newest writes. Concurrent callers share one
+    /// request to the controller.
+    async fn update_metadata(&self) -> Result<(), Unavailable> {
+        let earlier = self.tail.updates.load(Ordering::SeqCst);
+        let mut updated = self.tail.updated.lock().await;
+        if *updated <= earlier {
+            let number = self.tail.updates.fetch_add(1, Ordering::SeqCst) + 1;
+            let barrier = Command::CreatePartitions { topics: Vec::new(), validate_only: false };
+            self.host.node.controller.submit(barrier).await?;
+            *updated = number;
+        }
+        Ok(())
+    }
+
+    /// Waits until the store has the committed records of the leader in the local metadata.
+    pub(super) async fn replay(self: &Arc<Self>) -> Result<(), RegistryError> {
         let (number, mut published) = (self.request_round(), self.tail.published.subscribe());
         let served = async { published.wait_for(|it| it.served >= number).await.is_ok() };
         let reason = tokio::select! {
@@ -105,35 +135,30 @@ impl Registry {
     }
 
     async fn follow(self: &Arc<Self>) {
-        let (tail, mut replayed, mut served) = (&self.tail, Replayed::default(), 0);
+        let (tail, mut replayed) = (&self.tail, Replayed::default());
         loop {
-            let requested = tail.requested.load(Ordering::SeqCst);
-            if let Err(error) = self.round(&mut replayed, requested > served).await {
+            if !self.is_enabled() && self.host.node.image().tier.restoring.is_none() {
+                // The last broker with listeners has removed them.
+                replayed = Replayed::default();
+                tail.published.send_replace(Published::default());
+                tail.wake.notified().await;
+                continue;
+            }
+            let served = tail.requested.load(Ordering::SeqCst);
+            if let Err(error) = self.round(&mut replayed).await {
                 tracing::debug!("The schema registry cannot read {SCHEMAS_TOPIC}: {error}");
                 tail.published.send_modify(|it| it.error = Some(error.to_string()));
                 sleep(RETRY_BACKOFF).await;
                 continue;
             }
-            served = requested;
             let published = Published { replayed: replayed.clone(), served, error: None };
             tail.published.send_replace(published);
             _ = timeout(POLL_INTERVAL, tail.wake.notified()).await;
         }
     }
 
-    async fn round(
-        self: &Arc<Self>,
-        replayed: &mut Replayed,
-        is_awaited: bool,
-    ) -> Result<(), Unavailable> {
-        let node = &self.host.node;
-        let is_missing = || node.image().topics.by_name(SCHEMAS_TOPIC).is_none();
-        if is_awaited && is_missing() {
-            // Another broker may have just created it. An empty command updates the local metadata.
-            let barrier = Command::CreatePartitions { topics: Vec::new(), validate_only: false };
-            node.controller.submit(barrier).await?;
-        }
-        if is_missing() {
+    async fn round(self: &Arc<Self>, replayed: &mut Replayed) -> Result<(), Unavailable> {
+        if self.host.node.image().topics.by_name(SCHEMAS_TOPIC).is_none() {
             *replayed = Replayed::default();
             return Ok(());
         }

@@ -10,14 +10,14 @@ use broker_common::blocking;
 use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_replication::Partition;
 use broker_replication::produce_wait::DelayedProduce;
-use controller::image::features::MIRROR_VERSION;
+use controller::state::possible_schema_losses;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset};
 use simulation_hooks::Defect;
 use storage::{RequiredAcks, Verification};
 
 use super::Registry;
-use super::gaps::{History, WRITER_KEY, Writer};
+use super::gaps::{WRITER_KEY, Writer};
 use super::log::Unavailable;
 use super::tail::Replayed;
 use crate::error::{NOT_PERMITTED, RegistryError, STORE_ERROR};
@@ -40,13 +40,15 @@ impl Registry {
         let (partition, image) = (self.partition()?, self.host.node.image());
         // The epoch is that of the image, so that the catch-up reads from this broker.
         let state = image.topics.by_id(&partition.topic_id()).and_then(|topic| topic.partition(0));
-        let epoch = state.ok_or("its leader has changed")?.leader_epoch;
+        let state = state.ok_or("its leader has changed")?;
+        let (epoch, losses) = (state.leader_epoch, possible_schema_losses(state));
         let (log, _) = partition.leader_log(Some(epoch))?;
         if !Defect::RegistersWithoutCatchUp.is_injected() {
-            self.catch_up().await.map_err(|error| error.message)?;
+            self.replay().await.map_err(|error| error.message)?;
         }
         let mut replayed = self.tail.replayed();
-        let mut records = self.begin_epoch(&partition, epoch, &mut replayed)?;
+        let writer = Writer { topic_id: partition.topic_id(), epoch: epoch.0, losses };
+        let mut records = begin_epoch(writer, &mut replayed)?;
         let outcome = blocking::allow(|| decide(&replayed.store));
         if outcome.records.is_empty() {
             return Ok(outcome.response);
@@ -77,39 +79,8 @@ impl Registry {
             return Ok(RegistryError::new(STORE_ERROR, message).into());
         }
         // The write has succeeded in any case. This only keeps lookups by ID from returning a deleted schema.
-        _ = self.catch_up().await;
+        _ = self.replay().await;
         Ok(outcome.response)
-    }
-
-    /// Returns the records that precede the first write of an epoch, and applies them to `replayed`.
-    fn begin_epoch(
-        &self,
-        partition: &Partition,
-        epoch: LeaderEpoch,
-        replayed: &mut Replayed,
-    ) -> Result<Vec<Record>, Unavailable> {
-        let writer = Writer { topic_id: partition.topic_id(), epoch: epoch.0 };
-        let mut records = Vec::new();
-        if replayed.last_writer == Some(writer) {
-            return Ok(records);
-        }
-        let image = self.host.node.image();
-        let mirrored = image.mirrors.partition((writer.topic_id, 0));
-        let history = History {
-            last_writer: replayed.last_writer,
-            max_id: replayed.store.max_id(),
-            cutover_epoch: mirrored.and_then(|it| it.first_local_epoch).map(|epoch| epoch.0),
-            is_only_copy: image.brokers.len() == 1 && image.features.level(MIRROR_VERSION) == 0,
-        };
-        let reserved = history.reserved_for(writer);
-        if reserved > history.max_id {
-            let record = reserve_ids(reserved);
-            Arc::make_mut(&mut replayed.store).apply(&record.key, record.value.as_deref())?;
-            records.push(record);
-        }
-        records
-            .push(Record { key: WRITER_KEY.to_vec(), value: Some(serde_json::to_vec(&writer)?) });
-        Ok(records)
     }
 
     async fn commit(
@@ -131,6 +102,22 @@ impl Registry {
         let failure = wait.wait(REPLICATION_TIMEOUT).await.pop();
         failure.map_or(Ok(()), |(_, error)| Err(error.to_string().into()))
     }
+}
+
+/// Returns the records that precede the first write of `writer`, and applies them to `replayed`.
+fn begin_epoch(writer: Writer, replayed: &mut Replayed) -> Result<Vec<Record>, Unavailable> {
+    let mut records = Vec::new();
+    if replayed.last_writer == Some(writer) {
+        return Ok(records);
+    }
+    let reserved = writer.reserved_after(replayed.last_writer, replayed.store.max_id());
+    if reserved > replayed.store.max_id() {
+        let record = reserve_ids(reserved);
+        Arc::make_mut(&mut replayed.store).apply(&record.key, record.value.as_deref())?;
+        records.push(record);
+    }
+    records.push(Record { key: WRITER_KEY.to_vec(), value: Some(serde_json::to_vec(&writer)?) });
+    Ok(records)
 }
 
 fn batches(records: &[Record], now_ms: i64) -> Result<Vec<ValidatedBatch>, Unavailable> {
