@@ -89,7 +89,8 @@ fn invalid_and_expensive_schemas_are_rejected() {
         ("message M { optional M a = 1; optional M b = 1; }", "number 1 twice"),
         ("message M { reserved 1 to 3; optional M a = 3; }", "reserved"),
         ("enum E { A = 0; B = 0; }", "allow_alias"),
-        ("\nmessage 1", ":2:9"),
+        ("/* é\n*/message 1", ":2:11"),
+        ("message M {} /* message N {}", "comment terminator"),
         ("message M {".repeat(100_000).as_str(), "too large"),
         (
             format!("message M {{ extensions {}1 [a = 1]; }}", "1,".repeat(9000)).as_str(),
@@ -104,6 +105,18 @@ fn invalid_and_expensive_schemas_are_rejected() {
     }
     let deep = format!("{}{}", "next {".repeat(5000), "}".repeat(5000));
     parse(&format!("{LEGACY} message M {{ optional M m = 1 [(rule) = {{ {deep} }}]; }}"));
+}
+
+#[test]
+fn comments_and_a_byte_order_mark_are_ignored() {
+    let file = parse("\u{feff}/* Matches a/*.txt. */ message/**/M {} // It's the end.");
+    assert_eq!(file.canonical, parse("message M {}").canonical);
+}
+
+#[test]
+fn a_long_string_does_not_overflow_the_stack() {
+    let long = "é".repeat(100_000);
+    assert!(parse(&format!("option java_package = '{long}';")).canonical.contains(&long));
 }
 
 /// Returns a message with a random subset of its fields.

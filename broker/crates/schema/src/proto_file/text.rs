@@ -1,5 +1,6 @@
 //! Reads `.proto` text within a budget, and converts names and string literals.
 
+use logos as _;
 use prost_reflect::prost_types::FileDescriptorProto;
 
 use super::{charge, invalid};
@@ -11,6 +12,9 @@ const TOKEN_BYTES: usize = 512;
 
 /// Returns a descriptor in which names and options are not yet resolved.
 pub(super) fn parse(text: &str, work: &mut Budget) -> Result<FileDescriptorProto, InvalidSchema> {
+    let text = text.trim_start_matches('\u{feff}');
+    // The parser gets spaces instead of comments. It nests block comments, so it could find tokens that were not charged.
+    let mut source = String::with_capacity(text.len());
     // The parser copies the options of an `extensions` statement to each of its ranges, and the name in an `extend`
     // statement to each of its fields.
     let (mut ranges, mut braces, mut name_bytes) = (0_usize, 0_usize, 0);
@@ -29,10 +33,13 @@ pub(super) fn parse(text: &str, work: &mut Budget) -> Result<FileDescriptorProto
         }
         let parts = 1 + token.matches('.').count() / 4;
         charge(work, (parts * TOKEN_BYTES + token.len()).saturating_mul(ranges.max(1)))?;
+        let skipped = &text[source.len()..token.as_ptr().addr() - text.as_ptr().addr()];
+        source.extend(skipped.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }));
+        source.push_str(token);
     }
     // Only the debug form of the error has the line and the column.
     let file =
-        protox_parse::parse("default", text).map_err(|error| invalid(format!("{error:?}")))?;
+        protox_parse::parse("default", &source).map_err(|error| invalid(format!("{error:?}")))?;
     Ok(FileDescriptorProto { source_code_info: None, ..file })
 }
 
@@ -40,13 +47,16 @@ fn is_word(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '_' | '.')
 }
 
-/// Splits text into words, quoted strings and single characters, and skips comments.
+/// Splits text into words, quoted strings and single characters, and skips comments. An unclosed comment is the token `/*`.
 pub(super) fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         loop {
             text = text.trim_start();
             text = match text.strip_prefix("/*") {
-                Some(comment) => comment.split_once("*/")?.1,
+                Some(comment) => match comment.split_once("*/") {
+                    Some((_, rest)) => rest,
+                    None => return std::mem::take(&mut text).get(..2),
+                },
                 None if text.starts_with("//") || text.starts_with('#') => text.split_once('\n')?.1,
                 None => break,
             };
