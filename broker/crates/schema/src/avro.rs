@@ -3,7 +3,7 @@
 //! The `apache-avro` crate cannot safely parse an untrusted schema: it copies a type for each alias and each enclosing
 //! record, and it expands nested default values in exponential time.
 //!
-//! Names and default values are not checked against the specification, because existing registries hold schemas that
+//! The parser does not check names and default values against the specification, because existing registries hold schemas that
 //! violate it, such as namespaces with hyphens.
 //!
 //! Values are converted to and from plain JSON: a union value appears without its type name, a decimal is a string, and
@@ -128,6 +128,23 @@ impl AvroSchema {
     /// Returns the full name of the top-level type.
     pub(crate) fn name(&self) -> &str {
         self.types[self.root].name()
+    }
+
+    /// Returns a name of a type, field or symbol that Java's parser rejects. Namespaces and aliases are not checked.
+    pub(crate) fn invalid_name(&self) -> Option<&str> {
+        let is_invalid = |name: &&str| {
+            name.starts_with(char::is_numeric)
+                || name.contains(|letter: char| !letter.is_alphanumeric() && letter != '_')
+        };
+        self.types.iter().find_map(|kind| {
+            let member = match kind {
+                Type::Enum { index, .. } | Type::Record { index, .. } => {
+                    index.keys().map(String::as_str).find(is_invalid)
+                }
+                _ => None,
+            };
+            member.into_iter().chain([split(kind.name()).1]).find(is_invalid)
+        })
     }
 }
 

@@ -136,6 +136,14 @@ impl ParsedSchema {
         }
     }
 
+    /// Returns an Avro name that some clients cannot parse.
+    pub fn invalid_name(&self) -> Option<&str> {
+        match &*self.definition {
+            Definition::Avro(schema, _) => schema.invalid_name(),
+            _ => None,
+        }
+    }
+
     /// Returns the text in a standard layout. Parsing and printing it again gives the same text.
     pub fn canonical(&self) -> String {
         match &*self.definition {

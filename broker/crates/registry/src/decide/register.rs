@@ -68,6 +68,19 @@ impl Change<'_> {
                 );
             }
         }
+        // A subject that was imported with such a name must be able to evolve.
+        let is_inherited = || {
+            let latest = store.latest(subject).and_then(|latest| store.parsed(latest).ok());
+            latest.is_some_and(|parsed| parsed.invalid_name().is_some())
+        };
+        if let Some(name) = candidate.parsed.invalid_name()
+            && !is_inherited()
+        {
+            fail!(
+                INVALID_SCHEMA,
+                "The Avro name {name:?} is invalid. Use letters, digits and underscores, and do not start with a digit."
+            );
+        }
         let conflicts = candidate.conflicts(None)?;
         if !conflicts.is_empty() {
             // Applications and scripts search for the start of this message.

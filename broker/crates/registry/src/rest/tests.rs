@@ -54,6 +54,21 @@ fn avro(name: &str) -> Value {
 }
 
 #[test]
+fn only_an_imported_subject_can_have_invalid_avro_names() {
+    let schema = |name: &str, symbols: &[&str]| json!({ "schema": json!({ "type": "enum", "name": name, "symbols": symbols }).to_string() });
+    let mut registry = Fixture::default();
+    assert_eq!(registry.register("a", schema("1E", &["A"]))["error_code"], 42201);
+    assert_eq!(registry.register("a", schema("E", &["A-B"]))["error_code"], 42201);
+    assert_eq!(registry.register("b", schema("my-app.E", &["_é1"]))["id"], 1);
+    let mut imported = schema("E", &["A-B"]);
+    imported["id"] = json!(7);
+    registry.send("PUT /mode/a", json!({ "mode": "IMPORT" }));
+    assert_eq!(registry.register("a", imported)["id"], 7);
+    registry.send("PUT /mode/a", json!({ "mode": "READWRITE" }));
+    assert_eq!(registry.register("a", schema("E", &["A-B", "C"]))["id"], 8);
+}
+
+#[test]
 fn an_id_is_not_reused_after_a_hard_delete_and_compaction() {
     let mut registry = Fixture::default();
     assert_eq!(registry.register("a", avro("int"))["id"], 1);
