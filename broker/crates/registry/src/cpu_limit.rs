@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 use rustix::time::{ClockId, clock_gettime};
 
 /// The CPU time after which no further step starts.
-pub(crate) const CPU_TIME_MAX: Duration = Duration::from_millis(500);
+///
+/// Debug builds are much slower. They include the simulation, which does not control this clock and must never reach the limit.
+pub(crate) const CPU_TIME_MAX: Duration =
+    Duration::from_millis(if cfg!(debug_assertions) { 60_000 } else { 500 });
 
 /// The start of work that stays on one thread.
 pub(crate) struct CpuLimit {
@@ -21,8 +24,12 @@ impl CpuLimit {
     }
 
     pub(crate) fn is_exceeded(&self) -> bool {
+        self.has_used(CPU_TIME_MAX)
+    }
+
+    fn has_used(&self, time: Duration) -> bool {
         // The first clock needs no system call.
-        self.started.elapsed() > CPU_TIME_MAX && thread_time() > self.used_before + CPU_TIME_MAX
+        self.started.elapsed() > time && thread_time() > self.used_before + time
     }
 }
 
@@ -37,10 +44,10 @@ mod tests {
 
     #[test]
     fn only_time_on_the_cpu_counts() {
-        let limit = CpuLimit::start();
-        std::thread::sleep(CPU_TIME_MAX);
-        assert!(!limit.is_exceeded());
-        while thread_time() <= limit.used_before + CPU_TIME_MAX {}
-        assert!(limit.is_exceeded());
+        let (limit, time) = (CpuLimit::start(), Duration::from_millis(100));
+        std::thread::sleep(time);
+        assert!(!limit.has_used(time));
+        while thread_time() <= limit.used_before + time {}
+        assert!(limit.has_used(time));
     }
 }
