@@ -72,5 +72,6 @@ fn wrong_cluster_or_node_requires_rebootstrap() {
         let response = client.call(5, &named(cluster, node_id));
         assert_eq!(response.error_code, expected as i16, "{cluster:?} {node_id}");
     }
+    assert!(client.try_call(5, &named(None, 1)).is_none(), "the connection is still open");
     broker.stop();
 }

@@ -1,6 +1,7 @@
 //! ApiVersions: lists the APIs and features that this broker supports, based on the dispatch table.
 
 use broker_common::clock::{boot_ms, system_ms};
+use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use controller::state::features;
 use protocol_codec::messages::api_versions::{
@@ -11,7 +12,7 @@ use storage::Violation;
 
 use crate::api::{APIS, Api, Serves};
 use crate::broker::{Broker, is_own_tool};
-use crate::response::{Fault, Reply};
+use crate::response::{Fault, MaybeLast, Reply};
 
 /// The node ID in a request that does not expect a particular node.
 const ANY_NODE: i32 = -1;
@@ -35,7 +36,16 @@ pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
-) -> Response {
+) -> MaybeLast<Response> {
+    let response = respond(broker, context, &request);
+    // When Java 4.4 bootstraps again, it can leave the rejected connection open and wait for it to become ready.
+    // `barnabas health` names no cluster, and tries several node IDs on one connection.
+    let is_last = request.cluster_id.is_some()
+        && response.error_code == ErrorCode::RebootstrapRequired.code();
+    MaybeLast(if is_last { SaslReply::Close(response) } else { SaslReply::KeepOpen(response) })
+}
+
+fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Response {
     if context.api_version >= 3 {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         if !is_software_name(name) || !is_software_name(version) {
