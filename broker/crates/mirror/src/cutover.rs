@@ -210,10 +210,11 @@ pub(crate) async fn restart(
     if dry_run {
         return Ok(started);
     }
-    // These checks are repeated behind the fence. Here they keep a mistaken request from interrupting the clients.
-    rewind::prepare(context, &topics, true).await?;
     let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.topic_id).collect();
     let truncate = async {
+        // These checks are repeated behind the fence. Here they keep a mistaken request from interrupting the clients.
+        // A failure also lifts the fence of an interrupted attempt, behind which no transaction can complete.
+        rewind::prepare(context, &topics, true).await?;
         context.submit_all(topics.into_iter().map(MirrorChange::Fence).collect()).await?;
         let (started, topics) = plan(context, mirror, selection, source).await?;
         check_confirmed(&started, confirmed)?;
