@@ -10,8 +10,8 @@ use broker_common::internal_topics::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use broker_coordinator::group::event::OffsetFetch;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::transaction::view::TransactionFilter;
-use controller::ApiError;
 use controller::command::TruncateTopic;
+use controller::{ApiError, MetadataImage};
 use futures_util::future::join_all;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
@@ -55,9 +55,10 @@ pub(crate) async fn prepare(
             return Ok(());
         }
     }
-    // No broker may have listed the groups of a coordinator that has moved.
+    // No broker may have listed the groups or the transactions of a coordinator that has moved.
     let latest = context.node.image();
-    if latest.topics.by_name(OFFSETS_TOPIC) != image.topics.by_name(OFFSETS_TOPIC) {
+    let has_changed = |name: &str| latest.topics.by_name(name) != image.topics.by_name(name);
+    if has_changed(OFFSETS_TOPIC) || has_changed(TRANSACTION_STATE_TOPIC) {
         return Err(unavailable(ErrorCode::NotCoordinator));
     }
     Ok(())
@@ -70,8 +71,12 @@ pub(crate) async fn handle(
     validate_only: bool,
 ) -> Result<(), ApiError> {
     // A coordinator that has seen the fence adds the topics to no further transaction.
-    context.latest_image().await?;
+    let image = context.latest_image().await?;
     check_transactions(context, topics).await?;
+    // Otherwise the next coordinator could resend markers, which a read-only topic rejects.
+    for partition in led_partitions(context, &image, TRANSACTION_STATE_TOPIC) {
+        context.transactions.write_completed(partition).await.map_err(unavailable)?;
+    }
     let (listed, mut commits) = (context.groups.list_groups().await, Vec::new());
     check(listed.error_code)?;
     for group in listed.groups {
@@ -96,6 +101,12 @@ pub(crate) async fn handle(
         writes.push(context.groups.copy_offsets(true, commit));
     }
     join_all(writes).await.into_iter().try_for_each(check)
+}
+
+fn led_partitions(context: &Context, image: &MetadataImage, name: &str) -> Vec<i32> {
+    let Some(topic) = image.topics.by_name(name) else { return Vec::new() };
+    let led = topic.numbered_partitions().filter(|it| it.1.leader == Some(context.node.node_id));
+    led.map(|it| it.0).collect()
 }
 
 /// Returns a group's offsets, capped at the truncation offsets. The lower ones are included, because the sync replaces

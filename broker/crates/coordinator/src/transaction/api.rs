@@ -86,6 +86,15 @@ impl TransactionCoordinator {
         described
     }
 
+    /// Commits the deferred Complete records of a partition, so that no later coordinator resends their markers.
+    ///
+    /// # Errors
+    /// This broker has not loaded the partition, or cannot write to it.
+    pub async fn write_completed(&self, partition: i32) -> Result<(), ErrorCode> {
+        let waiter = self.submit_to(partition, Event::WriteCompleted)?;
+        await_reply(Ok(waiter)).await.map(drop)
+    }
+
     /// Lists the transactional IDs in all partitions that this broker leads.
     ///
     /// # Errors

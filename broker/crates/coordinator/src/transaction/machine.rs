@@ -198,6 +198,10 @@ impl TransactionMachine {
                 let described = ids.iter().map(|id| self.describe(id)).collect();
                 out.reply(token, TxnResponse::Described(described));
             }
+            Event::WriteCompleted(token) => {
+                self.write_completed(out);
+                out.reply(token, TxnResponse::Done(ErrorCode::None));
+            }
             Event::List(token, filter) => {
                 out.reply(token, TxnResponse::Listed(self.list(now, &filter)));
             }

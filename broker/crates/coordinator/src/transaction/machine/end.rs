@@ -190,6 +190,7 @@ impl TransactionMachine {
                 | Event::Verify(..)
                 | Event::MarkersWritten { .. }
                 | Event::Describe(..)
+                | Event::WriteCompleted(_)
                 | Event::List(..) => continue,
             };
             out.replies.push(reply);

@@ -26,6 +26,8 @@ pub enum Event {
     },
     Describe(Token, Vec<StrBytes>),
     List(Token, TransactionFilter),
+    /// Writes the deferred Complete records.
+    WriteCompleted(Token),
 }
 
 /// An InitProducerId request.

@@ -219,6 +219,17 @@ fn an_old_client_may_repeat_the_commit_of_a_new_one() {
 }
 
 #[test]
+fn no_marker_is_resent_after_a_requested_complete_record() {
+    let mut world = World::new();
+    let producer = world.new_producer();
+    world.transaction(producer, Decision::Commit);
+    assert_eq!(world.submit(Event::WriteCompleted), DONE);
+    world.restart();
+    assert_eq!(world.state(), TransactionState::Complete(Decision::Commit));
+    assert!(world.tasks.is_empty());
+}
+
+#[test]
 fn complete_record_is_deferred() {
     for continues in [false, true] {
         let mut world = World::new();
