@@ -77,8 +77,11 @@ pub(crate) async fn handle(
     for partition in led_partitions(context, &image, TRANSACTION_STATE_TOPIC) {
         context.transactions.write_completed(partition).await.map_err(unavailable)?;
     }
+    let led = led_partitions(context, &image, OFFSETS_TOPIC);
+    check_loaded(&led, &loaded_partitions(context))?;
     let (listed, mut commits) = (context.groups.list_groups().await, Vec::new());
     check(listed.error_code)?;
+    check_loaded(&led, &loaded_partitions(context))?;
     for group in listed.groups {
         let (id, before) = (&group.group_id, commits.len());
         let uses_topics = if &*group.protocol_type == "share" {
@@ -107,6 +110,20 @@ fn led_partitions(context: &Context, image: &MetadataImage, name: &str) -> Vec<i
     let Some(topic) = image.topics.by_name(name) else { return Vec::new() };
     let led = topic.numbered_partitions().filter(|it| it.1.leader == Some(context.node.node_id));
     led.map(|it| it.0).collect()
+}
+
+fn loaded_partitions(context: &Context) -> Vec<i32> {
+    let mut loaded = Vec::new();
+    context.groups.visit_shards(|partition, _, _| loaded.push(partition));
+    loaded
+}
+
+/// A coordinator that has stopped, or has not seen its election yet, omits groups from its list without an error.
+fn check_loaded(led: &[i32], loaded: &[i32]) -> Result<(), ApiError> {
+    if led.iter().all(|partition| loaded.contains(partition)) {
+        return Ok(());
+    }
+    Err(unavailable(ErrorCode::CoordinatorNotAvailable))
 }
 
 /// Returns a group's offsets, capped at the truncation offsets. The lower ones are included, because the sync replaces
@@ -211,4 +228,15 @@ fn unavailable(code: ErrorCode) -> ApiError {
     ApiError::invalid(format!(
         "a coordinator of this cluster is not ready for the failback ({code}); retry, or run `barnabas doctor`"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_coordinator_must_have_loaded_all_partitions_that_it_leads() {
+        let loaded: [&[i32]; 3] = [&[2, 0], &[0, 1], &[]];
+        assert_eq!(loaded.map(|it| check_loaded(&[0, 2], it).is_ok()), [true, false, false]);
+    }
 }
