@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::blocking;
+use broker_common::task::spawn;
 use controller::command::StartAdvance;
-use tokio::sync::watch;
+use storage::LogManager;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::leader::{Leader, Leaders, Phase, Shared};
@@ -20,14 +22,21 @@ const LINGER: Duration = Duration::from_millis(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until the task is aborted.
-pub(super) async fn run(shared: Arc<Shared>, leaders: watch::Receiver<Leaders>) {
+pub(super) async fn run(
+    shared: Arc<Shared>,
+    logs: Arc<LogManager>,
+    leaders: watch::Receiver<Leaders>,
+) {
+    let (checkpoint, requests) = mpsc::channel(1);
+    spawn(checkpoint_starts(logs, requests));
     let mut warned_at = Instant::now();
     loop {
         let _timed_out = timeout(INTERVAL, shared.needs_report.notified()).await;
         sleep(LINGER).await;
         let current = leaders.borrow().clone();
         submit_changes(&shared, &current).await;
-        let advances: Vec<_> = current.values().filter_map(|it| advance_start(it)).collect();
+        let advances: Vec<_> =
+            current.values().filter_map(|it| advance_start(it, &checkpoint)).collect();
         if !advances.is_empty() {
             // The next round repeats those that have failed.
             let results = shared.node.controller.advance_start_offsets(advances).await;
@@ -37,6 +46,14 @@ pub(super) async fn run(shared: Arc<Shared>, leaders: watch::Receiver<Leaders>) 
             warned_at = Instant::now();
             progress::warn(&shared.name, &current);
         }
+    }
+}
+
+/// Makes log start offsets durable, because no source restores them after a cutover. It has its own task, so that a hung
+/// disk delays no report.
+async fn checkpoint_starts(logs: Arc<LogManager>, mut requests: mpsc::Receiver<()>) {
+    while requests.recv().await.is_some() {
+        blocking::allow(|| logs.checkpoint_log_start_offsets());
     }
 }
 
@@ -68,17 +85,19 @@ async fn submit_changes(shared: &Shared, leaders: &Leaders) {
 }
 
 /// Follows the source's log start offset. Returns the change that a tiered log needs from the controller.
-fn advance_start(leader: &Leader) -> Option<StartAdvance> {
+fn advance_start(leader: &Leader, checkpoint: &mpsc::Sender<()>) -> Option<StartAdvance> {
     let status = leader.status.lock();
     let start = status.source.as_ref().filter(|_| status.phase == Phase::Fetch)?.start;
     drop(status);
     if start <= leader.log.confirmed_start_offset() || leader.partition.is_hung() {
         return None;
     }
-    blocking::allow(|| leader.partition.advance_start(leader.epoch, start)).unwrap_or_else(
-        |error| {
-            leader.status.lock().error = Some(error.to_string());
-            None
-        },
-    )
+    let result = blocking::allow(|| leader.partition.advance_start(leader.epoch, start));
+    if matches!(result, Ok(None)) {
+        let _already_requested = checkpoint.try_send(());
+    }
+    result.unwrap_or_else(|error| {
+        leader.status.lock().error = Some(error.to_string());
+        None
+    })
 }
