@@ -130,7 +130,12 @@ async fn compare(
         let original = Log::read(client, id, partition.leader_id).await?;
         for &broker in copy.replica_nodes.iter().chain(&partition.replica_nodes) {
             if broker != partition.leader_id {
-                Log::read(client, id, broker).await?.check_copy_of(&original)?;
+                let mut log = Log::read(client, id, broker).await?;
+                if partition.replica_nodes.contains(&broker) {
+                    // A DeleteRecords that failed in a leader change may have reached only some of the source's replicas.
+                    log.start = log.start.max(original.start);
+                }
+                log.check_copy_of(&original)?;
             }
         }
         let epoch = copy.leader_epoch;
