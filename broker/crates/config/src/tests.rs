@@ -216,6 +216,7 @@ fn enumerated_keys_reject_unknown_values() {
             "barnabas.http.names",
             "barnabas.create.topics",
             "barnabas.balance.excluded.topics",
+            "barnabas.mirror.config.dir",
             "barnabas.ssl.crl.location",
         ]
         .contains(&key.name);

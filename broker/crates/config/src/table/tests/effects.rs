@@ -74,7 +74,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "broker/crates/quorum/src/peers.rs",
      "commands_and_raft_messages_time_out_as_configured"),
     ("barnabas.mirror.config.dir",
-     "broker/crates/mirror/src/source/tests.rs", "a_changed_file_is_applied_and_another_cluster_is_rejected"),
+     "tests/tests/it/mirror/security.rs", "a_read_only_user_suffices_and_its_password_rotates_without_leaking"),
     ("request.timeout.ms",
      "broker/crates/client/src/tests.rs",
      "request_timeout_closes_the_connection"),
