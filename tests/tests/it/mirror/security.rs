@@ -1,6 +1,8 @@
 //! Sources that require authentication, and the sync of ACLs.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::json;
@@ -65,11 +67,16 @@ fn a_read_only_user_suffices_and_its_password_rotates_without_leaking() {
     pair.destination.kill();
     seen += &pair.destination.broker.process().output();
     assert!(!seen.contains("hunter2"), "{seen}");
-    let is_stored = |text: &str| {
-        output_of(Command::new("grep").args(["-rq", text]).arg(pair.destination.node.data()), "")
-            .success
-    };
+    let is_stored = |text| any_file_contains(&pair.destination.node.data(), text);
     assert!(is_stored(MIRROR) && !is_stored("hunter2"));
+}
+
+fn any_file_contains(path: &Path, text: &str) -> bool {
+    if path.is_dir() {
+        fs::read_dir(path).unwrap().any(|entry| any_file_contains(&entry.unwrap().path(), text))
+    } else {
+        path.is_file() && String::from_utf8_lossy(&fs::read(path).unwrap()).contains(text)
+    }
 }
 
 #[test]
