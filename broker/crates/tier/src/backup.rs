@@ -108,7 +108,7 @@ impl fmt::Display for OffsetsKey {
             Series::Groups(shard) => ("groups", shard),
             Series::Shares(shard) => ("shares", shard),
             Series::HighWatermarks(id) => ("broker", id),
-            Series::Schemas => ("schemas", 0),
+            Series::Schemas => ("schemas", &0),
         };
         write!(f, "{OFFSETS_PREFIX}{generation}/{kind}-{number}/{epoch}-{sequence}-{time_ms}")
     }
