@@ -328,12 +328,3 @@ where
         Ok(Self(console_user.cluster))
     }
 }
-
-impl<S: Send + Sync> FromRequestParts<S> for ConnectionAddrs {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        let missing = || ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "no connection");
-        parts.extensions.get().copied().ok_or_else(missing)
-    }
-}

@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
 use broker_common::extensions::Extensions;
 use broker_security::tls::ServerTls;
 use hyper::Request;
@@ -46,6 +49,14 @@ pub struct ConnectionAddrs {
     pub peer: SocketAddr,
     pub local: SocketAddr,
     pub is_encrypted: bool,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ConnectionAddrs {
+    type Rejection = StatusCode;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        parts.extensions.get().copied().ok_or(StatusCode::INTERNAL_SERVER_ERROR)
+    }
 }
 
 /// The client of a connection. Each request has it as an extension of type `Arc<Peer>`.

@@ -181,7 +181,7 @@ fn doctor_reports_a_topic_that_would_lose_schemas() {
     assert!(run(&broker, "schema list", "").failed().contains("barnabas.registry.listeners"));
     let _ = run(&broker, "topic create _schemas --set cleanup.policy=delete", "").ok();
     broker.stop();
-    Registry::on(&mut node);
+    let _ = Registry::on(&mut node);
     let broker = node.start();
     run_cli_until(&broker.bootstrap(), "doctor", "cleanup.policy=compact");
 }
