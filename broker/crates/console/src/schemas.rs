@@ -40,14 +40,16 @@ const LATE: &str = "the schema registry did not respond in time";
 /// The cached schemas of all users.
 #[derive(Debug)]
 pub(super) struct SchemaCache {
-    state: Arc<Mutex<RegistryState>>,
+    state: SharedState,
     external: Option<Arc<HttpSource>>,
     broker: Arc<Broker>,
 }
 
 /// The schemas that one user may read.
 #[derive(Debug)]
-pub(super) struct Schemas(Option<(Arc<Mutex<RegistryState>>, Arc<dyn Source>)>);
+pub(super) struct Schemas(Option<(SharedState, Arc<dyn Source>)>);
+
+type SharedState = Arc<Mutex<RegistryState>>;
 
 #[derive(Debug)]
 struct RegistryState {
@@ -60,7 +62,7 @@ struct RegistryState {
 /// Decodes keys and values for one page of a search, with cached schemas only.
 #[derive(Debug)]
 pub(super) struct SearchDecoder {
-    state: Arc<Mutex<RegistryState>>,
+    state: SharedState,
     source: Arc<dyn Source>,
     failures: Mutex<SearchFailures>,
 }
