@@ -75,11 +75,15 @@ pub(super) fn file(file: &FileDescriptorProto, style: Style) -> String {
             let stream = |is_stream: bool| if is_stream { "stream " } else { "" };
             let input = format!("{}{}", stream(method.client_streaming()), method.input_type());
             let output = format!("{}{}", stream(method.server_streaming()), method.output_type());
-            printer.open(
-                &format!("rpc {}({input}) returns ({output})", method.name()),
-                &options!(method),
-            );
-            printer.close();
+            let header = format!("rpc {}({input}) returns ({output})", method.name());
+            let options = options!(method);
+            // For an empty body, protoc would add empty options to the descriptor.
+            if options.is_empty() {
+                printer.line(&format!("{header};"));
+            } else {
+                printer.open(&header, &options);
+                printer.close();
+            }
         }
         printer.close();
     }
