@@ -69,6 +69,11 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
             code: ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge,
             message: Some(message),
         } if message.contains("The schedule topic") => return None,
+        ClusterError::Rejected { code: ErrorCode::InvalidRecord, message: Some(message) }
+            if message.contains("fails the schema validation") =>
+        {
+            "barnabas produce --schema encodes JSON with the topic's latest schemas"
+        }
         ClusterError::Rejected { code: ErrorCode::InvalidConfig, message: Some(message) }
             if message.contains("Tiered Storage functionality is disabled") =>
         {

@@ -247,7 +247,16 @@ impl FileArgs {
         let path = format!("compatibility/subjects/{}/versions?verbose=true", escape(subject));
         let json = self.common.call("POST", &path, &self.body()?)?;
         if json["is_compatible"].as_bool() == Some(true) {
-            let text = format!("The schema is compatible with {subject}.");
+            // Every schema is compatible with a misspelled subject.
+            let path = format!("subjects/{}/versions", escape(subject));
+            let versions = self.common.cluster.run(async |cluster| {
+                Ok(schemas::optional(schemas::get::<Value>(&cluster, &path).await)?)
+            })?;
+            let text = if versions.is_some() {
+                format!("The schema is compatible with {subject}.")
+            } else {
+                format!("The schema is valid, but {subject} has no versions to compare it with.")
+            };
             return self.common.output.show(&Shown { json, text });
         }
         let messages = json["messages"].as_array().into_iter().flatten();

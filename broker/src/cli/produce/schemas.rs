@@ -83,7 +83,7 @@ impl SchemaEncoder {
             if found.is_none() && part == RecordPart::Value {
                 let name = &subject.name;
                 return Err(format!(
-                    "no schema is registered for subject {name}; omit --schema and --registry to send the data unchanged"
+                    "no schema is registered for subject {name}; register one, or omit --schema and --registry to send the data unchanged"
                 ));
             }
             subject.newest = Some(found);

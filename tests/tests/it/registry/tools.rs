@@ -48,8 +48,9 @@ fn the_cli_manages_a_subject() {
     let submit = |verb: &str, name: &str| {
         run(&broker, &format!("schema {verb} a/b /dev/stdin --type avro"), &format!("{name:?}"))
     };
-    assert!(submit("check", "int").ok().contains("is compatible"));
+    assert!(submit("check", "int").ok().contains("a/b has no versions"));
     assert!(submit("register", "int").ok().contains("version 1 of a/b"));
+    assert!(submit("check", "long").ok().contains("is compatible"));
     let rejected = submit("check", "string");
     assert!(!rejected.success && rejected.stdout.contains("string"), "{}", rejected.stdout);
     assert_eq!(cli("schema compatibility a/b --set none").ok(), "NONE\n");
@@ -114,6 +115,15 @@ fn a_copy_keeps_read_only_subjects_and_changes_no_other_subject() {
     assert_eq!(level("/config/copied"), "NONE");
     assert_eq!(new.get("/mode/copied").ok()["mode"], "READONLY");
     assert_eq!(new.get("/mode").ok()["mode"], "READWRITE");
+}
+
+#[test]
+fn produce_suggests_the_schema_option_for_a_validated_topic() {
+    let (_node, broker, registry) = start();
+    registry.register("t-value", &avro_record("item"));
+    let _ = run(&broker, "topic create t --set confluent.value.schema.validation=true", "").ok();
+    let error = run(&broker, "produce t", r#"{"item":"x"}"#).failed();
+    assert!(error.contains("produce --schema"), "{error}");
 }
 
 #[test]
