@@ -108,6 +108,7 @@ def invalid_values():
         (f"{external},external.host={{a,b}}", "external.host has 2 entries"),
         (f"{external},external.service.type=LoadBalancer", "contains {nodeIP}"),
         (f"{external},external.basePort=9090", "already use 9092"),
+        (f"{external},external.basePort=8080,schemaRegistry.enabled=true", "already use 8081"),
         (f"{external},external.basePort=65535", "Lower external.basePort"),
     ]:
         assert_contains(run("helm", "template", "barnabas", CHART, f"--set={values}", fails=True), *message)

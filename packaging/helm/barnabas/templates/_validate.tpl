@@ -52,7 +52,7 @@
 {{- if gt $last 65535 -}}
   {{- fail (printf "external.basePort gives the last broker port %d, but the highest port is 65535. Lower external.basePort." $last) -}}
 {{- end -}}
-{{- range list 9092 9093 9094 9644 -}}
+{{- range concat (list 9092 9093 9094 9644) (ternary list (list 8081) (not (.Values.schemaRegistry).enabled)) -}}
   {{- if and (le $first .) (le . $last) -}}
     {{- fail (printf "external.basePort gives the ports %d to %d, but the pods already use %d. Choose another range, such as 31090." $first $last .) -}}
   {{- end -}}
