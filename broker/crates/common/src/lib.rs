@@ -16,6 +16,7 @@ pub mod fair_semaphore;
 pub mod fair_share;
 pub mod internal_topics;
 pub mod java_text;
+pub mod json;
 pub mod load_history;
 pub mod logging;
 pub mod pattern;

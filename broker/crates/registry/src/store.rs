@@ -6,11 +6,13 @@
 mod parse;
 mod version;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use parking_lot::Mutex;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 pub(crate) use self::parse::REFERENCES_MAX;
 pub use self::version::Version;
@@ -74,7 +76,7 @@ impl Store {
         let key: Key = serde_json::from_slice(key)?;
         let subject = key.subject.unwrap_or_default();
         match (key.keytype, value) {
-            (KeyType::Schema, Some(value)) => match serde_json::from_slice(value) {
+            (KeyType::Schema, Some(value)) => match broker_common::json::from_slice(value) {
                 Ok(parsed) => {
                     let mut version = Version::from_value(parsed);
                     version.size = charge(value, version.content.references.len());
@@ -283,7 +285,8 @@ impl Store {
         value: Option<&[u8]>,
     ) -> Result<(), serde_json::Error> {
         let previous = if let Some(value) = value {
-            let mut fields: serde_json::Map<String, Value> = serde_json::from_slice(value)?;
+            let mut fields: serde_json::Map<String, Value> =
+                broker_common::json::from_slice(value)?;
             fields.remove("subject");
             let owner =
                 fields.remove(OWNER).unwrap_or_default().as_str().unwrap_or_default().to_owned();
@@ -325,6 +328,8 @@ fn indexes(version: &Version) -> Vec<Index> {
     indexes
 }
 
+/// Returns a numeric field without interpreting the other fields.
 fn number(value: &[u8], field: &str) -> Result<i32, serde_json::Error> {
-    serde_json::from_value(serde_json::from_slice::<Value>(value)?[field].clone())
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(value)?;
+    serde_json::from_str(fields.get(field).copied().map_or("null", RawValue::get))
 }

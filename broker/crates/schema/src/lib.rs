@@ -197,7 +197,8 @@ impl Codec {
         json: &str,
     ) -> Result<Vec<u8>, ValueError> {
         let SchemaRef { id, message } = schema_ref;
-        let parse = || serde_json::from_str(json).map_err(ValueError::InvalidJson);
+        let parse =
+            || broker_common::json::from_slice(json.as_bytes()).map_err(ValueError::InvalidJson);
         let budget = Budget::new(self.value_bytes_max);
         let body = match self.entry(source, *id).schema.as_ref().map_err(Clone::clone)? {
             Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,

@@ -15,6 +15,7 @@ use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::records::Compression;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::ApiError;
 use crate::HttpState;
@@ -110,9 +111,12 @@ pub(super) async fn write(
         None
     };
     let request = limits::read_body(request, bytes).await?;
-    let Json(mut json) = Json::<Value>::from_request(request, &())
+    let Json(text) = Json::<Box<RawValue>>::from_request(request, &())
         .await
         .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
+    let mut json: Value = broker_common::json::from_slice(text.get().as_bytes())
+        .map_err(|error| ApiError::bad_request(error.to_string()))?;
+    drop(text);
     let encodes = match json.as_object_mut().and_then(|fields| fields.remove("encode")) {
         None => false,
         Some(Value::Bool(encodes)) => encodes,

@@ -101,6 +101,20 @@ fn foreign_records_keep_their_ids_and_unknown_fields() {
 }
 
 #[test]
+fn the_reserved_key_of_the_json_parser_is_neither_stored_nor_replayed() {
+    let mut registry = Fixture::default();
+    let metadata = json!({ "properties": { "$serde_json::private::RawValue": "1" } });
+    let mut body = avro("int");
+    body["metadata"] = metadata.clone();
+    assert_eq!(registry.register("a", body)["error_code"], crate::error::BAD_REQUEST);
+    let value =
+        json!({ "subject": "a", "version": 1, "id": 7, "schema": "", "metadata": metadata });
+    let record = Record::schema("a", 1, Some(&value));
+    registry.store.apply(&record.key, record.value.as_deref()).unwrap_err();
+    assert_eq!(registry.register("a", avro("long"))["id"], 8);
+}
+
+#[test]
 fn a_tenant_cannot_reach_other_subjects_or_choose_ids() {
     let mut registry = Fixture::default();
     registry.register("secret-value", avro("int"));

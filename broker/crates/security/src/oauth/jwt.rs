@@ -85,7 +85,7 @@ fn parse_object(part: &str) -> Result<JsonObject, MalformedJwt> {
     if json.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count() > JSON_VALUES_MAX {
         return Err(MalformedJwt::TooManyValues);
     }
-    serde_json::from_slice(&json).map_err(|_| MalformedJwt::Json)
+    broker_common::json::from_slice(&json).map_err(|_| MalformedJwt::Json)
 }
 
 /// Decodes base64url, with or without padding.
@@ -99,6 +99,12 @@ pub fn decode(text: &str) -> Result<Vec<u8>, MalformedJwt> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_cannot_nest_documents_to_evade_the_recursion_limit() {
+        let header = BASE64.encode(r#"{"a":{"$serde_json::private::RawValue":"1"}}"#);
+        assert_eq!(Jwt::parse(&format!("{header}.e30.")).unwrap_err(), MalformedJwt::Json);
+    }
 
     #[test]
     fn a_token_with_too_many_values_is_rejected_before_it_is_parsed() {

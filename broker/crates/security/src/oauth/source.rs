@@ -221,7 +221,7 @@ fn fetch(login: &OauthLogin) -> Result<Token, NoToken> {
 
 /// Returns the token and its lifetime. Some providers respond to a JWT grant with only an `id_token`.
 fn parse_response(body: &[u8]) -> Option<(String, Option<Duration>)> {
-    let response: Value = serde_json::from_slice(body).ok()?;
+    let response: Value = broker_common::json::from_slice(body).ok()?;
     let token = response.get("access_token").or(response.get("id_token"))?.as_str()?;
     let lifetime = response.get("expires_in").and_then(Value::as_u64).map(Duration::from_secs);
     (!token.is_empty()).then(|| (token.to_owned(), lifetime))
