@@ -108,6 +108,18 @@ fn modes_ignore_reject_or_count_invalid_data() {
 }
 
 #[test]
+fn another_context_cannot_replace_the_subject_of_the_default_context() {
+    let (node, _broker, registry) = start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_topic(client, "orders", 1, &[VALUES]);
+    let other = framed(registry.register(":.x:orders-value", &avro_record("a")), ORDER);
+    assert_eq!(produce(client, "orders", value(&other)), Ok(0));
+    let own = framed(registry.register("orders-value", &avro_record("b")), ORDER);
+    assert_eq!(produce(client, "orders", value(&own)), Ok(1));
+    assert_eq!(produce(client, "orders", value(&other)), Err(0));
+}
+
+#[test]
 fn name_strategies_select_the_subjects() {
     let (node, _broker, registry) = start();
     let client = &mut Client::connect(&node.bootstrap());

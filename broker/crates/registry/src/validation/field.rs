@@ -110,10 +110,13 @@ impl<'a> FieldCheck<'a> {
         Some(&**version)
     }
 
-    /// Returns whether `version` belongs to the subject of `payload`, in any context, and is not deleted. The record name
-    /// comes from `equal`, which has the same schema.
+    /// Returns whether `version` belongs to the subject of `payload` and is not deleted. The record name comes from
+    /// `equal`, which has the same schema.
+    ///
+    /// Other contexts count only if the default one lacks the subject. Otherwise a producer could evade the subject's mode
+    /// and compatibility level by registering in a new context.
     fn accepts(&self, version: &Version, equal: &Version, payload: Payload<'_>) -> bool {
-        let subject = subject::split(&version.subject).1;
+        let (context, subject) = subject::split(&version.subject);
         let suffix = subject.strip_prefix(self.topic).and_then(|it| it.strip_prefix('-'));
         let is_record_name = |name: &str| {
             self.store
@@ -126,6 +129,7 @@ impl<'a> FieldCheck<'a> {
                 NameStrategy::Record => is_record_name(subject),
                 NameStrategy::TopicRecord => suffix.is_some_and(is_record_name),
             }
+            && (context == subject::DEFAULT_CONTEXT || self.store.latest(subject).is_none())
     }
 
     /// Only the topic's own subjects have its ACLs, so the error describes no other schema.
