@@ -8,8 +8,14 @@ use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
 /// Phrases of broker messages for which the usual advice for the error code would be wrong.
-const SELF_EXPLANATORY: [&str; 4] =
-    ["serves no applications", "belongs to mirror", "cutover of mirror", "barnabas mirror"];
+const SELF_EXPLANATORY: [&str; 6] = [
+    "serves no applications",
+    "belongs to mirror",
+    "cutover of mirror",
+    "barnabas mirror",
+    "schema registry",
+    "schema validation",
+];
 
 /// Returns a hint for an "Unknown config name" error.
 pub(super) fn unknown_key_hint(error: &ClusterError) -> Option<String> {
@@ -132,7 +138,7 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
             "run barnabas cluster status to see which replicas are offline"
         }
-        // Apart from a pending restore and mirrors, Barnabas returns this code only for requests that exceed a limit.
+        // Apart from restores, mirrors and the registry, Barnabas returns this code only for exceeded limits.
         ErrorCode::PolicyViolation => {
             "request less at once; on Apache Kafka, an administrator's policy may also be the cause"
         }
