@@ -76,7 +76,12 @@ impl<'a> Request<'a> {
 fn is_immutable(action: Action) -> bool {
     matches!(
         action,
-        Action::ById | Action::TextById | Action::ByGuid | Action::Root | Action::Types
+        Action::ById
+            | Action::TextById
+            | Action::ByGuid
+            | Action::Root
+            | Action::Types
+            | Action::Associations
     )
 }
 
@@ -167,6 +172,8 @@ fn dispatch(reader: Reader<'_>, change: &mut Change<'_>, body: &[u8]) -> Result<
     let json = match route.action {
         Action::Root => json!({}),
         Action::Types => json!(Format::ALL),
+        // Serializers ask for these. After a 404, the JavaScript client tries every URL, and fails if the last is down.
+        Action::Associations => json!([]),
         Action::Contexts => reader.contexts(),
         Action::Schemas | Action::Subjects => return reader.search(),
         Action::ById | Action::ByGuid => reader.show(reader.identified()?.as_ref())?,

@@ -100,8 +100,8 @@ fn each_route_needs_its_permission_on_every_node() {
         let anonymous = registry.get("/subjects");
         assert_eq!(anonymous.status, 401);
         let _ = anonymous.error_code();
-        // Serializers continue only after a 404.
-        assert_eq!(alice.get("/associations/resources/-/write").status, 404);
+        // Serializers request this before their first record.
+        assert_eq!(alice.get("/associations/resources/-/write").ok(), json!([]));
     }
 
     let [alice, bob] = ["alice", "bob"].map(|user| registries[0].as_user(user));

@@ -125,7 +125,7 @@ fn every_error_has_the_standard_body() {
     registry.register("a", &avro_record("name"));
     let oversized = schema("AVRO", &" ".repeat(8 << 20)).to_string();
     for (method, path, body, status, code) in [
-        ("GET", "/associations/resources/-/orders?resourceType=topic", "", 404, 404),
+        ("POST", "/associations", "{}", 404, 404),
         ("GET", "/unknown", "", 404, 404),
         ("PUT", "/subjects", "{}", 405, 405),
         ("POST", "/subjects/a/versions", "{", 400, 400),

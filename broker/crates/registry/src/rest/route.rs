@@ -15,6 +15,7 @@ const TARGET_BYTES_MAX: usize = 16 << 10;
 pub(super) enum Action {
     Root,
     Types,
+    Associations,
     Contexts,
     Schemas,
     Subjects,
@@ -40,7 +41,7 @@ pub(super) enum Action {
     Unset(KeyType),
 }
 
-/// In a path, `S` is a subject, and `N` is a version, ID or GUID.
+/// In a path, `S` is a subject, and `N` is another argument, such as a version, ID or GUID.
 const ROUTES: &[(&str, &[&str], Action)] = &[
     ("GET", &["schemas", "ids", "N"], Action::ById),
     ("GET", &["schemas", "ids", "N", "schema"], Action::TextById),
@@ -76,6 +77,7 @@ const ROUTES: &[(&str, &[&str], Action)] = &[
     ("DELETE", &["mode", "S"], Action::Unset(KeyType::Mode)),
     ("GET", &["contexts"], Action::Contexts),
     ("DELETE", &["contexts", "N"], Action::DeleteContext),
+    ("GET", &["associations", "resources", "N", "N"], Action::Associations),
     ("GET", &[], Action::Root),
     ("POST", &[], Action::Root),
 ];
