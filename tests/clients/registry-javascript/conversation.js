@@ -11,7 +11,7 @@ const kafka = new Kafka({ brokers, retry, logLevel: logLevel.NOTHING })
 const { VALUE } = sr.SerdeType
 
 const connect = () =>
-  new sr.SchemaRegistryClient({ baseURLs, maxRetries: 40, retriesWaitMs: 50, retriesMaxWaitMs: 200 })
+  new sr.SchemaRegistryClient({ baseURLs, maxRetries: 5, retriesWaitMs: 50, retriesMaxWaitMs: 200 })
 
 // Returns the descriptor that protoc would generate.
 function orderDescriptor(namespace) {

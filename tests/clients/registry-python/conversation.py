@@ -19,7 +19,7 @@ bootstrap, urls = sys.argv[1:]
 
 
 def connect():
-    return SchemaRegistryClient({"url": urls, "max.retries": 40, "retries.wait.ms": 50, "retries.max.wait.ms": 200})
+    return SchemaRegistryClient({"url": urls, "max.retries": 5, "retries.wait.ms": 50, "retries.max.wait.ms": 200})
 
 
 def order_class(namespace):
