@@ -224,6 +224,13 @@ fn schema_request(reader: Reader<'_>, body: &[u8]) -> Result<SchemaRequest> {
 
 fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest) -> Result<Value> {
     let Reader { store, caller, route } = reader;
+    // Validation may accept the new subject in place of the existing one, which evades its mode and compatibility level.
+    if store.latest(&route.subject).is_none() && store.has_name(subject::split(&route.subject).1) {
+        caller.require(Operation::AlterConfigs, &route.subject).map_err(|error| {
+            let message = format!("The subject exists in another context, so {}", error.message);
+            RegistryError::new(error.code, message)
+        })?;
+    }
     let candidate = Candidate::new(store, &route.subject, request, route.flag("normalize"))?;
     let mut version = change.register(&candidate)?;
     // Clients cache this response under the ID, and one that sends descriptors cannot parse text.

@@ -193,6 +193,12 @@ impl Store {
         self.versions(subject).rfind(|v| !v.deleted)
     }
 
+    /// Returns whether any context has a subject with this unqualified name that is not deleted.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.latest(name).is_some()
+            || self.with_prefix(":.").any(|v| !v.deleted && subject::split(&v.subject).1 == name)
+    }
+
     pub(crate) fn referrers<'a>(
         &'a self,
         target: &Version,

@@ -11,6 +11,8 @@ struct Fixture {
     limits: Limits,
     /// The only topic on which the caller has permissions. `None` is a super user.
     tenant: Option<&'static str>,
+    /// An operation that the caller may not perform on any resource.
+    denied: Option<Operation>,
 }
 
 impl Fixture {
@@ -18,8 +20,9 @@ impl Fixture {
         let (method, target) = line.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let (tenant, body) = (self.tenant, body.to_string());
-        let allows = |_: Operation, resource: Resource<'_>, _: Purpose| {
-            tenant.is_none_or(|topic| resource == Resource::Topic(topic))
+        let allows = |operation: Operation, resource: Resource<'_>, _: Purpose| {
+            self.denied != Some(operation)
+                && tenant.is_none_or(|topic| resource == Resource::Topic(topic))
         };
         let caller = Caller { principal: tenant.unwrap_or("admin"), allows: &allows };
         let request = Request { method, path, query, body: body.as_bytes() };
@@ -134,6 +137,19 @@ fn a_tenant_cannot_reach_other_subjects_or_choose_ids() {
     registry.tenant = None;
     assert_eq!(registry.call("GET /subjects/a-key/versions/1")["id"], 1);
     assert_eq!(registry.call("DELETE /subjects/a-key")["error_code"], 40401);
+}
+
+#[test]
+fn a_producer_cannot_repeat_a_subject_in_another_context() {
+    let mut registry = Fixture { denied: Some(Operation::AlterConfigs), ..Fixture::default() };
+    assert_eq!(registry.register(":.x:a", avro("int"))["version"], 1);
+    assert_eq!(registry.register("b", avro("int"))["version"], 1);
+    for subject in ["a", ":.y:a", ":.x:b"] {
+        assert_eq!(registry.register(subject, avro("string"))["error_code"], 40301);
+    }
+    assert_eq!(registry.register(":.x:a", avro("long"))["version"], 2);
+    registry.denied = None;
+    assert_eq!(registry.register(":.y:a", avro("string"))["version"], 1);
 }
 
 #[test]
