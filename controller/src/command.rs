@@ -182,6 +182,8 @@ pub enum Command {
     Tier(TierCommand),
     Restore(Restore),
     Mirror(Vec<MirrorChange>),
+    /// Has no effect. A release that does not count the losses of `_schemas-0` cannot decode it.
+    ProbeRegistry,
 }
 
 /// The result of a [`Command`]. Each variant belongs to the command with the same name.
@@ -242,6 +244,7 @@ pub enum CommandOutcome {
     Tier(Vec<Result<(), ApiError>>),
     Restore(Result<(), ApiError>),
     Mirror(Vec<Result<(), ApiError>>),
+    ProbeRegistry,
 }
 
 /// A broker's registration request.

@@ -242,6 +242,7 @@ pub fn decide(
             Command::Mirror(ref changes) => {
                 CommandOutcome::Mirror(mirrors::decide(image, changes, context, out))
             }
+            Command::ProbeRegistry => CommandOutcome::ProbeRegistry,
             // The handle passes this command to the balancer before it gets here.
             Command::CallBalancer(_) => CommandOutcome::CallBalancer(String::new()),
             // These commands involve raft, so the node handles them before they get here.
