@@ -59,7 +59,8 @@ pub async fn call<T: DeserializeOwned>(
     path: &str,
     body: &Value,
 ) -> Result<T, ClusterError> {
-    serde_json::from_str(&exchange(cluster, method, path, body).await?).map_err(|error| {
+    let response = exchange(cluster, method, path, body).await?;
+    broker_common::json::from_slice(response.as_bytes()).map_err(|error| {
         rejected(ErrorCode::UnknownServerError, format!("invalid response for {path}: {error}"))
     })
 }
@@ -95,7 +96,8 @@ async fn send_once(cluster: &Cluster, request: &RegistryRequest) -> Result<Strin
         500.. => ErrorCode::LeaderNotAvailable,
         _ => ErrorCode::InvalidRequest,
     };
-    let error: Value = serde_json::from_str(&response.body).unwrap_or_default();
+    let error: Value =
+        broker_common::json::from_slice(response.body.as_bytes()).unwrap_or_default();
     Err(rejected(code, error["message"].as_str().unwrap_or(&response.body).to_owned()))
 }
 
