@@ -2,7 +2,8 @@
 //!
 //! The rules for keys, tombstones and markers are those of the local cleaner. Three things differ:
 //!
-//! - The last batch of a producer is not retained, because the footer has the producer state.
+//! - The last batch of a transactional producer is not retained, because the footer has the producer state. Batches that
+//!   may still be retried keep their headers, from which a copy of the log in another cluster detects duplicates.
 //! - Tombstones do not wait for lagging replicas, because such a replica restarts at the end of the remote range.
 //! - The output has no aborted records, so its footer must list no aborted transactions. A stale entry whose marker is
 //!   removed later would hide the committed records of the same producer.
@@ -10,8 +11,8 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use protocol_codec::Offset;
 use protocol_codec::records::BatchView;
+use protocol_codec::{Offset, ProducerId};
 use storage_types::{AbortedTxn, LogConfig};
 use thiserror::Error;
 
@@ -24,7 +25,8 @@ use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use super::{CleanerConfig, thread_limits};
 use crate::clock_reading::ClockReading;
-use crate::log::cleaning::{LogSummary, SegmentSummary};
+use crate::log::Log;
+use crate::log::cleaning::{LastRecord, LogSummary, SegmentSummary};
 use crate::remote::RemoteSegment;
 
 /// A batch that the cleaner cannot read or rewrite.
@@ -159,12 +161,18 @@ impl KeyMapper {
     ///
     /// The batch that ends at `remote_end_offset` remains at least as a header, so that a consumer can reach that
     /// offset.
-    pub fn finish(mut self, config: &LogConfig, remote_end_offset: Offset) -> StreamFilter {
+    pub fn finish(
+        mut self,
+        log: &Log,
+        config: &LogConfig,
+        remote_end_offset: Offset,
+    ) -> StreamFilter {
         // The range may end with a gap. A full map ignores this.
         self.map.set_latest_offset(self.dirty.end - 1);
         self.map.flush();
         StreamFilter {
             map: self.map,
+            last_records: log.last_records(),
             remote_end_offset,
             delete_retention_ms: config.delete_retention_ms,
             transactions: CleanedTransactions::default(),
@@ -180,6 +188,7 @@ impl KeyMapper {
 #[derive(Debug)]
 pub struct StreamFilter {
     map: OffsetMap,
+    last_records: HashMap<ProducerId, LastRecord>,
     remote_end_offset: Offset,
     delete_retention_ms: i64,
     transactions: CleanedTransactions,
@@ -215,9 +224,10 @@ impl StreamFilter {
         batches: &[u8],
         now: ClockReading,
     ) -> Result<FilteredBatches, StreamError> {
-        let rules = FilterRules {
+        let no_records = HashMap::new();
+        let mut rules = FilterRules {
             map: &self.map,
-            last_records: &HashMap::new(),
+            last_records: &no_records,
             high_watermark: self.remote_end_offset,
             replicas_in_sync: true,
             delete_retention_ms: now.extend(self.delete_retention_ms),
@@ -227,6 +237,9 @@ impl StreamFilter {
         let mut output = FilteredBatches::default();
         for_each_batch(batches, |batch| {
             let (header, out) = (batch.header(), &mut output.batches);
+            let is_retriable =
+                !header.attributes.is_transactional() && !header.attributes.is_control();
+            rules.last_records = if is_retriable { &self.last_records } else { &no_records };
             let result = if rules.are_superseded(header) {
                 BatchFilter::filter_superseded(header, &rules, &mut self.transactions, out)
             } else {

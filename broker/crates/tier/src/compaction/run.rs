@@ -123,7 +123,8 @@ impl Plan {
                 blocking::allow(|| mapper.push(&chunk)).map_err(|e| target.corrupt(segment, e))?;
             }
         }
-        Ok(mapper.finish(&self.config, self.manifest.end_offset().unwrap_or_default()))
+        let end_offset = self.manifest.end_offset().unwrap_or_default();
+        Ok(blocking::allow(|| mapper.finish(&target.partition.log, &self.config, end_offset)))
     }
 }
 

@@ -151,6 +151,17 @@ async fn a_transaction_replaces_no_value_until_its_marker_is_uploaded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_that_may_be_retried_keeps_its_header() {
+    let mut replicas = Replicas::start(&[], &[EAGER]).await;
+    replicas.put_idempotent(7, "a");
+    replicas.put(None, "a", Some("newer"));
+    replicas.upload().await;
+    replicas.compact().await;
+    let first = *replicas.remote_batches()[0].header();
+    assert_eq!((first.producer_id, first.records_count), (7, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_segment_keeps_the_producer_snapshot() {
     let mut replicas = Replicas::start(&[], &[("min.cleanable.dirty.ratio", "1")]).await;
     upload_keys(&mut replicas, &["a"], 1).await;

@@ -155,6 +155,17 @@ impl Replicas {
         self.write(producer, Compression::None, vec![(key.to_owned(), value.map(str::to_owned))]);
     }
 
+    /// Appends the first record of an idempotent producer.
+    pub(super) fn put_idempotent(&mut self, producer: i64, key: &str) {
+        let (log, now_ms) = (self.log(self.leader), self.broker.tier.wall_ms());
+        let mut builder = BatchBuilder::new().producer(producer, 0, 0);
+        builder.append(now_ms, Some(key.as_bytes()), Some(key.as_bytes()), &[]).unwrap();
+        let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
+        self.committed.extend([(log.log_end_offset(), (key.to_owned(), Some(key.to_owned())))]);
+        log.append_as_leader(&batch, self.epoch, RequiredAcks::Leader, now_ms).unwrap();
+        self.replicate();
+    }
+
     /// Ends the transaction of `producer`, if it has one.
     pub(super) fn end_transaction(&mut self, producer: i64, committed: bool) {
         let Some(records) = self.open.remove(&producer) else { return };
