@@ -426,7 +426,7 @@ impl Broker {
             && resource == Resource::Topic(SCHEMAS_TOPIC)
             && broker_registry::service::topic::is_in_use(&self.image());
         self.authorize(context, operation, resource, Purpose::Act)
-            && (!needs_read || self.authorize(context, Operation::Read, resource, Purpose::Act))
+            && (!needs_read || self.would_allow(context, Operation::Read, resource))
     }
 
     /// Returns whether the response may include `resource`. A denied resource is omitted without an error, and audited
