@@ -150,7 +150,9 @@ mod tests {
 
     #[test]
     fn configs_that_cannot_apply_are_skipped_except_for_the_retention() {
+        let broker = BrokerConfig::load(&broker_config::Sources::default()).unwrap().config;
         for (name, value, is_skipped) in [
+            ("confluent.value.schema.validation", "true", true),
             ("confluent.tier.enable", "true", true),
             ("remote.storage.enable", "true", true),
             ("leader.replication.throttled.replicas", "*", true),
@@ -158,7 +160,7 @@ mod tests {
             ("segment.ms", "60000", false),
             ("retention.ms", "never", false),
         ] {
-            assert_eq!(skip_reason(name, value).is_some(), is_skipped, "{name}={value}");
+            assert_eq!(skip_reason(name, value, &broker).is_some(), is_skipped, "{name}={value}");
         }
     }
 
