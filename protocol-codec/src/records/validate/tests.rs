@@ -412,13 +412,8 @@ fn the_copy_has_all_decompressed_records_or_none() {
                 batch.build().unwrap()
             });
             let mut copy = vec![1];
-            super::validate_produce_copying(
-                &compressed,
-                &ProduceRules::default(),
-                NOW,
-                Some(&mut copy),
-            )
-            .unwrap();
+            validate_produce_copying(&compressed, &ProduceRules::default(), NOW, Some(&mut copy))
+                .unwrap();
             assert!(if is_copied { copy[..] == plain[61..] } else { copy.is_empty() }, "{kind:?}");
         }
     }
