@@ -168,6 +168,8 @@ fn check_colour(address: &str) {
 fn sources_have_no_camel_case_json_names() {
     /// These files print or read Kafka's own names, or list kcat's option letters.
     const EXEMPT: [&str; 4] = ["translation/kcat.rs", "kafka_tools", "log/dump", "tests.rs"];
+    /// The REST API of schema registries defines these names.
+    const REGISTRY_FIELDS: [&str; 3] = ["schemaType", "compatibilityLevel", "ruleSet"];
     fn check(path: &Path, offenders: &mut Vec<String>) {
         if EXEMPT.iter().any(|exempt| path.ends_with(exempt)) {
             return;
@@ -186,6 +188,7 @@ fn sources_have_no_camel_case_json_names() {
                 text.chars().take(2).all(|c| c.is_ascii_lowercase())
                     && text.chars().all(|c| c.is_ascii_alphanumeric())
                     && !is_snake_case(text)
+                    && !REGISTRY_FIELDS.contains(text)
                     && !line.contains("jaas_option(")
             };
             let names = line.split('"').skip(1).step_by(2).filter(is_camel_case);
