@@ -193,7 +193,10 @@ fn each_rule_applies_to_top_level_nested_and_imported_messages() {
 #[test]
 fn validation_agrees_with_a_decoder_on_damaged_messages() {
     let (file, mut seed) = (parse(ORDER), 1);
-    let kind = pool(&file).get_message_by_name("shop.Order").unwrap();
+    // The decoder ignores the wire type of a map, so it gets the equivalent repeated field.
+    let entries = "message Entry { string key = 1; Line value = 2; } repeated Entry";
+    let equivalent = parse(&ORDER.replace("map<string, Line>", entries));
+    let kind = pool(&equivalent).get_message_by_name("shop.Order").unwrap();
     for _ in 0..30 {
         let valid = generate(&file, file.symbols.message(".shop.Order").unwrap(), &mut seed);
         for index in 0..valid.len() {
