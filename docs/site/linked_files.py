@@ -14,9 +14,10 @@ from pathlib import Path
 DOCS = Path(__file__).resolve().parents[1]
 ROOT = DOCS.parent
 PICTURES = {".png", ".svg"}
-# The first alternative consumes fenced code, so that nothing in it is taken for a link.
+# The first two alternatives consume fenced and inline code, so that nothing in it is taken for a link.
 LINK = re.compile(
-    r"^ *(`{3,}).*?^ *\1|\[(?P<text>[^\[\]]*)\]\((?P<path>[^\s:#)]+)(?P<anchor>[^\s:)]*)\)", re.DOTALL | re.MULTILINE
+    r"^ *(`{3,}).*?^ *\1|`[^`\s]+`|\[(?P<text>[^\[\]]*)\]\((?P<path>[^\s:#)]+)(?P<anchor>[^\s:)]*)\)",
+    re.DOTALL | re.MULTILINE,
 )
 
 
