@@ -15,6 +15,16 @@ groups:
           summary: Prometheus cannot scrape the node.
           runbook: docs/operate/recovery.md#a-node-is-down
 
+      - alert: BarnabasClusterMissing
+        expr: |-
+          group by (namespace, job) (last_over_time(barnabas_build_info[1d]))
+          unless on (namespace, job) barnabas_build_info
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No node of the cluster reports metrics, so no other alert can describe its state.
+          runbook: docs/operate/recovery.md#a-node-is-down
+
       - alert: BarnabasBrokerOffline
         expr: kafka_controller_kafkacontroller_fencedbrokercount > 0
         for: 5m

@@ -7,6 +7,20 @@ rule_files:
 tests:
   - interval: 1m
     input_series:
+      - {series: 'barnabas_build_info{job="good", instance="replaced"}', values: 1x9 stale}
+      - {series: 'barnabas_build_info{job="good", instance="running"}', values: 1x60}
+      - {series: 'barnabas_build_info{job="bad", instance="deleted"}', values: 1x9 stale}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasClusterMissing
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: No node of the cluster reports metrics, so no other alert can describe its state.
+              runbook: docs/operate/recovery.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
       - {series: 'up{job="good"}', values: 1x60}
       - {series: 'barnabas_build_info{job="good"}', values: 1x60}
       - {series: 'up{job="bad"}', values: 1x9 0x50}

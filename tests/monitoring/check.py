@@ -294,7 +294,7 @@ def check_healthy_cluster():
         f"count({CHANNEL}incoming_byte_total > {CHANNEL}response_total > 0)": [3],
     })
     # The rates cover only the last minute, so they need a recent metadata change.
-    barnabas("topic", "alter", "orders", "--set", "retention.ms=86400000")
+    barnabas("topic", "alter", "orders", "--set", "retention.ms=86400000", "--yes")
     leader = "on (instance) (kafka_controller_kafkacontroller_activecontrollercount == 1)"
     expect({
         f"count({RAFT}append_records_rate > 0 and {leader})": [1],
@@ -329,6 +329,16 @@ def check_node_loss():
     print(f"After node {lost} was killed, these alerts fired: {sorted(alerts('firing'))}")
 
 
+def check_cluster_loss():
+    """Kills the remaining nodes. The panels must show the outage although no controller reports it."""
+    total = "max(kafka_controller_kafkacontroller_globalpartitioncount)"
+    partitions = values(total)
+    expect({f"last_over_time({total}[5m:5s])": partitions})
+    for name in [name for name in PROCESSES if name != "prometheus"]:
+        PROCESSES.pop(name).kill()
+    expect({"Active controllers": [0], "Offline partitions": partitions})
+
+
 def main():
     with contextlib.ExitStack() as stack:
         os.chdir(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -347,6 +357,7 @@ def main():
             check_dashboard()
             check_rules()
         check_node_loss()
+        check_cluster_loss()
 
 
 main()
