@@ -37,7 +37,7 @@ use self::reassign::ReassignArgs;
 use self::stop_check::StopCheck;
 use self::unregister::UnregisterArgs;
 use self::voters::VoterArgs;
-use super::failure;
+use super::failure::{self, Failure, FailureKind};
 use super::output::{exit, print_stderr};
 use super::session::{ConnectArgs, Output, OutputArgs, block_on};
 use super::style::escape_lines;
@@ -123,6 +123,10 @@ pub(super) struct StatusArgs {
     /// Wait until node N can be stopped safely.
     #[arg(long, requires = "can_stop")]
     wait: bool,
+    /// Exit with code 3 unless a controller is active, all nodes are online and all partitions are fully replicated.
+    /// barnabas cluster health is the same command.
+    #[arg(long, conflicts_with = "can_stop")]
+    check: bool,
     /// Refresh the status every second.
     #[arg(long, conflicts_with = "can_stop")]
     watch: bool,
@@ -168,7 +172,9 @@ impl StatusArgs {
     fn show(&self) -> ExitCode {
         loop {
             let timeout = Duration::from_millis(self.timeout);
-            let output = match block_on(async || query::fetch_status(&self.reach, timeout).await) {
+            let status = block_on(async || query::fetch_status(&self.reach, timeout).await);
+            let is_unhealthy = status.as_ref().is_ok_and(|(view, _)| !view.is_healthy());
+            let output = match status {
                 Ok((view, tier)) if self.is_json() => json::status(&view, tier.as_ref())
                     .map(|json| json + "\n")
                     .map_err(|error| error.to_string()),
@@ -184,6 +190,10 @@ impl StatusArgs {
                     Ok(())
                 }
             };
+            if self.check && is_unhealthy && !self.watch {
+                let message = "the cluster is unhealthy; run barnabas doctor to see the fixes";
+                return failure::exit(Err(Failure::of_kind(FailureKind::Unhealthy, message)));
+            }
             if !self.watch || printed.is_err() {
                 return exit(printed.map(|()| output.is_ok()));
             }

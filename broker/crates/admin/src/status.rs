@@ -85,6 +85,13 @@ impl ClusterView {
         unhealthy
     }
 
+    /// Returns whether a controller is active, all nodes are online and all partitions are fully replicated.
+    pub fn is_healthy(&self) -> bool {
+        self.quorum.leader.is_some()
+            && self.offline_nodes().is_empty()
+            && self.unhealthy_partitions().is_empty()
+    }
+
     /// Returns warnings about latent problems, each with its fix.
     pub fn advice(&self) -> Vec<String> {
         let live_brokers = self.brokers.iter().filter(|broker| !broker.is_fenced).count();

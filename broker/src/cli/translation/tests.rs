@@ -23,7 +23,7 @@ const TRANSLATIONS: &[(&str, &str)] = &[
     ("-b h:1 topic delete -y -- t", "topic delete -y -b h:1 -- t"),
     ("--user a quota remove --user b", "quota remove --user b --sasl-user a"),
     ("--user=a acl list", "acl list --sasl-user=a"),
-    ("cluster health --format json", "cluster status --output json"),
+    ("cluster health --format json", "cluster status --check --output json"),
     ("topic create t -c a=b -r 1", "topic create t --set a=b -r 1"),
     ("topic alter-config t --set a=b -d c", "topic alter t --set a=b --unset c"),
     (

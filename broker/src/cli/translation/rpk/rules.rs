@@ -149,11 +149,7 @@ pub(super) const COMMANDS: &[CommandRule] = &[
     CommandRule {
         names: &["topic alter-config"],
         target: "topic alter",
-        flags: &[
-            (&["-s"], Rename("--set")),
-            (&["-d", "--delete"], Rename("--unset")),
-            (&["--no-confirm"], Switch(&[])),
-        ],
+        flags: &[(&["-s"], Rename("--set")), (&["-d", "--delete"], Rename("--unset"))],
     },
     CommandRule {
         names: &["topic describe", "topic info", "topic describe-storage"],
@@ -194,13 +190,13 @@ pub(super) const COMMANDS: &[CommandRule] = &[
     },
     renamed(&["group ls"], "group list"),
     CommandRule {
-        names: &[
-            "cluster info",
-            "cluster metadata",
-            "cluster health",
-            "redpanda admin brokers list",
-        ],
+        names: &["cluster info", "cluster metadata", "redpanda admin brokers list"],
         target: "cluster status",
+        flags: &[(&["-w"], Switch(&["--watch"]))],
+    },
+    CommandRule {
+        names: &["cluster health"],
+        target: "cluster status --check",
         flags: &[(&["-w"], Switch(&["--watch"]))],
     },
     renamed(&["cluster txn"], "txn"),
