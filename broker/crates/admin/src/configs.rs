@@ -1,5 +1,6 @@
 //! Describes and alters the configs of topics, brokers and groups.
 
+pub mod risks;
 pub mod units;
 
 use std::collections::HashMap;

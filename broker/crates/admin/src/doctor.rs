@@ -25,6 +25,7 @@ use broker_client::cluster::{Cluster, ClusterError, ClusterFuture};
 use protocol_codec::ErrorCode;
 
 pub use self::finding::{Check, Finding, Level, NotChecked, Report};
+pub use self::schedule::problems as delivery_problems;
 use super::status::{self, ClusterView};
 
 /// The checks that [`check_brokers`] runs.

@@ -1,6 +1,7 @@
 //! Lists and describes topics.
 
 mod changes;
+mod internal;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -14,6 +15,7 @@ use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 
 pub use self::changes::{CreatedTopic, NewTopic, add_partitions, create, delete, set_partitions};
+pub use self::internal::protect_internal;
 pub use self::summary::{
     TopicHealth, TopicSummary, TopicUsage, partition_states, summaries, summaries_without, usage,
 };

@@ -14,9 +14,11 @@ mod groups;
 mod login;
 mod mirrors;
 mod nodes;
+mod offered;
 mod overview;
 mod paging;
 mod permissions;
+mod problems;
 mod quotas;
 mod reassignments;
 mod records;
@@ -67,10 +69,14 @@ pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
             "/brokers/{broker}/configs",
             get(configs::describe_broker).merge(post(configs::alter_broker)),
         )
+        .route("/topics/{topic}/configs/check", post(configs::check_topic))
+        .route("/brokers/{broker}/configs/check", post(configs::check_broker))
+        .route("/permissions", get(offered::list))
         .merge(admin_routes())
         .route_layer(from_fn(deadline::limit_reads))
         .route("/doctor", get(diagnostics::doctor))
         .route_layer(from_fn(small_body))
+        .route("/topics/{topic}/records/page", post(records::page_at_cursor))
         .route("/topics/{topic}/records", records.layer(DefaultBodyLimit::disable()))
         .route_layer(from_fn_with_state(state.clone(), authenticate))
         .merge(public)

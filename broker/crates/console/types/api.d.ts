@@ -7,6 +7,7 @@ declare namespace Api {
   interface Get {
     session: Session;
     search: { topics: string[]; groups: string[] };
+    permissions: { operations: Operation[] };
     overview: Overview;
     cluster: Cluster;
     load: Load;
@@ -45,6 +46,7 @@ declare namespace Api {
     [path: `topics/${string}/records`]: { partition: number; offset: number | null };
     [path: `topics/${string}/${"partitions" | "delete-records" | "delete"}`]: null;
     [path: `${"topics" | "brokers"}/${string}/configs`]: null;
+    [path: `${"topics" | "brokers"}/${string}/configs/check`]: string[];
     "group/reset-offsets": OffsetChange[];
     "group/delete": null;
     users: null;
@@ -61,6 +63,8 @@ declare namespace Api {
     "drains/cancel": null;
     balancer: null;
   }
+
+  type Operation = "Read" | "Write" | "Create" | "Delete" | "Alter" | "AlterConfigs";
 
   interface Counts {
     matching: number;
@@ -126,6 +130,10 @@ declare namespace Api {
     cluster_id: string | null;
     has_active_controller: boolean;
     offline_controllers: number[];
+    under_min_isr: string[];
+    under_min_isr_count: number;
+    delivery_problems: string[];
+    mirror_problems: string[];
     topics: number;
     traffic: Traffic | null;
   }
@@ -438,6 +446,7 @@ declare namespace Api {
   }
 
   interface Transaction {
+    may_abort: boolean;
     transactional_id: string;
     state: string;
     producer_id: number;

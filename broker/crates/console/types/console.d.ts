@@ -42,7 +42,12 @@ interface HeaderOptions {
   actions?: Child;
 }
 
+/** Returns whether to offer a change that requires this operation. */
+type May = (operation: Api.Operation) => boolean;
+
 interface TabContext extends ViewContext {
+  /** The permissions on the cluster. */
+  may: May;
   body: HTMLElement;
   setHeader: (options: HeaderOptions) => void;
 }
@@ -50,6 +55,8 @@ interface TabContext extends ViewContext {
 type Tab = [id: string, label: string, view: (context: TabContext) => Promise<void>];
 
 interface TopicContext extends ViewContext {
+  /** The permissions on the topic. */
+  may: May;
   container: HTMLElement;
   onChange: () => void;
 }
@@ -131,6 +138,8 @@ interface DialogOptions<Result> {
   toCommand?: (values: FormValues) => string | false;
   /** Returns the effect of the action. The user must see it before submitting. */
   preview?: false | ((values: FormValues) => Child | Promise<Child>);
+  /** Returns a warning that the user must confirm, or null to submit at once. It is an alternative to `preview`. */
+  warn?: (values: FormValues) => Promise<Child>;
   /** A text, such as the name of the resource, that the user must type before submitting. */
   confirmText?: string;
   onSubmit: (values: FormValues) => Promise<Result>;

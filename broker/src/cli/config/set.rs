@@ -10,10 +10,10 @@ use clap::Args;
 
 use super::TargetArgs;
 use crate::cli::advice;
+use crate::cli::config_risks;
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
-use crate::cli::remote_deletion;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
 
@@ -41,7 +41,7 @@ impl SetArgs {
         let changes: Vec<AlterConfigOp> = set.chain(unset).collect();
         let resource = self.target.resource();
         self.cluster.run(async |cluster| {
-            remote_deletion::confirm(&cluster, &resource, &changes, &self.confirm).await?;
+            config_risks::confirm(&cluster, &resource, &changes, &self.confirm).await?;
             let altered =
                 configs::alter(&cluster, &resource, &changes, self.confirm.is_dry_run()).await;
             altered.map_err(|error| match is_read_only(&error) {

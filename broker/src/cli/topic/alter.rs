@@ -8,10 +8,10 @@ use broker_common::shell;
 use clap::Args;
 
 use super::assignment::{ReplicaAssignment, parse_assignment};
+use crate::cli::config_risks;
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
-use crate::cli::remote_deletion;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
 
@@ -39,6 +39,9 @@ pub(in crate::cli) struct AlterArgs {
     /// Reset a config to the cluster's default. May be repeated.
     #[arg(long, group = "change", value_name = "KEY")]
     unset: Vec<String>,
+    /// Allow adding partitions to an internal topic or _schemas, which can lose offsets, transactions or schemas.
+    #[arg(long)]
+    allow_internal: bool,
     #[command(flatten)]
     confirm: ConfirmArgs,
     #[command(flatten)]
@@ -48,6 +51,9 @@ pub(in crate::cli) struct AlterArgs {
 impl AlterArgs {
     /// Validates all changes first, so that one invalid change leaves the topic untouched.
     pub(super) fn run(&self) -> Result<(), Failure> {
+        if self.partitions.is_some() && !self.allow_internal {
+            topics::protect_internal(&self.topic)?;
+        }
         let set =
             self.set.iter().map(|(key, value)| AlterConfigOp::Set(key.clone(), value.clone()));
         let unset = self.unset.iter().map(|key| AlterConfigOp::Unset(key.clone()));
@@ -55,7 +61,7 @@ impl AlterArgs {
         let topic = ConfigTarget::Topic(self.topic.clone());
         let assignment = self.replica_assignment.clone().unwrap_or_default().0;
         self.cluster.run(async |cluster| {
-            remote_deletion::confirm(&cluster, &topic, &changes, &self.confirm).await?;
+            config_risks::confirm(&cluster, &topic, &changes, &self.confirm).await?;
             let passes: &[bool] = if self.confirm.is_dry_run() { &[true] } else { &[true, false] };
             for is_dry_run in passes {
                 if !changes.is_empty() {

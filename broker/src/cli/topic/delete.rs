@@ -23,6 +23,9 @@ pub(in crate::cli) struct DeleteArgs {
     /// Skip topics that do not exist instead of failing.
     #[arg(long)]
     if_exists: bool,
+    /// Allow deleting an internal topic or _schemas, which can lose offsets, transactions or schemas.
+    #[arg(long)]
+    allow_internal: bool,
     #[command(flatten)]
     consent: ConfirmArgs,
     #[command(flatten)]
@@ -48,6 +51,9 @@ impl DeleteArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
             let to_delete = self.find(&cluster).await?;
+            if !self.allow_internal {
+                to_delete.iter().try_for_each(|topic| topics::protect_internal(&topic.name))?;
+            }
             if to_delete.is_empty()
                 || !self.consent.confirm(
                     &to_delete,

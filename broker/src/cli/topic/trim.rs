@@ -29,6 +29,9 @@ pub(in crate::cli) struct TrimArgs {
     /// Only trim this partition. May be repeated.
     #[arg(long, value_name = "N")]
     partition: Vec<i32>,
+    /// Allow trimming an internal topic or _schemas, which can lose offsets, transactions or schemas.
+    #[arg(long)]
+    allow_internal: bool,
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
@@ -52,6 +55,9 @@ struct PlannedTrim {
 
 impl TrimArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
+        if !self.allow_internal {
+            topics::protect_internal(&self.topic)?;
+        }
         let first_kept = position::parse_past(&self.before, &self.zone, now_ms())?;
         if matches!(first_kept, Position::Shift(1..)) {
             return Err(Failure::usage(

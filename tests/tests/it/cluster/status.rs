@@ -10,6 +10,7 @@ use tests::environment::barnabas_binary;
 use tests::tool::output_of;
 use tests::topics::{create_topic, create_topic_on};
 
+use crate::commands::run_cli;
 use crate::web_console::http_request;
 
 #[test]
@@ -19,19 +20,30 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
     let _ = create_topic(&mut client, "letters", 3, &[]);
     cluster.wait_until_healthy();
     assert!(cluster.status("--can-stop 2").ok().contains("Node 2 can be stopped."));
-    let healthy = cluster.status("").ok();
+    let healthy = cluster.status("--check").ok();
     assert!(
         healthy.contains("all 3 partitions have a leader and all replicas in sync"),
         "{healthy}"
     );
 
     create_topic_on(&mut client, "alone", &[3]);
+    let _ = run_cli(
+        &cluster.bootstrap_of(1),
+        "topic create alone-strict -p 1 -r 3 --set min.insync.replicas=3",
+    )
+    .ok();
     cluster.kill(3);
     cluster.wait_until_fenced(3);
     let console = cluster.broker(1).process().wait_for_line("Web console: ");
     let (_, console) = console.split_once("Web console: http://").unwrap();
     let overview = http_request(console, "GET /api/overview", "Host: localhost");
     assert!(overview.contains(r#""id":3,"#) && overview.contains(r#""fenced":true"#), "{overview}");
+    wait_until("the overview reports the rejected writes", || {
+        let overview = http_request(console, "GET /api/overview", "Host: localhost");
+        overview.contains(r#""under_min_isr":["alone-strict-0"]"#).then_some(())
+    });
+    assert!(run_cli(&cluster.bootstrap_of(1), "cluster health").failed().contains("is unhealthy"));
+    let _ = run_cli(&cluster.bootstrap_of(1), "topic delete alone-strict --yes").ok();
     let records =
         http_request(console, "GET /api/topics/alone/records?from=start", "Host: localhost");
     assert!(records.contains(r#""leaderless":[0]"#), "{records}");

@@ -130,7 +130,8 @@ fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
         create_topic_on(&mut client, topic, &[3]);
     }
     let _ =
-        barnabas(&cluster, "config set --topic allowed unclean.leader.election.enable=true").ok();
+        barnabas(&cluster, "config set --topic allowed unclean.leader.election.enable=true --yes")
+            .ok();
     let _ = cluster.coordinator("creates-the-offsets-topic", -1);
     cluster.wait_until_healthy();
     cluster.kill(3);

@@ -18,7 +18,7 @@ fn configs_are_set_shown_and_compared() {
             "config set --topic commands-conf-a retention.ms=5000 --dry-run",
             "config get --topic commands-conf-a",
             "config set --topic commands-conf-a retention.ms=many",
-            "config set --topic commands-conf-a retention.ms=5000 cleanup.policy=compact",
+            "config set --topic commands-conf-a retention.ms=5000 cleanup.policy=compact --yes",
         ] {
             record_cli(&mut output, bootstrap, args);
         }
@@ -29,7 +29,7 @@ fn configs_are_set_shown_and_compared() {
             "config get --topic commands-conf-a retention.mss",
             "config diff --topic commands-conf-a --topic commands-conf-b",
             "config diff --topic commands-conf-a",
-            "config set --topic commands-conf-a --unset cleanup.policy",
+            "config set --topic commands-conf-a --unset cleanup.policy --yes",
         ] {
             record_cli(&mut output, bootstrap, args);
         }
@@ -68,8 +68,9 @@ fn checks_and_explains_configs_without_a_cluster() {
 fn warns_about_unknown_broker_key() {
     let node = Node::new();
     let broker = node.start();
-    let set =
-        |key| run_cli(&node.bootstrap(), &format!("config set --all-brokers {key}=1d")).stderr;
+    let set = |key| {
+        run_cli(&node.bootstrap(), &format!("config set --all-brokers {key}=1d --yes")).stderr
+    };
     assert!(set("log.retension.ms").contains("did you mean log.retention.ms?"));
     assert_eq!(set("log.retention.ms"), "Changed 1 config of all brokers.\n");
     broker.stop();

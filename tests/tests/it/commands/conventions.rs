@@ -101,7 +101,11 @@ fn check_foreign_syntax(address: &str) {
         ("topic create letters -c retention.ms=1d", "", "Created topic letters.\n"),
         ("topic produce letters", "a\nb\n", ""),
         ("-P -t letters -K:", "k:c\n", ""),
-        ("topic alter-config letters -d retention.ms", "", "Changed 1 config of topic letters.\n"),
+        (
+            "topic alter-config letters -d retention.ms --no-confirm",
+            "",
+            "Changed 1 config of topic letters.\n",
+        ),
         (
             "group seek readers --to start --topics letters --no-confirm",
             "",

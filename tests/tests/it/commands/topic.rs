@@ -17,10 +17,10 @@ fn creates_alters_and_deletes_topics() {
             "topic create commands-c --dry-run -p 3 -r 1",
             "topic describe commands-a commands-c",
             // One invalid change must prevent the others.
-            "topic alter commands-a -p 1 --set cleanup.policy=compact",
+            "topic alter commands-a -p 1 --set cleanup.policy=compact --yes",
             "topic alter commands-a",
             "topic describe commands-a",
-            "topic alter commands-a -p 3 --set cleanup.policy=compact --unset retention.ms",
+            "topic alter commands-a -p 3 --set cleanup.policy=compact --unset retention.ms --yes",
         ] {
             record_cli(&mut transcript, bootstrap, args);
         }

@@ -14,7 +14,8 @@ const ENABLE: &str = "remote.storage.enable=true retention.ms=-1";
 const DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true --yes";
 
 fn set(cluster: &Cluster, topic: &str, configs: &str) {
-    let _ = run_cli(&cluster.bootstrap(), &format!("config set --topic {topic} {configs}")).ok();
+    let _ =
+        run_cli(&cluster.bootstrap(), &format!("config set --topic {topic} {configs} --yes")).ok();
 }
 
 /// The runbook "Stop tiering". Node 3 is replaced first, so it has none of the uploaded records on its disk.

@@ -3,6 +3,7 @@
 mod access;
 mod cluster;
 mod groups;
+mod safeguards;
 mod security;
 
 use std::process::Command;

@@ -66,6 +66,12 @@ impl Console {
         let command = self.fill(&json!({ "value": "1.5 GiB" }));
         self.shell(&format!("{command} --dry-run"), "");
         self.browser.run("await submit(); await having('.configs tr', '1536 MiB');");
+        self.browser.run(
+            "const row = await having('.configs tr', '3 days'); await until(() => !all('dialog').length);
+             [...row.querySelectorAll('button')].find((button) => button.textContent === 'Edit').click();
+             await fill({ value: '1h' }); await submit(); await having('dialog .preview', 'permanently deletes');
+             await click('dialog .actions button', 'Cancel'); await until(() => !all('dialog').length);",
+        );
         let configs = run_cli_until(&self.bootstrap, "config get --topic orders", "1610612736");
         assert!(configs.contains("259200000"), "{configs}");
     }

@@ -29,7 +29,8 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     Ok(report)
 }
 
-fn problems(status: &TopicStatus) -> Vec<String> {
+/// Returns the reasons why a schedule topic delivers late, wrongly or not at all, each with its fix.
+pub fn problems(status: &TopicStatus) -> Vec<String> {
     let TopicStatus { topic, target, partition_count: count, backlog, .. } = status;
     let Some(target_count) = status.target_partition_count else {
         return vec![format!(

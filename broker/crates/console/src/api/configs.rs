@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::Path;
 use broker_admin::configs;
-use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, units};
+use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, risks, units};
 use broker_client::cluster::Cluster;
 use broker_config::table;
 use broker_config::table::Scope;
@@ -66,6 +66,22 @@ pub(super) async fn alter_broker(
     alter(&cluster, ConfigTarget::Broker(id), updates).await
 }
 
+pub(super) async fn check_topic(
+    Editor(cluster): Editor,
+    Path(name): Path<String>,
+    Json(updates): Json<ConfigUpdates>,
+) -> Result<Json<Vec<String>>, ApiError> {
+    Ok(Json(risks::warnings(&cluster, &ConfigTarget::Topic(name), &changes(updates)).await?))
+}
+
+pub(super) async fn check_broker(
+    Editor(cluster): Editor,
+    Path(id): Path<i32>,
+    Json(updates): Json<ConfigUpdates>,
+) -> Result<Json<Vec<String>>, ApiError> {
+    Ok(Json(risks::warnings(&cluster, &ConfigTarget::Broker(id), &changes(updates)).await?))
+}
+
 async fn describe(
     cluster: &Cluster,
     resource: ConfigTarget,
@@ -80,6 +96,11 @@ async fn alter(
     resource: ConfigTarget,
     updates: ConfigUpdates,
 ) -> Result<Json<()>, ApiError> {
+    configs::alter(cluster, &resource, &changes(updates), false).await?;
+    Ok(Json(()))
+}
+
+fn changes(updates: ConfigUpdates) -> Vec<AlterConfigOp> {
     let change = |(key, value): (String, Option<String>)| match value {
         Some(value) => {
             let value = units::to_plain(&key, &value);
@@ -87,7 +108,5 @@ async fn alter(
         }
         None => AlterConfigOp::Unset(key),
     };
-    let changes: Vec<AlterConfigOp> = updates.into_iter().map(change).collect();
-    configs::alter(cluster, &resource, &changes, false).await?;
-    Ok(Json(()))
+    updates.into_iter().map(change).collect()
 }

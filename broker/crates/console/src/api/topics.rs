@@ -68,6 +68,7 @@ async fn add_partitions(
     Path(name): Path<String>,
     Json(request): Json<AddPartitionsRequest>,
 ) -> Result<Json<()>, ApiError> {
+    topics::protect_internal(&name)?;
     topics::set_partitions(&cluster, &name, request.count, request.dry_run).await?;
     Ok(Json(()))
 }
@@ -98,6 +99,7 @@ async fn delete(
     Path(name): Path<String>,
     Json(()): Json<()>,
 ) -> Result<Json<()>, ApiError> {
+    topics::protect_internal(&name)?;
     topics::delete(&cluster, &name).await?;
     Ok(Json(()))
 }

@@ -9,14 +9,14 @@ use broker_admin::topics;
 use broker_admin::transactions::{self, OpenTransaction, Transaction};
 use broker_client::cluster::Cluster;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
-use broker_security::{Operation, ResourceType};
+use broker_security::{Operation, Resource, ResourceType};
 use broker_server::broker::Broker;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::coordinators::{self, RESPONSE_TIMEOUT};
 use super::permissions::{on_cluster, on_resource};
-use super::{ApiError, selection};
+use super::{ApiError, offered, selection};
 use crate::user::{ConsoleUser, Editor};
 
 /// The maximum number of transactions in a response.
@@ -25,12 +25,20 @@ const LISTED_MAX: usize = 100;
 #[derive(Debug, Serialize)]
 pub(super) struct TransactionList {
     /// The oldest transactions in progress.
-    transactions: Vec<Transaction>,
+    transactions: Vec<ListedTransaction>,
     total: usize,
     /// The time on this node, because the browser's clock may differ.
     now_ms: i64,
     /// The reasons why transactions may be missing.
     warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct ListedTransaction {
+    #[serde(flatten)]
+    transaction: Transaction,
+    /// Whether the user has the Write permission on the transactional ID.
+    may_abort: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -74,6 +82,15 @@ pub(super) async fn list(
         transactions::in_progress(&user.cluster, RESPONSE_TIMEOUT).await?;
     let total = transactions.len();
     transactions.truncate(LISTED_MAX);
+    let context = offered::context_of(&user);
+    let listed = |transaction: Transaction| {
+        let id = Resource::TransactionalId(&transaction.transactional_id);
+        ListedTransaction {
+            may_abort: broker.would_allow(&context, Operation::Write, id),
+            transaction,
+        }
+    };
+    let transactions = transactions.into_iter().map(listed).collect();
     let warnings =
         coordinators::warnings(&broker, TRANSACTION_STATE_TOPIC, "transactions", &errors);
     Ok(Json(TransactionList { transactions, total, now_ms: broker.clock().wall_ms(), warnings }))

@@ -261,7 +261,7 @@ function describeExceptions({ super_users: superUsers, allow_everyone_if_no_acl_
 
 /** @param {TabContext} context */
 export async function aclsTab(context) {
-  const { body, session, setHeader, onError } = context;
+  const { body, may, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
   const exceptions = h("p", { class: "muted" });
   /** @type {Column<Api.Acl>} */
@@ -277,12 +277,12 @@ export async function aclsTab(context) {
     const create = () => openCreateDialog(response.allow_everyone_if_no_acl_found, reload);
     setHeader({
       command: "barnabas acl list",
-      actions: session.writable && h("button", { class: "primary", onclick: create }, "Create ACLs…"),
+      actions: may("Alter") && h("button", { class: "primary", onclick: create }, "Create ACLs…"),
     });
   };
   const list = paginatedList(context, {
     path: "acls",
-    columns: session.writable ? [...COLUMNS, deleteColumn] : COLUMNS,
+    columns: may("Alter") ? [...COLUMNS, deleteColumn] : COLUMNS,
     search: "Search ACLs",
     noun: "ACL",
     empty: "No ACLs yet.",
@@ -314,6 +314,7 @@ function checkResult({ allowed, explanation }) {
 export async function permissionCheckTab({ body, signal, onError }) {
   const inputs = {
     user: h("input", { name: "user", required: true, placeholder: "alice or User:CN=alice" }),
+    groups: h("input", { name: "groups", placeholder: "Optional: developers; support" }),
     resource: h(
       "select",
       { name: "resource", oninput: () => updateResource() },
@@ -326,6 +327,7 @@ export async function permissionCheckTab({ body, signal, onError }) {
   /** @type {Record<string, string>} */
   const labels = {
     user: "User",
+    groups: "Member of",
     resource: "Resource type",
     name: "Resource name",
     operation: "Operation",
@@ -348,6 +350,7 @@ export async function permissionCheckTab({ body, signal, onError }) {
         commandLine(
           "barnabas acl check --user",
           shellQuote(values.user || "USER"),
+          ...values.groups.split(";").map((name) => name.trim() && `--member-of ${shellQuote(name.trim())}`),
           "--operation",
           values.operation,
           resourceArguments({ resource: values.resource, name: values.name }),

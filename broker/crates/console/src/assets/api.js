@@ -129,6 +129,19 @@ export async function get(path, query = {}, signal = undefined, onDelay = undefi
 }
 
 /**
+ * Loads the changes that the user may make to a resource. A topic without a `name` stands for a new topic.
+ * @param {Pick<ViewContext, "session" | "signal">} context
+ * @param {"cluster" | "topic" | "group"} resource
+ * @param {string} [name]
+ * @returns {Promise<May>}
+ */
+export async function permissions({ session, signal }, resource, name) {
+  if (!session.writable) return () => false;
+  const { operations } = await get("permissions", { resource, name }, signal);
+  return (operation) => operations.includes(operation);
+}
+
+/**
  * @template {keyof Api.Post} Path
  * @param {Path} path
  * @param {object | null} body

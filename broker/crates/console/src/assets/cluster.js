@@ -150,13 +150,13 @@ function quorumRows(quorum) {
 }
 
 /** @param {TabContext} context */
-async function nodesTab({ body, session, setHeader, signal, onError }) {
+async function nodesTab({ body, may, setHeader, signal, onError }) {
   const showReassignments = () => {
     location.hash = "#/cluster/reassignments";
   };
   /** @param {BrokerRow} row */
   const drainButton = ({ id, draining }) =>
-    session.writable &&
+    may("Alter") &&
     (draining
       ? h(
           "button",

@@ -1,6 +1,6 @@
 // Viewing and editing the configs of a topic or a broker.
 
-import { get, post } from "./api.js";
+import { get, permissions, post } from "./api.js";
 import { badge, notice, pageHeader } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { commandButton, h, render, shellQuote } from "./dom.js";
@@ -12,9 +12,6 @@ import { dataTable } from "./table.js";
  */
 const SOURCES = { all_brokers: "cluster-wide", file: "static" };
 
-// A change of these configs can delete records, so it needs a confirmation.
-const RETENTION_CONFIGS = /^(log\.)?(retention\.(ms|bytes)|cleanup\.policy)$/;
-
 /**
  * @param {ViewContext} context
  * @param {string} id
@@ -22,7 +19,8 @@ const RETENTION_CONFIGS = /^(log\.)?(retention\.(ms|bytes)|cleanup\.policy)$/;
 export async function brokerView(context, id) {
   const container = h("div", {});
   render(context.main, pageHeader(`Broker ${id}`, { parent: ["Cluster", "#/cluster"] }), container);
-  await configsTable({ ...context, container }, `brokers/${id}`, `--broker ${id}`, "broker");
+  const may = await permissions(context, "cluster");
+  await configsTable({ ...context, container, may }, `brokers/${id}`, `--broker ${id}`, "broker");
 }
 
 /** @param {Api.Config} config */
@@ -40,12 +38,12 @@ function unitHint(name) {
 /**
  * Renders the configs of the resource at the API path `path`. `cliSelector` names the resource in CLI commands.
  * `overrideSource` is the `source` of a config that is set on the resource itself. `onChange` runs after a change.
- * @param {ViewContext & {container: HTMLElement, onChange?: () => void}} context
+ * @param {ViewContext & {container: HTMLElement, may: May, onChange?: () => void}} context
  * @param {`${"topics" | "brokers"}/${string}`} path
  * @param {string} cliSelector
  * @param {"topic" | "broker"} overrideSource
  */
-export async function configsTable({ container, session, signal, query, onChange }, path, cliSelector, overrideSource) {
+export async function configsTable({ container, may, signal, query, onChange }, path, cliSelector, overrideSource) {
   /** @param {Api.Config} config */
   const isOverride = (config) => config.source === overrideSource;
   const load = async () => table.setRows(await get(`${path}/configs`, {}, signal));
@@ -65,21 +63,14 @@ export async function configsTable({ container, session, signal, query, onChange
   const editable = (config) => (/^\d/.test(config.readable ?? "") ? config.readable : (config.value ?? ""));
   /**
    * @param {Api.Config} config
-   * @param {(values: FormValues) => string} describeTarget
-   * @returns {DialogOptions<void>["preview"]}
+   * @param {string | null} value
+   * @param {string} target
    */
-  const preview = (config, describeTarget) =>
-    RETENTION_CONFIGS.test(config.name) &&
-    ((values) =>
-      h(
-        "div",
-        {},
-        h("p", {}, `The value changes from ${current(config)} to ${describeTarget(values)}.`),
-        notice(
-          "warning",
-          "The change also applies to existing records. Those that the new value does not retain are deleted permanently.",
-        ),
-      ));
+  const warn = async (config, value, target) => {
+    const warnings = await post(`${path}/configs/check`, { [config.name]: value });
+    if (warnings.length === 0) return null;
+    return [h("p", {}, `The value changes from ${current(config)} to ${target}.`), notice("warning", warnings)];
+  };
   /** @param {Api.Config} config */
   const edit = (config) =>
     openFormDialog(
@@ -88,9 +79,10 @@ export async function configsTable({ container, session, signal, query, onChange
       {
         description: config.documentation,
         submitLabel: "Save",
-        preview: preview(config, ({ value }) =>
-          /^\d+$/.test(value.trim()) ? `${value} ${config.name.split(".").pop()}` : value || "an empty value",
-        ),
+        warn: ({ value }) => {
+          const unit = /^\d+$/.test(value.trim()) ? ` ${config.name.split(".").pop()}` : "";
+          return warn(config, value, value ? value + unit : "an empty value");
+        },
         toCommand: ({ value }) => `barnabas config set ${cliSelector} ${shellQuote(`${config.name}=${value}`)}`,
         onSubmit: ({ value }) => alter(config.name, value),
         success: `Changed ${config.name}.`,
@@ -101,7 +93,7 @@ export async function configsTable({ container, session, signal, query, onChange
     openFormDialog(`Reset ${config.name}?`, [], {
       description: `This removes the override (${current(config)}), so that the ${overrideSource} inherits the value from the cluster's configuration or the default.`,
       submitLabel: "Reset",
-      preview: preview(config, () => "the inherited value"),
+      warn: () => warn(config, null, "the inherited value"),
       toCommand: () => `barnabas config set ${cliSelector} --unset ${shellQuote(config.name)}`,
       onSubmit: () => alter(config.name, null),
       success: `Reset ${config.name}.`,
@@ -138,7 +130,7 @@ export async function configsTable({ container, session, signal, query, onChange
             ? badge("override", "info")
             : h("span", { class: "muted nowrap" }, SOURCES[config.source] ?? config.source),
       },
-      ...(session.writable ? [{ number: true, cell: actions }] : []),
+      ...(may("AlterConfigs") ? [{ number: true, cell: actions }] : []),
     ],
     sort: "source",
     search: "Search configs",

@@ -68,7 +68,7 @@ function confirmationField(text) {
 export function openFormDialog(
   title,
   fieldOptions,
-  { description, submitLabel, danger, wide, toCommand, preview, confirmText, onSubmit, success },
+  { description, submitLabel, danger, wide, toCommand, preview, warn, confirmText, onSubmit, success },
 ) {
   const fields = fieldOptions.filter(Boolean).map(createField);
   const readValues = () =>
@@ -82,19 +82,20 @@ export function openFormDialog(
   const errorMessage = h("p", { class: "error", role: "alert" });
   const backButton = h("button", { type: "button", onclick: () => showStep(null) }, "Back");
   const submitButton = h("button", {});
-  let needsPreview = false;
+  let [needsPreview, isWarningShown] = [false, false];
 
   /** @param {Child} previewContent */
   const showStep = (previewContent) => {
     const isPreviewShown = previewContent !== null;
     needsPreview = Boolean(preview) && !isPreviewShown;
+    isWarningShown = Boolean(warn) && isPreviewShown;
     fieldSet.hidden = isPreviewShown || fields.length === 0;
     backButton.hidden = !isPreviewShown || fields.length === 0;
     errorMessage.textContent = "";
     render(effect, previewContent);
     render(confirmation, confirmText && !needsPreview && confirmationField(confirmText));
     submitButton.textContent = needsPreview ? "Preview" : submitLabel;
-    submitButton.className = `submit ${danger && !needsPreview ? "danger" : "primary"}`;
+    submitButton.className = `submit ${(danger && !needsPreview) || isWarningShown ? "danger" : "primary"}`;
   };
   const onInput = () => {
     for (const field of fields) field.applyCondition(readValues());
@@ -110,6 +111,8 @@ export function openFormDialog(
     submitButton.disabled = fieldSet.disabled = true;
     try {
       if (preview && needsPreview) return showStep((await preview(values)) ?? "");
+      const warning = !isWarningShown && (await warn?.(values));
+      if (warning) return showStep(warning);
       const result = await onSubmit(values);
       dialog.close();
       if (success) notify(typeof success === "function" ? success(values, result) : success);

@@ -1,6 +1,6 @@
 // One consumer group: its lag, partitions, members and configs.
 
-import { get, post } from "./api.js";
+import { get, permissions, post } from "./api.js";
 import { timeChart } from "./charts.js";
 import { badge, emptyState, notice, pageHeader, section, statTile, tiles } from "./components.js";
 import { openFormDialog } from "./dialog.js";
@@ -189,6 +189,7 @@ function openDeleteDialog(group) {
  * @param {string} name
  */
 export async function groupView({ main, session, signal, onError }, name) {
+  const may = await permissions({ session, signal }, "group", name);
   /** @type {Api.Group | null} */
   let group = null;
   /** @type {Sample[]} */
@@ -199,7 +200,7 @@ export async function groupView({ main, session, signal, onError }, name) {
   const body = h("div", {}, h("div", { class: "panel loading" }, "Loading…"));
   const chart = timeChart({ title: "Since this view was opened", series: ["Lag"], format: formatCompact }, signal);
   const partitionTable = dataTable({
-    columns: partitionColumns(session.writable && reset),
+    columns: partitionColumns(may("Read") && reset),
     sort: "name",
     search: "Search partitions",
     noun: "partition",
@@ -264,7 +265,7 @@ export async function groupView({ main, session, signal, onError }, name) {
       parent: PARENT,
       badges: state,
       command: `barnabas group describe ${shellOperand(name)}`,
-      actions: session.writable && [resetButton, deleteButton],
+      actions: [may("Read") && resetButton, may("Delete") && deleteButton],
     }),
     body,
   );

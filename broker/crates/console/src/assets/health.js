@@ -37,6 +37,17 @@ function listPartitions(names, total) {
 }
 
 /**
+ * @param {string} summary
+ * @param {string[]} messages
+ * @returns {Problem | null}
+ */
+function firstOf(summary, [first, ...others]) {
+  if (!first) return null;
+  const more = others.length > 0 ? " Run barnabas doctor to see the other problems." : "";
+  return ["warning", summary, `${first[0].toUpperCase()}${first.slice(1)}.${more}`];
+}
+
+/**
  * Returns the problems in a response of /api/overview as [tone, summary, explanation], the most severe first.
  * @param {Api.Overview} cluster
  */
@@ -66,6 +77,11 @@ export function findProblems(cluster) {
       "critical",
       `${formatCount(cluster.offline_count, "offline partition")}.`,
       `Clients cannot produce to or consume from ${listPartitions(cluster.offline, cluster.offline_count)}`,
+    ],
+    cluster.under_min_isr_count && [
+      "critical",
+      `${formatCount(cluster.under_min_isr_count, "partition")} under min ISR.`,
+      `Writes with acks=all are rejected, and other new records cannot be consumed, in ${listPartitions(cluster.under_min_isr, cluster.under_min_isr_count)}`,
     ],
     failed.length && [
       "critical",
@@ -97,6 +113,8 @@ export function findProblems(cluster) {
       `${formatCount(cluster.under_replicated_count, "under-replicated partition")}.`,
       `Replicas are out of sync in ${listPartitions(cluster.under_replicated, cluster.under_replicated_count)}`,
     ],
+    firstOf("Delayed delivery needs attention.", cluster.delivery_problems),
+    firstOf("Mirroring needs attention.", cluster.mirror_problems),
   ];
   return problems.filter(Boolean);
 }

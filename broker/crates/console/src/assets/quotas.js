@@ -200,11 +200,11 @@ function openDeleteDialog({ entity, values }, onChange) {
 
 /** @param {TabContext} context */
 export async function quotasTab(context) {
-  const { body, session, setHeader, onError } = context;
+  const { body, may, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
   /** @param {Api.Quota} quota */
   const actions = (quota) =>
-    session.writable &&
+    may("AlterConfigs") &&
     h(
       "span",
       { class: "row-actions" },
@@ -227,7 +227,8 @@ export async function quotasTab(context) {
   setHeader({
     command: "barnabas quota list",
     actions:
-      session.writable && h("button", { class: "primary", onclick: () => openSetDialog(null, reload) }, "Set quota…"),
+      may("AlterConfigs") &&
+      h("button", { class: "primary", onclick: () => openSetDialog(null, reload) }, "Set quota…"),
   });
   render(body, list.element);
   await list.load();

@@ -152,7 +152,7 @@ function statusSummary(status) {
 }
 
 /** @param {TabContext} context */
-export async function reassignmentsTab({ body, session, setHeader, signal, onError }) {
+export async function reassignmentsTab({ body, may, setHeader, signal, onError }) {
   /** @type {Api.Balancer | null} */
   let status = null;
   const reload = () => void refresh().catch(onError);
@@ -161,9 +161,7 @@ export async function reassignmentsTab({ body, session, setHeader, signal, onErr
     label: "",
     number: true,
     cell: (row) =>
-      session.writable &&
-      applies(row) &&
-      h("button", { class: "link critical", onclick: () => onClick(row) }, "Cancel…"),
+      may("Alter") && applies(row) && h("button", { class: "link critical", onclick: () => onClick(row) }, "Cancel…"),
   });
   /** @type {Table<Api.Move>} */
   const moves = dataTable({
@@ -190,7 +188,7 @@ export async function reassignmentsTab({ body, session, setHeader, signal, onErr
     ],
     empty: [
       "No broker is draining. ",
-      session.writable && ["Start a drain from the ", h("a", { href: "#/cluster" }, "list of brokers"), "."],
+      may("Alter") && ["Start a drain from the ", h("a", { href: "#/cluster" }, "list of brokers"), "."],
     ],
   });
   const pauseButton = h("button", { onclick: () => status && openPauseDialog(!status.paused, reload) });
@@ -212,7 +210,7 @@ export async function reassignmentsTab({ body, session, setHeader, signal, onErr
     if (!isFirst) return;
     setHeader({
       command: "barnabas cluster balance --watch",
-      actions: session.writable && [
+      actions: may("Alter") && [
         pauseButton,
         h("button", { class: "primary", onclick: () => openReassignDialog(reload) }, "Reassign partitions…"),
       ],
@@ -222,7 +220,7 @@ export async function reassignmentsTab({ body, session, setHeader, signal, onErr
       summary,
       section(
         "Reassignments",
-        { command: "barnabas cluster reassign", actions: session.writable && cancelButton },
+        { command: "barnabas cluster reassign", actions: may("Alter") && cancelButton },
         moves.element,
         omitted,
       ),

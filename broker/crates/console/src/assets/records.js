@@ -234,7 +234,7 @@ class RecordList {
  * @param {TopicContext} context
  * @param {string} topic
  */
-export async function recordsTab({ container, session, signal, query: params, onError, onChange }, topic) {
+export async function recordsTab({ container, may, signal, query: params, onError, onChange }, topic) {
   const query = readQuery(params);
   let isLive = params.get("live") === "true" && query.from === "end";
   /** @type {RecordList} */
@@ -276,7 +276,7 @@ export async function recordsTab({ container, session, signal, query: params, on
     list = new RecordList(
       topic,
       { ...query },
-      { signal, produceCopy: session.writable ? produce : null, onUpdate: showState },
+      { signal, produceCopy: may("Write") ? produce : null, onUpdate: showState },
     );
     table.append(list.element);
     return list.load(list.isNewestFirst, () => isLive && list.tail());
@@ -339,7 +339,7 @@ export async function recordsTab({ container, session, signal, query: params, on
         "div",
         { class: "header-actions" },
         h("button", { onclick: () => openExportDialog(topic, { ...query }, signal) }, "Export…"),
-        session.writable ? h("button", { class: "primary", onclick: () => produce(null) }, "Produce…") : null,
+        may("Write") ? h("button", { class: "primary", onclick: () => produce(null) }, "Produce…") : null,
       ),
     ),
     h("div", { class: "toolbar records-filters" }, controls.filters),

@@ -1,5 +1,6 @@
 // A view with tabs, each of which can need a different permission.
 
+import { permissions } from "./api.js";
 import { notice, pageHeader, tabs } from "./components.js";
 import { commandButton, h, render } from "./dom.js";
 
@@ -14,7 +15,7 @@ function permissionNotice({ message }) {
 
 /**
  * Renders the tab `activeId`, or the first one. Each entry of `entries` is [ID, label, view]. A view receives the
- * context with two additions: `body` is its element, and `setHeader` takes the options of `pageHeader`.
+ * context with its element (`body`), the permissions on the cluster (`may`) and `setHeader`, which calls `pageHeader`.
  * @param {ViewContext} context
  * @param {string} title
  * @param {string} baseUrl
@@ -44,5 +45,6 @@ export async function tabbedView(context, title, baseUrl, entries, activeId = en
     ),
     body,
   );
-  await entry[2]({ ...context, body, setHeader, onError }).catch(onError);
+  const may = await permissions(context, "cluster");
+  await entry[2]({ ...context, body, may, setHeader, onError }).catch(onError);
 }

@@ -1,6 +1,6 @@
 // The view of one topic: its summary, and tabs for its records, partitions, consumers, configs and delayed deliveries.
 
-import { get } from "./api.js";
+import { get, permissions } from "./api.js";
 import { badge, notice, pageHeader, properties, tabs } from "./components.js";
 import { configsTable } from "./configs.js";
 import { commandButton, h, render, shellOperand, shellQuote } from "./dom.js";
@@ -81,7 +81,8 @@ function topicTabs(name, activeTab, isScheduleTopic) {
  * @param {string} name
  */
 export async function topicView(context, name, tabId = "records") {
-  const { main, session, signal, onError } = context;
+  const { main, signal, onError } = context;
+  const may = await permissions(context, "topic", name);
   const activeTab = tabId in TABS ? tabId : "records";
   const [health, container] = [h("span", {}), h("div", {})];
   const summary = h("div", { class: "topic-summary" }, summaryProperties(null, []));
@@ -106,18 +107,25 @@ export async function topicView(context, name, tabId = "records") {
   };
   const reloadView = () => dispatchEvent(new HashChangeEvent("hashchange"));
   const actions = [
-    h("button", { onclick: () => openAddPartitionsDialog(name, signal, reloadView).catch(onError) }, "Add partitions"),
-    h("button", { onclick: () => openDeleteRecordsDialog(name, signal, reloadView) }, "Delete records"),
-    h("button", { class: "danger", onclick: () => openDeleteTopicDialog(name, signal) }, "Delete topic"),
+    may("Alter") &&
+      h(
+        "button",
+        { onclick: () => openAddPartitionsDialog(name, signal, reloadView).catch(onError) },
+        "Add partitions",
+      ),
+    may("Delete") &&
+      h("button", { onclick: () => openDeleteRecordsDialog(name, signal, reloadView) }, "Delete records"),
+    may("Delete") &&
+      h("button", { class: "danger", onclick: () => openDeleteTopicDialog(name, signal) }, "Delete topic"),
   ];
   render(
     main,
-    pageHeader(name, { parent: ["Topics", "#/topics"], badges: health, actions: session.writable ? actions : null }),
+    pageHeader(name, { parent: ["Topics", "#/topics"], badges: health, actions }),
     summary,
     tabBar,
     container,
   );
-  const tabContext = { ...context, container, onChange: () => refreshSummary().catch(onError) };
+  const tabContext = { ...context, container, may, onChange: () => refreshSummary().catch(onError) };
   await Promise.all([
     poll(REFRESH_INTERVAL_MS, signal, onError, refreshSummary),
     addScheduleTab().catch(onError),

@@ -1,6 +1,6 @@
 // The topic list and the dialog that creates a topic.
 
-import { get, post } from "./api.js";
+import { get, permissions, post } from "./api.js";
 import { badge, checkbox, pageHeader } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { commandButton, h, render, shellArguments, shellQuote } from "./dom.js";
@@ -176,6 +176,7 @@ const COLUMNS = [
 
 /** @param {ViewContext} context */
 export async function topicListView({ main, session, query, signal, onError }) {
+  const may = await permissions({ session, signal }, "topic");
   const state = {
     search: query.get("search") ?? "",
     sort: query.get("sort") ?? "name",
@@ -231,9 +232,7 @@ export async function topicListView({ main, session, query, signal, onError }) {
     main,
     pageHeader("Topics", {
       command: "barnabas topic list",
-      actions: session.writable
-        ? h("button", { class: "primary", onclick: openCreateTopicDialog }, "Create topic")
-        : null,
+      actions: may("Create") ? h("button", { class: "primary", onclick: openCreateTopicDialog }, "Create topic") : null,
     }),
     frame.element,
   );

@@ -119,7 +119,7 @@ function openAbortHangingDialog(transaction, onChange) {
  * The search queries every partition, so it runs only on request.
  * @param {TabContext} context
  */
-function hangingSection({ session, signal }) {
+function hangingSection({ may, signal }) {
   const [result, command] = [h("div", {}), h("span", {})];
   const updateCommand = () =>
     render(
@@ -131,7 +131,7 @@ function hangingSection({ session, signal }) {
   const columns = [
     ...HANGING_COLUMNS,
     abortColumn(
-      () => session.writable,
+      () => may("Alter"),
       (row) => openAbortHangingDialog(row, () => void search()),
     ),
   ];
@@ -185,7 +185,7 @@ export async function transactionsTab(context) {
   const [warnings, empty] = [h("div", {}), h("span", {})];
   /** @type {Column<TransactionRow>} */
   const abort = abortColumn(
-    ({ state }) => session.writable && state === "Ongoing",
+    ({ state, may_abort }) => session.writable && may_abort && state === "Ongoing",
     (row) => openAbortDialog(row, () => void refresh().catch(onError)),
   );
   const table = dataTable({ columns: [...OPEN_COLUMNS, abort], sort: "-age_ms", empty });

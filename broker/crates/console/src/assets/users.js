@@ -75,7 +75,7 @@ function openDeleteDialog(user, session, onChange) {
 
 /** @param {TabContext} context */
 export async function usersTab(context) {
-  const { body, session, setHeader, onError } = context;
+  const { body, may, session, setHeader, onError } = context;
   const reload = () => void list.load().catch(onError);
   /** @param {Api.User} user */
   const actions = (user) =>
@@ -83,7 +83,7 @@ export async function usersTab(context) {
       "span",
       { class: "row-actions" },
       h("a", { href: `#/security/acls?search=${encodeURIComponent(`User:${user.name}`)}` }, "ACLs"),
-      session.writable && [
+      may("Alter") && [
         h("button", { class: "link", onclick: () => openPasswordDialog(user) }, "Change password…"),
         h("button", { class: "link critical", onclick: () => openDeleteDialog(user, session, reload) }, "Delete…"),
       ],
@@ -103,8 +103,7 @@ export async function usersTab(context) {
   });
   setHeader({
     command: "barnabas user list",
-    actions:
-      session.writable && h("button", { class: "primary", onclick: () => openCreateDialog(reload) }, "Create user…"),
+    actions: may("Alter") && h("button", { class: "primary", onclick: () => openCreateDialog(reload) }, "Create user…"),
   });
   render(
     body,

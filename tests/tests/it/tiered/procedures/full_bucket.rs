@@ -27,7 +27,8 @@ fn deletions_free_a_full_bucket_and_its_old_backup_is_still_restored() {
     let _ = run_cli(&cluster.bootstrap(), "topic delete unused --yes").ok();
     bucket.wait_until_empty(&topic_prefix(unused));
     let oldest = objects(&bucket, ".0").remove(0);
-    let _ = run_cli(&cluster.bootstrap(), "config set --topic orders retention.bytes=2000").ok();
+    let _ =
+        run_cli(&cluster.bootstrap(), "config set --topic orders retention.bytes=2000 --yes").ok();
     bucket.wait_until_empty(&oldest);
     check_orders(&cluster.bootstrap(), 10..30);
     drop(cluster);

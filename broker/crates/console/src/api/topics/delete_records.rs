@@ -86,6 +86,7 @@ pub(super) async fn delete(
     Path(topic): Path<String>,
     Json(request): Json<DeleteRecordsRequest>,
 ) -> Result<Json<()>, ApiError> {
+    topics::protect_internal(&topic)?;
     // This rejects an unknown or unauthorized topic at once. DeleteRecords would treat it as leaderless and retry.
     topics::partitions(&cluster, &[&topic]).await?;
     let target = |(partition, offset): (i32, u64)| {

@@ -1,0 +1,88 @@
+//! The parts of the overview that explain why records do not flow although their partitions have leaders.
+
+use broker_admin::doctor::delivery_problems;
+use broker_admin::mirror::{self, Summary};
+use broker_admin::schedule;
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::sort::OrderBy as _;
+use broker_server::broker::Broker;
+use protocol_codec::messages::metadata;
+use serde::Serialize;
+
+use super::deadline::within;
+
+/// The maximum length of each list.
+const LISTED_MAX: usize = 20;
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Obstacles {
+    /// The partitions that reject writes with `acks=all`. Internal topics are listed by topic name only.
+    under_min_isr: Vec<String>,
+    under_min_isr_count: usize,
+    delivery_problems: Vec<String>,
+    mirror_problems: Vec<String>,
+}
+
+impl Obstacles {
+    /// Finds the partitions below their minimum ISR. The limits come from this node's metadata, because a producer
+    /// rarely has the DescribeConfigs permission.
+    pub(super) fn of(broker: &Broker, metadata: &metadata::Response) -> Self {
+        let (image, config, mut found) = (broker.image(), broker.config(), Self::default());
+        let mut topics: Vec<_> = metadata.topics.iter().collect();
+        topics.order_by_key(|topic| (topic.is_internal, &topic.name));
+        for topic in topics {
+            let name = topic.name.as_deref().unwrap_or_default();
+            let mut configured = None;
+            for entry in &topic.partitions {
+                let (index, in_sync) = (entry.partition_index, entry.isr_nodes.len());
+                if entry.leader_id < 0 || in_sync >= entry.replica_nodes.len() {
+                    continue;
+                }
+                let min_isr = *configured.get_or_insert_with(|| {
+                    let log = config.topic_log_config(&image.configs, name);
+                    usize::try_from(log.min_insync_replicas).unwrap_or(1)
+                });
+                let partition = image.topics.by_name(name).and_then(|it| it.partition(index));
+                if partition.is_none_or(|it| in_sync >= it.effective_min_isr(min_isr)) {
+                    continue;
+                }
+                found.under_min_isr_count += 1;
+                let label =
+                    if topic.is_internal { name.to_owned() } else { format!("{name}-{index}") };
+                let listed = &mut found.under_min_isr;
+                if listed.len() < LISTED_MAX && listed.last() != Some(&label) {
+                    listed.push(label);
+                }
+            }
+        }
+        found
+    }
+
+    /// Adds the problems of the schedule topics that the user may describe.
+    pub(super) async fn check_deliveries(&mut self, cluster: &Cluster) {
+        let topics = within(schedule::describe(cluster, None)).await;
+        self.delivery_problems = messages(topics, delivery_problems);
+    }
+
+    /// Adds the problems of all mirrors, which requires Describe on the cluster.
+    pub(super) async fn check_mirrors(&mut self, cluster: &Cluster) {
+        self.mirror_problems = messages(within(mirror::list(cluster)).await, |status| {
+            let Summary { mirror, problems, .. } = Summary::of(status);
+            problems.iter().map(|problem| format!("mirror {mirror}: {problem}")).collect()
+        });
+    }
+}
+
+/// A status that is unknown is also a problem, so that the cluster does not appear healthy.
+fn messages<T>(
+    statuses: Option<Result<Vec<T>, ClusterError>>,
+    problems: fn(&T) -> Vec<String>,
+) -> Vec<String> {
+    match statuses {
+        Some(Ok(statuses)) => statuses.iter().flat_map(problems).take(LISTED_MAX).collect(),
+        // A broker of an older release lacks the feature.
+        Some(Err(ClusterError::Unsupported { .. })) => Vec::new(),
+        Some(Err(error)) => vec![format!("the status is unknown: {error}")],
+        None => vec!["the status is unknown, because a broker is slow to respond".to_owned()],
+    }
+}
