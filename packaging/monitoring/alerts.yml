@@ -339,7 +339,13 @@ groups:
             or clamp_min(
               max by (namespace, job, topic, partition) (kafka_topic_partition_current_offset)
                 - on (namespace, job, topic, partition) group_right ()
-              max by (namespace, job, consumergroup, topic, partition) (kafka_consumergroup_current_offset),
+              max by (namespace, job, consumergroup, topic, partition) (kafka_consumergroup_current_offset)
+                - clamp_min(
+                  max by (namespace, job, topic, partition) (kafka_topic_partition_oldest_offset)
+                    - on (namespace, job, topic, partition) group_right ()
+                  max by (namespace, job, consumergroup, topic, partition) (kafka_consumergroup_current_offset),
+                  0
+                ),
               0
             )
           )
@@ -352,6 +358,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A group consumes more slowly than producers write.
+          runbook: docs/operate/monitoring.md#consumer-lag
+
+      - alert: BarnabasConsumerTimeLag
+        expr: max by (namespace, job, consumergroup, topic) (barnabas_consumergroup_lag_seconds) > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A group has not consumed a record that is more than 15 minutes old.
           runbook: docs/operate/monitoring.md#consumer-lag
 
       - alert: BarnabasConstantRebalances

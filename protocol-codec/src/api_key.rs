@@ -165,6 +165,8 @@ apis! {
     20007 Schedule;
     20008 Mirror;
     20009 Registry;
+    20010 DescribeLag;
+    20011 Console;
 }
 
 impl ApiKey {

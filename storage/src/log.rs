@@ -70,7 +70,7 @@ pub mod follow;
 pub mod group_commit;
 pub mod high_watermark;
 mod invariants;
-mod lag;
+pub mod lag;
 pub mod leader_epoch_cache;
 mod leftovers;
 mod location;

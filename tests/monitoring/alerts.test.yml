@@ -400,6 +400,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_consumergroup_lag_seconds{job="good"}', values: 30x60}
+      - {series: 'barnabas_consumergroup_lag_seconds{job="bad"}', values: 0+60x60}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: BarnabasConsumerTimeLag
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A group has not consumed a record that is more than 15 minutes old.
+              runbook: docs/operate/monitoring.md#consumer-lag
+
+  - interval: 1m
+    input_series:
       - {series: 'kafka_consumergroup_lag{job="good"}', values: 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4}
       - {series: 'kafka_consumergroup_lag{job="bad"}', values: 0+100x60}
     alert_rule_test:

@@ -276,6 +276,7 @@ def check_healthy_cluster():
         "Under-replicated": [0],
         "Consumer lag": [60, 300],
         "barnabas:consumergroup_lag:sum": [60, 300],
+        "count(barnabas_consumergroup_lag_seconds > 0)": [2],
         "Metadata lag": [0, 0, 0],
         "sum(kafka_brokers)": [3],
         "sum(kafka_topic_partition_in_sync_replica)": [48],

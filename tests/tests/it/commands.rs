@@ -1,6 +1,7 @@
 //! The CLI commands that operate on a cluster. Most tests require the same output against Barnabas and Apache Kafka.
 
 mod access;
+mod apply;
 mod cluster;
 mod config;
 mod connecting;
@@ -35,9 +36,24 @@ pub(crate) fn run_cli_until(bootstrap: &str, args: &str, text: &str) -> String {
     })
 }
 
+/// Removes the time lag from tables and JSON, because it varies and Kafka does not report it.
+fn without_time_lag(output: &str) -> String {
+    let (mut kept, mut column) = (String::new(), None);
+    for line in output.split_inclusive('\n').filter(|line| !line.contains("  \"time_lag_ms\"")) {
+        column = line.find("TIME LAG").map(|start| (start, line.find("MEMBER"))).or(column);
+        match column.filter(|(start, _)| *start < line.len()) {
+            Some((start, Some(end))) => kept.extend([&line[..start], &line[end..]]),
+            Some((start, None)) => kept.extend([line[..start].trim_end(), "\n"]),
+            None => kept += line,
+        }
+    }
+    kept
+}
+
 /// Runs a command and appends it, its output and its status to `transcript`.
 pub(crate) fn record_cli(transcript: &mut String, bootstrap: &str, args: &str) {
     let ToolOutput { stdout, stderr, success } = run_cli(bootstrap, args);
+    let stdout = without_time_lag(&stdout);
     let status = if success { "" } else { "failed\n" };
     *transcript += &format!("$ {args}\n{stdout}{stderr}{status}");
 }

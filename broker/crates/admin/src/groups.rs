@@ -3,6 +3,7 @@
 mod available;
 mod changes;
 mod lag;
+mod leader_lag;
 mod share;
 mod streams;
 
@@ -20,6 +21,7 @@ use serde::Serialize;
 pub use self::available::{lag_available, list_available};
 pub use self::changes::{commit, delete};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
+pub use self::leader_lag::LeaderLags;
 
 /// A ListGroups entry. Brokers before Kafka 3.8 do not report the type, and those before 2.6 do not report the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -34,6 +34,8 @@ pub struct GroupLags {
     pub group: StrBytes,
     /// The lag in records, by topic name.
     pub topics: Vec<(StrBytes, i64)>,
+    /// The time lag in milliseconds, for the topics where it is known for all partitions.
+    pub time_lags: Vec<(StrBytes, i64)>,
     /// The end offset of a partition is unknown, so the actual lag may be higher.
     pub is_partial: bool,
 }
@@ -59,7 +61,7 @@ impl LoadHistory {
         is_topic_visible: impl Fn(&str) -> bool,
     ) -> (Vec<GroupLoad>, bool) {
         let (mut visible, mut is_complete) = (Vec::new(), true);
-        for GroupLags { group, topics, is_partial } in &self.groups {
+        for GroupLags { group, topics, is_partial, .. } in &self.groups {
             if !is_group_visible(group) {
                 is_complete = false;
                 continue;
@@ -100,7 +102,7 @@ mod tests {
         let group = |name: &str| GroupLags {
             group: name.into(),
             topics: vec![("open".into(), 3), ("secret".into(), 40)],
-            is_partial: false,
+            ..GroupLags::default()
         };
         let groups = vec![group("open"), group("secret")];
         let history = LoadHistory { groups, ..Default::default() };

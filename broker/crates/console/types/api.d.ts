@@ -81,7 +81,11 @@ declare namespace Api {
     cluster_id: string | null;
     version: string;
     login: "none" | "required" | "unavailable";
+    cluster_name: string | null;
+    password_auth: boolean;
     token_auth: boolean;
+    oidc_auth: boolean;
+    certificate_auth: boolean;
     user: string | null;
     writable: boolean;
   }
@@ -366,6 +370,7 @@ declare namespace Api {
   }
 
   interface GroupRow extends GroupListing {
+    time_lag_ms: number | null;
     members: number | null;
     topics: string[];
     error: string | null;
@@ -381,7 +386,7 @@ declare namespace Api {
     state: string;
     assignor: string;
     members: Member[];
-    lag: { group: string; state: string; lag: number | null; topics: TopicLag[] };
+    lag: { group: string; state: string; lag: number | null; time_lag_ms: number | null; topics: TopicLag[] };
     configs: Config[] | null;
   }
 
@@ -396,6 +401,7 @@ declare namespace Api {
   interface TopicLag {
     topic: string;
     lag: number | null;
+    time_lag_ms: number | null;
     partitions: PartitionLag[];
   }
 
@@ -404,6 +410,7 @@ declare namespace Api {
     committed_offset: number | null;
     end_offset: number | null;
     lag: number | null;
+    time_lag_ms: number | null;
     leaderless: boolean;
     member: string | null;
     members: number;

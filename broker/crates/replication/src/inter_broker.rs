@@ -105,7 +105,9 @@ pub fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client>
     if clients.get(&(id, link)).is_none_or(|client| *client.address() != address) {
         let purpose = match link {
             Link::Backups => "backups".to_owned(),
+            Link::Console => "console".to_owned(),
             Link::Coordinators => "coordinators".to_owned(),
+            Link::Lag => "lag".to_owned(),
             Link::Mirrors => "mirrors".to_owned(),
             Link::RegistryReads => "registry-reads".to_owned(),
             Link::RegistryWrites => "registry-writes".to_owned(),

@@ -68,7 +68,11 @@ pub struct InterBrokerClients(pub(crate) Mutex<HashMap<(BrokerId, Link), Client>
 pub enum Link {
     /// Backups that the other broker uploads, which wait for the object store.
     Backups,
+    /// The sessions of the web console, which can wait for an identity provider.
+    Console,
     Coordinators,
+    /// Measurements of consumer lag, which wait for disks and the object store.
+    Lag,
     /// The progress of mirrors, and the committed offsets that they copy.
     Mirrors,
     /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.

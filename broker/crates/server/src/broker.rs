@@ -44,6 +44,7 @@ use storage::fs::Fs;
 use crate::api::check::declares;
 use crate::auto_topics::AutoTopicCreator;
 use crate::controller_authorizer::{self, ControllerAuthorizer};
+use crate::lag::LagMeter;
 use crate::net::NetContext;
 use crate::readiness::{NotReady, Readiness};
 use crate::share::context::ShareContext;
@@ -66,6 +67,7 @@ pub struct Broker {
     mirroring: Arc<Mirroring>,
     registry: Arc<Registry>,
     telemetry: Telemetry,
+    lag: LagMeter,
     readiness: Arc<Readiness>,
     restore_gate: Option<Arc<RestoreGate>>,
 }
@@ -185,6 +187,7 @@ impl Broker {
         Self {
             registry: new_registry(&parts, node.clone(), restore_gate.clone()),
             restore_gate,
+            lag: LagMeter::new(node.clone(), parts.replicas.clone(), parts.tier.clone()),
             parts,
             controller_authorizer,
             fetch_sessions,
@@ -361,6 +364,11 @@ impl Broker {
     /// Returns this node's connection to another broker, or `None` if `id` is this broker or is not registered.
     pub fn inter_broker_client(&self, id: BrokerId) -> Option<broker_client::Client> {
         broker_replication::inter_broker::client_for(&self.node, id)
+    }
+
+    /// Returns the meter for the consumer lag of the partitions that this broker leads.
+    pub fn lag(&self) -> &LagMeter {
+        &self.lag
     }
 
     /// Returns the automatic topic creator.

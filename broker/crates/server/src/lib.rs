@@ -19,6 +19,7 @@ mod dispatch;
 mod group_tasks;
 mod handlers;
 mod isolation;
+pub mod lag;
 mod net;
 mod quorum_bootstrap;
 pub mod readiness;
@@ -28,3 +29,6 @@ mod response;
 pub mod run;
 mod share;
 mod transaction;
+
+pub use self::connection::acceptor::connect_as;
+pub use self::net::console::SessionStore;

@@ -10,7 +10,7 @@ use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
 
-use super::lag::{at_least, number};
+use super::lag::{at_least, number, time_lag};
 use super::no_such_group;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
@@ -32,6 +32,7 @@ struct GroupDetails {
     #[serde(flatten)]
     group: GroupDescription,
     lag: Option<i64>,
+    time_lag_ms: Option<i64>,
     topics: Vec<groups::TopicLag>,
     /// For a share group, where it starts in a newly subscribed topic.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -53,12 +54,13 @@ impl DescribeArgs {
         let described = self.cluster.run(async |cluster| {
             let group = groups::describe(&cluster, &self.group).await?;
             let lag = groups::lag(&cluster, std::slice::from_ref(&self.group)).await?;
-            let GroupLag { lag, topics, .. } = lag.into_iter().next().unwrap_or_default();
+            let GroupLag { lag, time_lag_ms, topics, .. } =
+                lag.into_iter().next().unwrap_or_default();
             if !group.exists() && topics.is_empty() {
                 return Err(no_such_group(&self.group));
             }
             let auto_offset_reset = auto_offset_reset(&cluster, &group).await;
-            Ok(GroupDetails { group, lag, topics, auto_offset_reset })
+            Ok(GroupDetails { group, lag, time_lag_ms, topics, auto_offset_reset })
         })?;
         self.output.show(&described)
     }
@@ -98,7 +100,8 @@ impl Printable for GroupDetails {
 
 impl GroupDetails {
     fn partitions(&self) -> Vec<Row> {
-        let mut rows = vec![heading(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"])];
+        let mut rows =
+            vec![heading(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME LAG", "MEMBER"])];
         for topic in &self.topics {
             rows.extend(topic.partitions.iter().map(|entry| {
                 vec![
@@ -107,6 +110,7 @@ impl GroupDetails {
                     number(entry.committed_offset),
                     number(entry.end_offset),
                     number(entry.lag),
+                    time_lag(entry.time_lag_ms),
                     match (&entry.member, entry.members) {
                         (Some(member), _) => member.clone(),
                         (None, 0) => "-".to_owned(),

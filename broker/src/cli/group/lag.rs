@@ -7,6 +7,7 @@ use broker_admin::groups;
 use broker_admin::groups::{GroupLag, GroupListing};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::sort::OrderBy as _;
+use broker_common::units;
 use clap::Args;
 
 use super::no_such_group;
@@ -100,17 +101,23 @@ fn incomplete_lag(group: &GroupLag) -> Option<Failure> {
 
 impl Printable for Vec<GroupLag> {
     fn text(&self) -> String {
-        let mut rows = vec![heading(&["GROUP", "TOPIC", "LAG"])];
+        let mut rows = vec![heading(&["GROUP", "TOPIC", "LAG", "TIME LAG"])];
         for group in self {
             if group.topics.len() != 1 {
                 let lag = at_least(group.lag, group.leaderless());
-                rows.push(vec![group.group.clone(), "(all)".to_owned(), lag]);
+                rows.push(vec![
+                    group.group.clone(),
+                    "(all)".to_owned(),
+                    lag,
+                    time_lag(group.time_lag_ms),
+                ]);
             }
             rows.extend(group.topics.iter().map(|entry| {
                 vec![
                     group.group.clone(),
                     entry.topic.clone(),
                     at_least(entry.lag, entry.leaderless()),
+                    time_lag(entry.time_lag_ms),
                 ]
             }));
         }
@@ -124,6 +131,11 @@ impl Printable for Vec<GroupLag> {
 pub(super) fn at_least(sum: Option<i64>, mut omitted: impl Iterator) -> String {
     let more = if sum.is_some() && omitted.next().is_some() { "+" } else { "" };
     number(sum) + more
+}
+
+/// Formats a time lag in milliseconds, or `-` if it is unknown.
+pub(super) fn time_lag(ms: Option<i64>) -> String {
+    ms.map_or("-".to_owned(), units::age)
 }
 
 /// Formats a number, or `-` if it is unknown.

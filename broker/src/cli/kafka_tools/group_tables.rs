@@ -80,13 +80,15 @@ pub(super) fn offsets(group: &GroupDescription, lag: &[GroupLag]) -> String {
             let of = |text: fn(&MemberDescription) -> String| {
                 member.map_or_else(missing, |entry| text(entry))
             };
+            // Kafka's tool also counts markers and deleted records.
+            let offsets = entry.end_offset.zip(entry.committed_offset);
             rows.push([
                 group.group.clone(),
                 topic.topic.clone(),
                 entry.partition.to_string(),
                 number(entry.committed_offset),
                 number(entry.end_offset),
-                number(entry.lag),
+                number(offsets.map(|(end, committed)| (end - committed).max(0))),
                 of(|member| member.member.clone()),
                 of(host),
                 of(|member| member.client_id.clone()),

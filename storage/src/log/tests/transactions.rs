@@ -153,6 +153,21 @@ fn transaction_starts_only_with_valid_verification() {
     guard(&data(2, 5, 1));
 }
 
+#[test]
+fn next_record_skips_markers_and_aborted_batches() {
+    use crate::log::lag::NextRecord::{NotBefore, Timestamp};
+    let disk = TestDisk::new();
+    let log = disk.create();
+    let next = |from, to| log.next_record(Offset(from), Offset(to)).unwrap();
+    append(&log, &data(1, 0, 2));
+    append(&log, &data(2, 0, 1));
+    assert!(matches!(next(2, 3), Timestamp(_)), "an open transaction may still commit");
+    assert_eq!((commit(&log, 1), abort(&log, 2)), (3, 4));
+    append(&log, &batch(1, 0));
+    assert!(matches!((next(1, 5), next(2, 6)), (Timestamp(_), Timestamp(_))));
+    assert_eq!(next(2, 5), NotBefore(Offset(5)));
+}
+
 /// A consumer commits the offset after its last record, which may be that of a marker.
 #[test]
 fn lag_is_zero_after_reading_all_records() {

@@ -7,7 +7,7 @@ use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::tool::{kcat, kcat_command};
 
-use super::{record_cli, run_cli, run_cli_until};
+use super::{record_cli, run_cli, run_cli_until, without_time_lag};
 use crate::differential::compare_with_kafka;
 
 #[test]
@@ -81,7 +81,7 @@ fn lag_lists_the_most_lagging_group_first() {
         let _ = run_cli(&bootstrap, &seek).ok();
     }
     assert_eq!(
-        run_cli(&bootstrap, "group lag").ok(),
+        without_time_lag(&run_cli(&bootstrap, "group lag").ok()),
         "GROUP  TOPIC    LAG\nb      letters  2\nc      letters  1\na      letters  0\n"
     );
     broker.stop();

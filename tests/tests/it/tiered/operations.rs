@@ -56,6 +56,28 @@ fn tools_report_an_outage_and_a_corrupt_object() {
     broker.stop();
 }
 
+#[test]
+fn measures_the_time_lag_of_remote_records() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let client = &mut Client::connect(&bootstrap);
+    create_tiered_topic(client, "orders", 1, &[]);
+    let started = SystemTime::now();
+    produce(client, ORDERS, 0..100);
+    wait_until_only_remote(client, ORDERS, 100);
+    crate::web_console::commit(client, "billing", 10);
+    let time_ms = wait_until("the time lag is known", || {
+        let output = run_cli(&bootstrap, "group lag billing --json").ok();
+        serde_json::from_str::<Value>(&output).unwrap()[0]["time_lag_ms"].as_u64()
+    });
+    assert!(
+        (1..=started.elapsed().unwrap().as_millis() + 1).contains(&u128::from(time_ms)),
+        "{time_ms}"
+    );
+    broker.stop();
+}
+
 fn check_outage(node: &Node, http: &str, bucket: &TestBucket) {
     wait_until("the status shows the lag and its cause", || {
         let status = status(node);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::shell;
+use broker_common::{shell, units};
 
 use super::finding::{Check, Finding, Report};
 use crate::configs::{self, ConfigTarget};
@@ -15,6 +15,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(6);
 
 /// A larger lag that is not shrinking is a problem.
 const LAG_MAX: i64 = 10_000;
+
+/// A larger time lag that is not shrinking is reported, however few records it covers.
+const TIME_LAG_MS_MAX: i64 = 15 * 60_000;
 
 /// The state of a group that has offsets and no members.
 const EMPTY: &str = "Empty";
@@ -88,6 +91,16 @@ fn evaluate(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
             "group {name} is falling behind, with a lag of {lag} records; start more consumers, \
              up to one per partition"
         )
+    } else if let Some((earlier_ms, time_ms)) = before.time_lag_ms.zip(after.time_lag_ms)
+        && time_ms > TIME_LAG_MS_MAX.max(earlier_ms)
+    {
+        let message = format!(
+            "group {name} has a growing time lag of {}; find the slow partition with barnabas \
+             group describe {}",
+            units::age(time_ms),
+            shell::operand(&after.group)
+        );
+        return Some(Finding::advice(Check::Groups, message));
     } else {
         return None;
     };
@@ -117,11 +130,27 @@ mod tests {
             committed_offset: Some(committed),
             end_offset: Some(end),
             lag,
+            time_lag_ms: None,
             member: None,
             members: 0,
         };
-        let topic = TopicLag { topic: "t".to_owned(), lag, partitions: vec![partition] };
-        GroupLag { group: "g".to_owned(), state: "Stable".to_owned(), lag, topics: vec![topic] }
+        let topic =
+            TopicLag { topic: "t".to_owned(), lag, time_lag_ms: None, partitions: vec![partition] };
+        GroupLag {
+            group: "g".to_owned(),
+            state: "Stable".to_owned(),
+            lag,
+            time_lag_ms: None,
+            topics: vec![topic],
+        }
+    }
+
+    #[test]
+    fn reports_a_large_time_lag_only_while_it_grows() {
+        let at = |offset, ms| GroupLag { time_lag_ms: Some(ms), ..group(offset, 9) };
+        assert!(evaluate(&at(1, 3_600_000), &at(2, 3_606_000)).is_some());
+        assert!(evaluate(&at(1, 3_600_000), &at(2, 3_000_000)).is_none());
+        assert!(evaluate(&at(1, 1_000), &at(2, 7_000)).is_none());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use protocol_codec::{ErrorCode, TopicPartition};
 
 use super::lag::{CONCURRENT_GROUPS, EndOffsets, describe_with_offsets, group_lag, joined};
 use super::share::GroupOffsets;
-use super::{GroupDescription, GroupLag, GroupListing, listing};
+use super::{GroupDescription, GroupLag, GroupListing, LeaderLags, listing};
 use crate::offsets::Offsets;
 
 /// The response of one group's coordinator.
@@ -68,13 +68,16 @@ pub async fn lag_available(
     while let Some(result) = tasks.join_next().await {
         states.extend([joined(result)?]);
     }
-    let mut partitions = BTreeSet::new();
+    let (mut partitions, mut lags) = (BTreeSet::new(), LeaderLags::default());
     for (described, offsets) in states.values().flatten() {
         partitions.extend(described.assigned().chain(offsets.starts.keys().cloned()));
+        lags.add_group(offsets);
     }
-    let ends = end_offsets(cluster, &partitions, timeout).await?;
+    let (ends, fetched) =
+        tokio::join!(end_offsets(cluster, &partitions, timeout), lags.fetch(cluster, timeout));
+    let ends = fetched.and(ends)?;
     let with_lag = |(described, offsets): (GroupDescription, GroupOffsets)| {
-        let lag = group_lag(&described, &offsets, &ends);
+        let lag = group_lag(&described, &offsets, &ends, &lags);
         (described, lag)
     };
     Ok(states.into_values().map(|state| state.map(with_lag)).collect())

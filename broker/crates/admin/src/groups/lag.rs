@@ -1,6 +1,7 @@
 //! Computes consumer lag per partition, topic and group.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use broker_client::cluster::{
     Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check,
@@ -12,19 +13,26 @@ use protocol_codec::messages::offset_fetch;
 use serde::Serialize;
 
 use super::share::{self, GroupOffsets};
-use super::{DEAD, GroupDescription, GroupKind, MemberDescription, describe, with_group_context};
+use super::{
+    DEAD, GroupDescription, GroupKind, LeaderLags, MemberDescription, describe, with_group_context,
+};
 use crate::offsets::{self, OffsetSpec, Offsets};
 
 /// The maximum number of groups queried concurrently.
 pub(super) const CONCURRENT_GROUPS: usize = 100;
 
-/// The lag of a group, in records.
+/// The time lag on a leader that takes longer to respond is unknown.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The lag of a group, in records and in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GroupLag {
     pub group: String,
     pub state: String,
     /// The total over all topics. `None` if no partition's lag is known.
     pub lag: Option<i64>,
+    /// The largest time lag of the partitions with committed offsets. `None` if any of them is unknown.
+    pub time_lag_ms: Option<i64>,
     pub topics: Vec<TopicLag>,
 }
 
@@ -45,6 +53,8 @@ impl GroupLag {
 pub struct TopicLag {
     pub topic: String,
     pub lag: Option<i64>,
+    /// See [`GroupLag::time_lag_ms`].
+    pub time_lag_ms: Option<i64>,
     pub partitions: Vec<PartitionLag>,
 }
 
@@ -57,6 +67,8 @@ pub struct PartitionLag {
     /// `None` if the partition has no leader or was deleted.
     pub end_offset: Option<i64>,
     pub lag: Option<i64>,
+    /// The age of the first unconsumed record, or 0 if there is none. `None` if the leader does not report it.
+    pub time_lag_ms: Option<i64>,
     /// The partition exists but has no leader, so the totals may be too low.
     #[serde(rename = "leaderless")]
     pub is_leaderless: bool,
@@ -150,9 +162,12 @@ pub fn lag<'a>(cluster: &'a Cluster, groups: &'a [String]) -> ClusterFuture<'a, 
         let read = states.values().flat_map(|(_, progress)| progress.starts.keys().cloned());
         let partitions: BTreeSet<TopicPartition> = assigned.chain(read).collect_btree();
         let ends = EndOffsets::find(cluster, partitions).await?;
+        let mut lags = LeaderLags::default();
+        states.values().for_each(|(_, offsets)| lags.add_group(offsets));
+        lags.fetch(cluster, LEADER_TIMEOUT).await?;
         Ok(states
             .values()
-            .map(|(described, progress)| group_lag(described, progress, &ends))
+            .map(|(described, progress)| group_lag(described, progress, &ends, &lags))
             .collect())
     })
 }
@@ -200,6 +215,7 @@ pub(super) fn group_lag(
     group: &GroupDescription,
     progress: &GroupOffsets,
     ends: &EndOffsets,
+    lags: &LeaderLags,
 ) -> GroupLag {
     // A Kafka Streams task can have a partition number that some of its source topics lack.
     let exists =
@@ -208,23 +224,26 @@ pub(super) fn group_lag(
     partitions.extend(progress.starts.keys().cloned());
     let mut topics: Vec<TopicLag> = Vec::new();
     for entry in &partitions {
-        let partition = partition_lag(group, entry, progress, ends);
+        let partition = partition_lag(group, entry, progress, ends, lags);
         match topics.last_mut() {
             Some(topic) if *topic.topic == *entry.topic => topic.partitions.push(partition),
             _ => topics.push(TopicLag {
                 topic: entry.topic.to_string(),
                 lag: None,
+                time_lag_ms: None,
                 partitions: vec![partition],
             }),
         }
     }
     for topic in &mut topics {
         topic.lag = sum(topic.partitions.iter().map(|entry| entry.lag));
+        topic.time_lag_ms = max_time_lag(topic.partitions.iter());
     }
     GroupLag {
         group: group.group.clone(),
         state: group.state.clone(),
         lag: sum(topics.iter().map(|entry| entry.lag)),
+        time_lag_ms: max_time_lag(topics.iter().flat_map(|topic| &topic.partitions)),
         topics,
     }
 }
@@ -234,21 +253,39 @@ fn partition_lag(
     partition: &TopicPartition,
     progress: &GroupOffsets,
     ends: &EndOffsets,
+    lags: &LeaderLags,
 ) -> PartitionLag {
     let committed = progress.starts.get(partition).copied();
     let end = ends.known.get(partition).copied();
     // A recreated topic can end before the offset committed for the old topic.
     let distance = committed.zip(end).map(|(committed, end)| (end - committed).max(0));
+    let measured =
+        committed.and_then(|offset| lags.get(&partition.topic, partition.partition, offset));
+    // Only the leader knows which offsets are deleted records or markers.
+    let lag = progress.lag.get(partition).copied().or(distance);
+    let lag = lag.map(|lag| measured.map_or(lag, |measured| lag.min(measured.records)));
+    let time_lag_ms = measured.map(|measured| measured.time_ms).filter(|ms| *ms >= 0);
     let assignees: Vec<&MemberDescription> = group.assignees(partition).collect();
     PartitionLag {
         partition: partition.partition,
         committed_offset: committed,
         end_offset: end,
-        lag: progress.lag.get(partition).copied().or(distance),
+        lag,
+        time_lag_ms: if lag == Some(0) { Some(0) } else { time_lag_ms },
         is_leaderless: ends.leaderless.contains(partition),
         member: if let [entry] = &assignees[..] { Some(entry.member.clone()) } else { None },
         members: assignees.len(),
     }
+}
+
+/// Returns the largest time lag of the existing partitions with committed offsets, if all of them are known.
+fn max_time_lag<'a>(partitions: impl Iterator<Item = &'a PartitionLag>) -> Option<i64> {
+    partitions
+        .filter(|entry| {
+            entry.committed_offset.is_some() && (entry.end_offset.is_some() || entry.is_leaderless)
+        })
+        .map(|entry| entry.time_lag_ms)
+        .reduce(|max, next| Some(max?.max(next?)))?
 }
 
 /// Sums the known values. Returns `None` if there are none.
@@ -283,7 +320,8 @@ mod tests {
             assignor: "range".to_owned(),
             members: vec![member],
         };
-        let lag = group_lag(&group, &progress, &ends);
+        let lag = group_lag(&group, &progress, &ends, &LeaderLags::default());
+        assert_eq!(lag.topics[0].time_lag_ms, None, "only one partition's time lag is known");
         let topics: Vec<_> = lag.topics.iter().map(|entry| (&*entry.topic, entry.lag)).collect();
         assert_eq!(
             (lag.lag, &topics[..]),
@@ -297,7 +335,8 @@ mod tests {
 
         // A partition shared by several members has no single owner.
         group.members.push(group.members[0].clone());
-        let shared = &group_lag(&group, &progress, &ends).topics[0].partitions[0];
+        let shared =
+            &group_lag(&group, &progress, &ends, &LeaderLags::default()).topics[0].partitions[0];
         assert_eq!((shared.members, &shared.member), (2, &None));
     }
 }

@@ -50,6 +50,7 @@ struct GroupRow {
     /// The topics with committed offsets or assigned partitions.
     topics: Vec<String>,
     lag: Option<i64>,
+    time_lag_ms: Option<i64>,
     /// The end offset of a partition is unavailable, so the actual lag may be higher.
     leaderless: bool,
     /// The reason why the members and the lag are unknown.
@@ -121,6 +122,7 @@ pub(super) async fn list(
             group,
             members: described.map(|described| described.members.len()),
             lag: lag.lag,
+            time_lag_ms: lag.time_lag_ms,
             leaderless,
             topics: lag.topics.into_iter().map(|topic| topic.topic).collect(),
             error,

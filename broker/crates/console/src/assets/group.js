@@ -6,7 +6,7 @@ import { badge, emptyState, notice, pageHeader, section, statTile, tiles } from 
 import { openFormDialog } from "./dialog.js";
 import { h, render, shellOperand, shellQuote } from "./dom.js";
 import { formatCompact, formatCount, formatDuration, formatNumber, NO_VALUE, partitionName } from "./format.js";
-import { formatLag, groupStateBadge } from "./groups.js";
+import { formatLag, formatTimeLag, groupStateBadge } from "./groups.js";
 import { topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { openResetOffsetsDialog } from "./reset-offsets.js";
@@ -79,6 +79,7 @@ const partitionColumns = (onReset) => [
     cell: (row) =>
       row.leaderless ? badge("offline", "critical", "The partition's leader is unavailable.") : formatNumber(row.lag),
   },
+  { key: "time_lag_ms", label: "Time lag", number: true, optional: true, cell: formatTimeLag },
   { key: "consumer", label: "Consumer", optional: true, wrap: true },
   ...(onReset
     ? [
@@ -232,6 +233,7 @@ export async function groupView({ main, session, signal, onError }, name) {
         notice("warning", `The lag of ${formatCount(offline, "partition")} is unknown because no leader is available.`),
       tiles(
         statTile("Lag", formatLag(group.lag.lag, offline > 0), { detail: lagTrend(samples) }),
+        statTile("Time lag", formatTimeLag(group.lag), { detail: "Age of the oldest unconsumed record" }),
         statTile("Members", formatNumber(group.members.length), {
           detail: group.assignor && `Assignor: ${group.assignor}`,
         }),

@@ -2,7 +2,7 @@
 
 import { badge, notice, pageHeader } from "./components.js";
 import { h, render } from "./dom.js";
-import { formatNumber, NO_VALUE } from "./format.js";
+import { formatDuration, formatNumber, NO_VALUE } from "./format.js";
 import { groupUrl, topicUrl } from "./links.js";
 import { paginatedList } from "./list.js";
 import { poll } from "./polling.js";
@@ -29,6 +29,9 @@ export function formatLag(lag, isPartial) {
   return lag === null ? "unknown" : `at least ${formatNumber(lag)}`;
 }
 
+/** @param {{time_lag_ms: number | null}} row */
+export const formatTimeLag = ({ time_lag_ms }) => formatDuration(time_lag_ms === null ? null : time_lag_ms / 1000);
+
 /** @param {Api.GroupRow} row */
 function topicLinks({ topics }) {
   const links = topics
@@ -49,6 +52,7 @@ const COLUMNS = [
     number: true,
     cell: ({ lag, leaderless, error }) => (error ? badge("unknown", "warning", error) : formatLag(lag, leaderless)),
   },
+  { label: "Time lag", number: true, optional: true, cell: formatTimeLag },
 ];
 
 /** @param {ViewContext} context */

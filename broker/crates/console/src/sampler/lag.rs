@@ -1,11 +1,10 @@
 //! Measures the lag of the groups that this broker coordinates.
-//!
-//! The end offset of a partition comes from the local replica if that is in sync, and otherwise from the leader.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_admin::groups::LeaderLags;
 use broker_common::blocking;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::load_history::{GroupLags, RESOURCES_MAX};
@@ -13,10 +12,8 @@ use broker_common::task::TaskSet;
 use broker_server::broker::Broker;
 use broker_server::run::{TopicProgress, group_progress};
 use controller::MetadataImage;
-use protocol_codec::messages::offset_for_leader_epoch::{
-    OffsetForLeaderPartition, OffsetForLeaderTopic, Request,
-};
-use protocol_codec::{BrokerId, Offset, StrBytes};
+use protocol_codec::messages::describe_lag::{Request, Response};
+use protocol_codec::{BrokerId, StrBytes};
 use tokio::time::timeout;
 
 /// The next measurement is delayed by one sample per this number of committed offsets, which bounds the CPU usage.
@@ -26,12 +23,7 @@ const OFFSETS_PER_SAMPLE: usize = 1_000;
 const SKIPPED_SAMPLES_MAX: usize = 11;
 
 /// The lag on a leader that takes longer to respond is unknown.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-
-const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;
-
-/// Log end offsets by topic and partition.
-type EndOffsets = HashMap<StrBytes, HashMap<i32, i64>>;
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The schedule of the measurements, and the latest total.
 #[derive(Debug, Default)]
@@ -57,15 +49,19 @@ impl LagSampler {
         self.skipped_samples = 0;
         let image = broker.image();
         let is_long = self.offsets > OFFSETS_PER_SAMPLE;
-        let (progress, requests) = blocking::allow_if(is_long, || {
+        let (progress, (mut lags, requests)) = blocking::allow_if(is_long, || {
             let progress = group_progress(broker);
-            let requests = leader_requests(broker.node_id(), &image, &progress);
+            let requests = leader_requests(&image, &progress);
             (progress, requests)
         });
         self.offsets = progress.iter().map(|entry| entry.partitions.len()).sum();
-        let ends = fetch_end_offsets(broker, requests).await;
-        let mut groups =
-            blocking::allow_if(is_long, || group_lags(broker, &image, &progress, &ends));
+        let responses = query_leaders(broker, requests).await;
+        let mut groups = blocking::allow_if(is_long, || {
+            for (request, response) in responses {
+                lags.record(&request, response);
+            }
+            group_lags(&image, &progress, &lags)
+        });
         // An incomplete total would look as if the consumers had caught up.
         let is_complete =
             are_groups_loaded(broker, &image) && !groups.iter().any(|group| group.is_partial);
@@ -91,69 +87,51 @@ fn total_lag(group: &GroupLags) -> i64 {
     group.topics.iter().map(|(_, lag)| *lag).fold(0, i64::saturating_add)
 }
 
-/// Builds the requests for the end offsets of the partitions that have no in-sync replica on this broker. They are
-/// OffsetForLeaderEpoch requests, because ListOffsets would require a broker to have ACLs for each topic.
+/// Returns the distinct committed offsets, and the requests that measure them.
 fn leader_requests(
-    local: BrokerId,
     image: &MetadataImage,
     progress: &[TopicProgress],
-) -> Vec<(BrokerId, Request)> {
-    let mut epochs: BTreeMap<BrokerId, BTreeMap<&str, BTreeMap<i32, i32>>> = BTreeMap::new();
+) -> (LeaderLags, Vec<(i32, Request)>) {
+    let mut lags = LeaderLags::default();
     for entry in progress {
-        let Some(topic) = image.topics.by_name(&entry.topic) else { continue };
-        for index in entry.partitions.iter().map(|progress| progress.partition) {
-            if let Some(partition) = topic.partition(index)
-                && let Some(leader) = partition.leader
-                && !partition.isr.contains(&local)
-            {
-                let partitions = epochs.entry(leader).or_default().entry(&entry.topic).or_default();
-                partitions.insert(index, partition.leader_epoch.0);
-            }
+        for progress in entry.partitions.iter().filter(|progress| progress.committed_offset >= 0) {
+            lags.add(&entry.topic, progress.partition, progress.committed_offset);
         }
     }
-    let partition = |(partition, leader_epoch): (i32, i32)| OffsetForLeaderPartition {
-        partition,
-        current_leader_epoch: leader_epoch,
-        leader_epoch,
-    };
-    let topic = |(name, epochs): (&str, BTreeMap<i32, i32>)| OffsetForLeaderTopic {
-        topic: name.into(),
-        partitions: epochs.into_iter().map(partition).collect(),
-    };
-    let mut requests = Vec::new();
-    for (leader, topics) in epochs {
-        let topics = topics.into_iter().map(topic).collect();
-        requests.push((leader, Request { topics, ..Default::default() }));
-    }
-    requests
+    let leader_of =
+        |topic: &str, index: i32| Some(image.topics.by_name(topic)?.partition(index)?.leader?.0);
+    let requests = lags.requests(&leader_of, LEADER_TIMEOUT);
+    (lags, requests)
 }
 
-/// Sends the requests. Partitions whose leader fails or does not respond are omitted.
-async fn fetch_end_offsets(broker: &Broker, requests: Vec<(BrokerId, Request)>) -> EndOffsets {
-    let mut tasks = TaskSet::default();
+/// Sends the requests, and omits the leaders that fail or do not respond.
+async fn query_leaders(broker: &Broker, requests: Vec<(i32, Request)>) -> Vec<(Request, Response)> {
+    let (mut tasks, mut local, mut responses) = (TaskSet::default(), None, Vec::new());
     for (leader, request) in requests {
-        let Some(client) = broker.inter_broker_client(leader) else { continue };
-        tasks.spawn(async move {
-            timeout(LEADER_TIMEOUT, client.call(OFFSET_FOR_LEADER_EPOCH_VERSION, &request)).await
-        });
-    }
-    let mut ends = EndOffsets::new();
-    while let Some(result) = tasks.join_next().await {
-        let Ok(Ok(Ok(response))) = result else { continue };
-        for topic in response.topics {
-            let known = topic.partitions.iter().filter(|entry| entry.end_offset >= 0);
-            let known = known.map(|entry| (entry.partition, entry.end_offset));
-            ends.entry(topic.topic).or_default().extend(known);
+        if BrokerId(leader) == broker.node_id() {
+            local = Some(request);
+        } else if let Some(client) = broker.lag().client(BrokerId(leader)) {
+            tasks.spawn(async move {
+                let response =
+                    timeout(LEADER_TIMEOUT, client.call(0, &request)).await.ok()?.ok()?;
+                Some((request, response))
+            });
         }
     }
-    ends
+    if let Some(request) = local {
+        let response = broker.lag().measure(&request).await;
+        responses.push((request, response));
+    }
+    while let Some(result) = tasks.join_next().await {
+        responses.extend(result.ok().flatten());
+    }
+    responses
 }
 
 fn group_lags(
-    broker: &Broker,
     image: &MetadataImage,
     progress: &[TopicProgress],
-    remote_ends: &EndOffsets,
+    lags: &LeaderLags,
 ) -> Vec<GroupLags> {
     let mut groups: BTreeMap<&str, GroupLags> = BTreeMap::new();
     for entry in progress {
@@ -164,23 +142,20 @@ fn group_lags(
             group: entry.group.as_str().into(),
             ..GroupLags::default()
         });
-        let mut topic_lag = 0_i64;
+        let (mut topic_lag, mut time_ms) = (0_i64, Some(0_i64));
         for progress in entry.partitions.iter().filter(|progress| progress.committed_offset >= 0) {
             let (index, committed) = (progress.partition, progress.committed_offset);
-            let Some(partition) = topic.partition(index) else { continue };
-            let lag = if partition.isr.contains(&broker.node_id()) {
-                // Computing the lag may read the log, which would block on a hung disk.
-                let replica = broker.replicas().partition(&name, index);
-                let replica = replica.filter(|replica| !replica.is_hung());
-                replica.and_then(|replica| Some(replica.log()?.consumer_lag(Offset(committed))))
-            } else {
-                let end = remote_ends.get(&name).and_then(|ends| ends.get(&index));
-                end.map(|end| end.saturating_sub(committed))
-            };
+            if topic.partition(index).is_none() {
+                continue;
+            }
+            let lag = lags.get(&entry.topic, index, committed);
             group.is_partial |= lag.is_none();
-            let lag = lag.unwrap_or(0).saturating_sub(progress.done).max(0);
-            topic_lag = topic_lag.saturating_add(lag);
+            let records = lag.map_or(0, |lag| lag.records).saturating_sub(progress.done).max(0);
+            topic_lag = topic_lag.saturating_add(records);
+            let known_ms = lag.map(|lag| lag.time_ms).filter(|ms| *ms >= 0);
+            time_ms = time_ms.zip(known_ms).map(|(max, ms)| max.max(ms));
         }
+        group.time_lags.extend(time_ms.map(|ms| (name.clone(), ms)));
         group.topics.push((name, topic_lag));
     }
     groups.into_values().collect()

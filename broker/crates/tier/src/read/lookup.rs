@@ -5,17 +5,21 @@ use std::ops::Range;
 use std::task::{Poll, Waker};
 
 use broker_common::blocking;
+use bytes::Bytes;
 use controller::image::tier::ManifestPointer;
 use protocol_codec::Offset;
+use protocol_codec::records::BatchHeader;
+use storage::log::lag::{NextRecord, is_aborted, unconsumed_timestamp};
 use storage::log::timestamps::TimestampLookup;
-use storage::remote::find_timestamp;
+use storage::remote::{Block, find_timestamp};
 use tokio::time::timeout;
 
 use super::RemoteReader;
+use super::block::BlockData;
 use super::cache::{OpenSegment, Purpose, key_of};
 use super::entries::CacheOwner;
 use super::error::RemoteReadError;
-use super::pool::TICK;
+use super::pool::{Held, TICK};
 use super::segment::SegmentLocation;
 use crate::PartitionKey;
 
@@ -62,6 +66,66 @@ impl RemoteReader {
         Ok(None)
     }
 
+    /// Like [`storage::Log::next_record`], for the one remote block that has the batches from `from` on. It waits for
+    /// as long as the store is unavailable.
+    ///
+    /// # Errors
+    /// An object is missing or corrupt.
+    pub async fn next_record(
+        &self,
+        (key, pointer): (PartitionKey, &ManifestPointer),
+        from: Offset,
+    ) -> Result<NextRecord, RemoteReadError> {
+        let Some(id) = pointer.manifest else { return Ok(NextRecord::NotBefore(from)) };
+        let manifest =
+            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, OWNER, waker)).await?;
+        for &segment in manifest.segments_from(from) {
+            if segment.size == 0 {
+                continue;
+            }
+            let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
+            let footer = wait(|waker| self.cache.footer(&manifest, location, OWNER, waker)).await?;
+            let index = footer.blocks().partition_point(|block| block.last_offset < from);
+            let Some(&block) = footer.blocks().get(index) else { continue };
+            let open = OpenSegment { owner: OWNER, location, manifest: manifest.clone(), footer };
+            let (_held, contents) = self.lookup_block(&open, index, block).await?;
+            let aborted = open.footer.aborted_between(from, block.last_offset + 1);
+            let mut rest = &contents[..];
+            while !rest.is_empty() {
+                let header = BatchHeader::read(rest)
+                    .map_err(|error| location.corrupt(block.range(), error))?;
+                if let Some(timestamp) = unconsumed_timestamp(&header, from)
+                    && !is_aborted(&header, &aborted)
+                {
+                    return Ok(NextRecord::Timestamp(timestamp));
+                }
+                rest = rest.get(header.size()..).unwrap_or_default();
+            }
+            return Ok(NextRecord::NotBefore(block.last_offset + 1));
+        }
+        Ok(NextRecord::NotBefore(from.max(pointer.end_offset)))
+    }
+
+    async fn lookup_block(
+        &self,
+        segment: &OpenSegment,
+        index: usize,
+        block: Block,
+    ) -> Result<(Held<BlockData>, Bytes), RemoteReadError> {
+        let key = key_of(&segment.location, index);
+        let loaded = wait(|waker| {
+            let found = self.cache.block(segment, (index, block), Purpose::Lookup, waker);
+            match found.map_ok(|data| (data.clone(), data.contents())) {
+                // The block was evicted just now, and must not look like one without a match.
+                Poll::Ready(Ok((_, contents))) if contents.is_empty() => Poll::Pending,
+                found => found,
+            }
+        })
+        .await?;
+        self.cache.blocks.mark_read(&key);
+        Ok(loaded)
+    }
+
     async fn search(
         &self,
         segment: &OpenSegment,
@@ -72,21 +136,13 @@ impl RemoteReader {
             if block.max_timestamp_ms < timestamp_ms || block.last_offset < from {
                 continue;
             }
-            let key = key_of(&segment.location, index);
-            let (_held, contents) = wait(|waker| {
-                let found = self.cache.block(segment, (index, block), Purpose::Lookup, waker);
-                match found.map_ok(|data| (data.clone(), data.contents())) {
-                    // The block was evicted just now, and must not look like one without a match.
-                    Poll::Ready(Ok((_, contents))) if contents.is_empty() => Poll::Pending,
-                    found => found,
-                }
-            })
-            .await?;
-            self.cache.blocks.mark_read(&key);
+            let (_held, contents) = self.lookup_block(segment, index, block).await?;
             // The batch may have to be decompressed.
             let found = blocking::allow(|| find_timestamp(&contents, timestamp_ms, from))
                 .map_err(|error| segment.location.corrupt(block.range(), error))
-                .inspect_err(|error| self.cache.report(key.partition, error))?;
+                .inspect_err(|error| {
+                    self.cache.report(key_of(&segment.location, index).partition, error)
+                })?;
             if found.is_some() {
                 return Ok(found);
             }

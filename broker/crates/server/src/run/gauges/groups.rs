@@ -59,6 +59,7 @@ pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
     for entry in &group_progress(broker) {
         lag(broker, entry, out);
     }
+    time_lags(broker, out);
     totals.collect(&PROTOCOLS, out);
     broker.groups().config().metrics.collect(Instant::now(), out);
     let (active, loading) = broker.groups().partitions();
@@ -68,6 +69,19 @@ pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
     let name = "kafka_server_share_coordinator_metrics_num_partitions";
     metrics::coordinator_partitions(out, name, active, loading);
     state_budget(broker, &broker.groups().config().budget, out);
+}
+
+/// Writes the time lags of the last background sample.
+fn time_lags(broker: &Broker, out: &mut Exposition) {
+    let help =
+        "The age of the oldest record that is next for the group in a partition of the topic.";
+    let history = broker.metrics().load.read();
+    for group in &history.groups {
+        for (topic, time_ms) in &group.time_lags {
+            let labels = [("consumergroup", &*group.group), ("topic", &**topic)];
+            out.gauge("barnabas_consumergroup_lag_seconds", help, &labels, *time_ms as f64 / 1e3);
+        }
+    }
 }
 
 fn state_budget(broker: &Broker, budget: &StateBudget, out: &mut Exposition) {

@@ -1,0 +1,288 @@
+//! Measures consumer lag on a partition's leader, for DescribeLag and for the broker's own samples.
+//!
+//! The time lag is the age of the first record below the high watermark that is not consumed, deleted, aborted or a
+//! transaction marker. Search results are cached, so a stopped group causes no further reads or downloads.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_common::blocking;
+use broker_replication::ReplicaManager;
+use broker_replication::inter_broker::client_on;
+use broker_replication::node::{Link, NodeContext};
+use broker_tier::Tier;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use protocol_codec::messages::describe_lag::{LagQuery, LagResult, OffsetLag, Request, Response};
+use protocol_codec::{BrokerId, Offset, Uuid};
+use storage::Log;
+use storage::log::lag::NextRecord;
+use storage::log::read::ReadError;
+use tokio::time::{Instant, timeout_at};
+
+/// The longest time for which one request may read logs.
+const TIMEOUT_MS_MAX: i32 = 5_000;
+
+/// Limits on the searches of one request in tiered storage. Later requests continue with the remaining offsets.
+const REMOTE_SEARCHES_MAX: usize = 256;
+const CONCURRENT_REMOTE_SEARCHES: usize = 8;
+
+/// A cache generation ends at this size, which takes about 15 MB, or at this age.
+const GENERATION_ENTRIES_MAX: usize = 128 << 10;
+const GENERATION_MS: i64 = 180_000;
+
+/// The results for a compacted topic expire after this time, because the cleaner may have removed the record.
+const COMPACTED_EXPIRY_MS: i64 = 3_600_000;
+
+/// Identifies a log whose stable records do not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LogVersion {
+    partition: i32,
+    topic_id: Uuid,
+    leader_epoch: i32,
+    expiry_period: i64,
+}
+
+type CacheKey = (Offset, LogVersion);
+
+/// Search results below the last stable offset. An entry is dropped if it is unused for a whole generation.
+#[derive(Debug, Default)]
+struct Cache {
+    current: BTreeMap<CacheKey, NextRecord>,
+    previous: BTreeMap<CacheKey, NextRecord>,
+    started_ms: i64,
+}
+
+impl Cache {
+    fn get(&mut self, key: CacheKey) -> Option<NextRecord> {
+        if let Some(found) = self.current.get(&key) {
+            return Some(*found);
+        }
+        let found = self.previous.remove(&key)?;
+        self.insert(key, found);
+        Some(found)
+    }
+
+    fn insert(&mut self, key: CacheKey, found: NextRecord) {
+        if self.current.len() >= GENERATION_ENTRIES_MAX {
+            self.previous = std::mem::take(&mut self.current);
+        }
+        self.current.insert(key, found);
+    }
+
+    fn expire(&mut self, now_ms: i64) {
+        if now_ms.abs_diff(self.started_ms) >= GENERATION_MS.unsigned_abs() {
+            self.previous = std::mem::take(&mut self.current);
+            self.started_ms = now_ms;
+        }
+    }
+}
+
+/// A log that this broker leads, with its offsets at the time of the request.
+#[derive(Clone)]
+struct LedLog {
+    log: Arc<Log>,
+    version: LogVersion,
+    start: Offset,
+    stable_end: Offset,
+    end: Offset,
+}
+
+/// A search that continues in tiered storage.
+struct RemoteSearch {
+    led: LedLog,
+    from: Offset,
+    /// The indexes of the partition and of the offset in the request.
+    position: (usize, usize),
+}
+
+/// Measures the lag at given offsets of the partitions that this broker leads.
+#[derive(Debug)]
+pub struct LagMeter {
+    replicas: Arc<ReplicaManager>,
+    tier: Option<Arc<Tier>>,
+    node: Arc<NodeContext>,
+    cache: Mutex<Cache>,
+}
+
+impl LagMeter {
+    pub(crate) fn new(
+        node: Arc<NodeContext>,
+        replicas: Arc<ReplicaManager>,
+        tier: Option<Arc<Tier>>,
+    ) -> Self {
+        Self { replicas, tier, node, cache: Mutex::default() }
+    }
+
+    /// Returns the connection for DescribeLag requests to another broker, or `None` for this or an unknown broker.
+    pub fn client(&self, id: BrokerId) -> Option<broker_client::Client> {
+        client_on(&self.node, id, Link::Lag)
+    }
+
+    /// Returns the response to an authorized DescribeLag request.
+    pub async fn measure(&self, request: &Request) -> Response {
+        let timeout_ms = request.timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs();
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
+        let (mut partitions, remote) = blocking::allow(|| self.measure_local(request, deadline));
+        for searches in remote.chunks(CONCURRENT_REMOTE_SEARCHES) {
+            let mut pending = Vec::new();
+            for search in searches {
+                pending.push(timeout_at(deadline, self.search_remote(search, deadline)));
+            }
+            let results = join_all(pending).await;
+            for (search, found) in searches.iter().zip(results) {
+                let (partition, index) = search.position;
+                partitions[partition].lags[index] = lag(
+                    search.from,
+                    search.led.end,
+                    found.ok().flatten(),
+                    self.node.clock.wall_ms(),
+                );
+            }
+            if Instant::now() >= deadline {
+                break;
+            }
+        }
+        Response { partitions, ..Default::default() }
+    }
+
+    fn measure_local(
+        &self,
+        request: &Request,
+        deadline: Instant,
+    ) -> (Vec<LagResult>, Vec<RemoteSearch>) {
+        let now_ms = self.node.clock.wall_ms();
+        self.cache.lock().expire(now_ms);
+        let (mut partitions, mut remote) = (Vec::new(), Vec::new());
+        for query in &request.partitions {
+            let mut lags = Vec::new();
+            if let Some(led) = self.led_log(query, now_ms) {
+                for &offset in &query.offsets {
+                    let from = Offset(offset).max(led.start);
+                    let found = self.search_local(&led, from, deadline);
+                    if matches!(found, Err(ReadError::Remote { .. }))
+                        && remote.len() < REMOTE_SEARCHES_MAX
+                    {
+                        let position = (partitions.len(), lags.len());
+                        remote.push(RemoteSearch { led: led.clone(), from, position });
+                    }
+                    lags.push(lag(from, led.end, found.ok(), now_ms));
+                }
+            }
+            partitions.push(LagResult { lags });
+        }
+        (partitions, remote)
+    }
+
+    fn led_log(&self, query: &LagQuery, now_ms: i64) -> Option<LedLog> {
+        let replica = self.replicas.partition(&query.topic, query.partition)?;
+        let (log, leadership) = replica.leader_log(None).ok()?;
+        if replica.is_hung() || replica.is_behind_epoch(log) || replica.awaits_takeover(log) {
+            return None;
+        }
+        let is_compacted = log.config().cleanup_policy.compact;
+        let version = LogVersion {
+            partition: query.partition,
+            topic_id: replica.topic_id(),
+            leader_epoch: leadership.epoch.0,
+            expiry_period: if is_compacted { now_ms / COMPACTED_EXPIRY_MS } else { 0 },
+        };
+        Some(LedLog {
+            log: Arc::clone(log),
+            version,
+            start: log.log_start_offset(),
+            stable_end: log.last_stable_offset(),
+            end: log.high_watermark(),
+        })
+    }
+
+    /// Continues the search from its cached state, and blocks.
+    fn search_local(
+        &self,
+        led: &LedLog,
+        from: Offset,
+        deadline: Instant,
+    ) -> Result<NextRecord, ReadError> {
+        let key = (from, led.version);
+        let mut found = self.cache.lock().get(key).unwrap_or(NextRecord::NotBefore(from));
+        while let NextRecord::NotBefore(next) = found
+            && next < led.end
+            && Instant::now() < deadline
+        {
+            if next < led.stable_end {
+                found = led.log.next_record(next, led.stable_end)?;
+                self.cache.lock().insert(key, found);
+            } else {
+                // An open transaction may still abort, so this result is not cached.
+                found = led.log.next_record(next, led.end)?;
+            }
+        }
+        Ok(found)
+    }
+
+    async fn search_remote(&self, search: &RemoteSearch, deadline: Instant) -> Option<NextRecord> {
+        let (tier, led, from) = (self.tier.as_ref()?, &search.led, search.from);
+        let partition = (led.version.topic_id, led.version.partition);
+        loop {
+            let next = match blocking::allow(|| self.search_local(led, from, deadline)) {
+                Err(ReadError::Remote { offset, .. }) => offset,
+                result => return result.ok(),
+            };
+            let pointer = tier.image().tier.pointer(partition);
+            let found = tier.reader().next_record((partition, &pointer), next).await.ok()?;
+            if found == NextRecord::NotBefore(next) {
+                // The metadata image is behind the log.
+                return None;
+            }
+            self.cache.lock().insert((from, led.version), found);
+        }
+    }
+}
+
+/// Returns the lag of a consumer at `from`. `found` is `None` if the search failed.
+fn lag(from: Offset, end: Offset, found: Option<NextRecord>, now_ms: i64) -> OffsetLag {
+    let time_ms = match found {
+        Some(NextRecord::NotBefore(next)) if next >= end => {
+            return OffsetLag { records: 0, time_ms: 0 };
+        }
+        Some(NextRecord::Timestamp(timestamp @ 0..)) => now_ms.saturating_sub(timestamp).max(0),
+        _ => -1,
+    };
+    OffsetLag { records: end.0.saturating_sub(from.0).max(0), time_ms }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_lag_is_unknown_without_a_timestamp_or_a_complete_search() {
+        for (found, expected) in [
+            (Some(NextRecord::Timestamp(400)), (3, 600)),
+            (Some(NextRecord::Timestamp(2_000)), (3, 0)),
+            (Some(NextRecord::Timestamp(-1)), (3, -1)),
+            (Some(NextRecord::NotBefore(Offset(5))), (0, 0)),
+            (Some(NextRecord::NotBefore(Offset(4))), (3, -1)),
+            (None, (3, -1)),
+        ] {
+            let lag = lag(Offset(2), Offset(5), found, 1_000);
+            assert_eq!((lag.records, lag.time_ms), expected, "{found:?}");
+        }
+    }
+
+    #[test]
+    fn cache_keeps_only_the_entries_in_use() {
+        let version =
+            LogVersion { partition: 0, topic_id: Uuid::ZERO, leader_epoch: 0, expiry_period: 0 };
+        let (used, unused) = ((Offset(1), version), (Offset(2), version));
+        let (mut cache, found) = (Cache::default(), NextRecord::Timestamp(7));
+        cache.insert(used, found);
+        cache.insert(unused, found);
+        for generation in 1..=2 {
+            cache.expire(generation * GENERATION_MS);
+            assert_eq!(cache.get(used), Some(found));
+        }
+        assert_eq!(cache.get(unused), None);
+    }
+}

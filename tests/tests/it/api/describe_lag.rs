@@ -1,0 +1,83 @@
+//! DescribeLag, and the time lag that the CLI and the metrics derive from it.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use protocol_codec::messages::describe_lag::{LagQuery, Request};
+use serde_json::Value;
+use tests::barnabas::Node;
+use tests::client::Client;
+use tests::cluster::wait_until;
+use tests::metrics::{scrape, value};
+use tests::ports::free_port;
+use tests::secured::Secured;
+use tests::topics::create_topic;
+use tests::transactions::Producer;
+
+use crate::commands::{run_cli, run_cli_until};
+use crate::web_console::commit;
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()
+}
+
+/// Returns a group's lag in records and in milliseconds.
+fn lag(bootstrap: &str, group: &str) -> (i64, i64) {
+    wait_until("the lag is known", || {
+        let output = run_cli(bootstrap, &format!("group lag {group} --json")).ok();
+        let groups: Value = serde_json::from_str(&output).unwrap();
+        groups[0]["lag"].as_i64().zip(groups[0]["time_lag_ms"].as_i64())
+    })
+}
+
+#[test]
+fn time_lag_is_the_age_of_the_first_unconsumed_record() {
+    let http = format!("127.0.0.1:{}", free_port());
+    let node = Node::new().with("barnabas.http.listeners", &format!("http://{http}"));
+    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let client = &mut Client::connect(&bootstrap);
+    let _ = create_topic(client, "orders", 1, &[]);
+    let mut producer = Producer::start(client, "writer");
+    assert_eq!(producer.add_partition(client, 3, "orders"), 0);
+    let stopped_ms = now_ms() - 30_000;
+    for time_ms in [stopped_ms - 3_600_000, stopped_ms, now_ms()] {
+        assert_eq!(producer.append(client, 9, "orders", &[(time_ms, b"order".to_vec())]), 0);
+    }
+    assert_eq!(producer.end(client, 3, true), 0);
+    for (group, offset) in [("stopped", 1), ("at-marker", 3), ("idle", 4)] {
+        commit(client, group, offset);
+    }
+    let _ = run_cli_until(&bootstrap, "group lag idle --json", "\"end_offset\": 4");
+
+    let (records, time_ms) = lag(&bootstrap, "stopped");
+    assert_eq!(records, 3);
+    assert!((30_000..=now_ms() - stopped_ms).contains(&time_ms), "{time_ms}");
+    assert_eq!([lag(&bootstrap, "at-marker"), lag(&bootstrap, "idle")], [(0, 0); 2]);
+    let metric = |name: &str, group: &str| {
+        let sample = format!("{name}{{consumergroup=\"{group}\",topic=\"orders\"}}");
+        wait_until(&sample, || value(&scrape(&http), &sample))
+    };
+    let seconds = |group| metric("barnabas_consumergroup_lag_seconds", group);
+    assert!((30.0..3_600.0).contains(&seconds("stopped")));
+    assert_eq!([seconds("at-marker"), seconds("idle")], [0.0; 2]);
+
+    let _ = run_cli(&bootstrap, "topic trim orders --before end --yes").ok();
+    assert_eq!(lag(&bootstrap, "stopped"), (0, 0));
+    assert_eq!(metric("kafka_consumergroup_lag_sum", "stopped"), 0.0);
+    broker.stop();
+}
+
+#[test]
+fn requires_permission_to_describe_the_topic() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let node = secured.node();
+    let broker = node.start();
+    let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
+    let [mut admin, mut alice] = ["admin", "alice"].map(connect);
+    let _ = create_topic(&mut admin, "orders", 1, &[]);
+    let query =
+        LagQuery { topic: "orders".into(), partition: 0, offsets: vec![i64::MIN, i64::MAX] };
+    let request = Request { timeout_ms: 5_000, partitions: vec![query] };
+    assert_eq!(admin.call(0, &request).partitions[0].lags.len(), 2);
+    assert!(alice.call(0, &request).partitions[0].lags.is_empty());
+    broker.stop();
+}
