@@ -10,6 +10,7 @@
 mod access;
 mod acl;
 mod advice;
+mod apply;
 mod bench;
 mod bootstrap;
 mod certificate;
@@ -62,6 +63,7 @@ use broker_config::Sources;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 use self::acl::AclCommand;
+use self::apply::{ApplyArgs, ExportArgs};
 use self::bench::BenchCommand;
 use self::certificate::CertificateArgs;
 use self::client_metrics::ClientMetricsCommand;
@@ -191,6 +193,13 @@ enum Command {
     /// Show, upgrade and downgrade the feature levels of a cluster.
     #[command(subcommand)]
     Feature(FeatureCommand),
+    /// Create and update topics, users, ACLs and quotas from a YAML file.
+    ///
+    /// The command validates the whole file and shows a plan before it changes anything. It never deletes a topic or a
+    /// user.
+    Apply(Box<ApplyArgs>),
+    /// Print the topics, users, ACLs and quotas of a cluster as a file for barnabas apply.
+    Export(Box<ExportArgs>),
     /// Manage ACLs and explain authorization decisions.
     #[command(subcommand)]
     Acl(AclCommand),

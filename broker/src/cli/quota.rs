@@ -105,7 +105,7 @@ pub(super) struct RemoveArgs {
 }
 
 /// Parses a byte rate with an optional K, M or G suffix, or with a unit that configs accept, such as `MiB` or `MB/s`.
-fn amount(text: &str) -> Result<f64, String> {
+pub(super) fn amount(text: &str) -> Result<f64, String> {
     let plain = units::to_plain("quota.bytes.per.second", text);
     let (number, factor) = match plain.char_indices().last() {
         Some((at, 'k' | 'K')) => (&plain[..at], 1024.0),

@@ -43,6 +43,8 @@ impl CliCommand {
             Command::Cluster(command) => command.run(),
             Command::Mirror(command) => failure::exit(command.run()),
             Command::Restore(command) => failure::exit(command.run()),
+            Command::Apply(command) => failure::exit(command.run()),
+            Command::Export(command) => failure::exit(command.run()),
             Command::Acl(command) => command.run(),
             Command::User(command) => failure::exit(command.run()),
             Command::Feature(command) => failure::exit(command.run()),

@@ -27,7 +27,7 @@ pub const REQUIRED_CONFIGS: [(&str, &str); 2] =
 
 /// The configs that a new schedule topic gets unless the request sets them. With small segments, the log cleaner
 /// removes delivered records sooner.
-const DEFAULT_CONFIGS: [(&str, &str); 3] = [
+pub const DEFAULT_CONFIGS: [(&str, &str); 3] = [
     ("min.cleanable.dirty.ratio", "0.3"),
     ("segment.bytes", "67108864"),
     ("segment.ms", "3600000"),

@@ -3,7 +3,7 @@
 pub mod risks;
 pub mod units;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
@@ -199,6 +199,38 @@ pub async fn describe_for_topics(
         found.extend(response.results.into_iter().filter_map(|mut result| {
             Some((result.resource_name.to_string(), config(result.configs.pop()?)))
         }));
+    }
+    Ok(found)
+}
+
+/// Returns the config overrides of many topics, by topic name. Sensitive values are omitted.
+///
+/// # Errors
+/// A DescribeConfigs request failed, a topic does not exist, or the user is not authorized for one.
+pub async fn topic_overrides(
+    cluster: &Cluster,
+    topics: &[&str],
+) -> Result<HashMap<String, BTreeMap<String, String>>, ClusterError> {
+    let mut found: HashMap<String, BTreeMap<String, String>> = HashMap::new();
+    for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+        let resource = |name: &&str| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic.code(),
+            resource_name: (*name).into(),
+            configuration_keys: None,
+        };
+        let resources = chunk.iter().map(resource).collect();
+        let request = describe_configs::Request { resources, ..Default::default() };
+        for result in cluster.retry(|| cluster.send(SendTo::Any, &request)).await?.results {
+            let name = result.resource_name.to_string();
+            check(result.error_code, result.error_message.as_deref())
+                .map_err(|error| error.with_context(&format!("topic {name}")))?;
+            let all = result.configs.into_iter().map(config);
+            let own = all.filter(|config| config.source == ConfigValueSource::Topic);
+            found
+                .entry(name)
+                .or_default()
+                .extend(own.filter_map(|config| Some((config.name, config.value?))));
+        }
     }
     Ok(found)
 }

@@ -77,6 +77,19 @@ pub async fn alter(
     entity: &Entity,
     changes: &[(String, Option<f64>)],
 ) -> Result<(), ClusterError> {
+    alter_or_validate(cluster, entity, changes, false).await
+}
+
+/// Like [`alter`], but only validates the changes in a dry run.
+///
+/// # Errors
+/// The AlterClientQuotas request fails.
+pub async fn alter_or_validate(
+    cluster: &Cluster,
+    entity: &Entity,
+    changes: &[(String, Option<f64>)],
+    is_dry_run: bool,
+) -> Result<(), ClusterError> {
     let data = |(kind, name): (&String, &Option<String>)| EntityData {
         entity_type: kind.as_str().into(),
         entity_name: name.as_deref().map(Into::into),
@@ -90,7 +103,7 @@ pub async fn alter(
         entity: entity.iter().map(data).collect(),
         ops: changes.iter().map(op).collect(),
     };
-    let request = alter_client_quotas::Request { entries: vec![entry], validate_only: false };
+    let request = alter_client_quotas::Request { entries: vec![entry], validate_only: is_dry_run };
     let attempt = || async {
         let response = cluster.send(SendTo::Controller, &request).await?;
         let mut all = response.entries.iter();

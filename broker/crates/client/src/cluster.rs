@@ -18,6 +18,7 @@ use std::time::Duration;
 use broker_common::address::Address;
 use broker_common::backoff::Backoff;
 use broker_common::task::TaskSet;
+use broker_config::SaslIdentity;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol_codec::codes::coordinator_type;
@@ -188,6 +189,13 @@ impl Cluster {
     /// Returns the bootstrap address that responded first.
     pub fn seed(&self) -> &Address {
         &self.0.seed
+    }
+
+    /// Opens a separate connection to [`Self::seed`] with the same TLS settings, and with other SASL credentials or none.
+    pub fn connect_to_seed_as(&self, login: Option<SaslIdentity>) -> Client {
+        let security = Security { tls: self.0.config.security.tls.clone(), ..Security::default() };
+        security.sasl.store(login.map(Arc::new));
+        Client::connect(self.0.seed.clone(), ClientConfig { security, ..self.0.config.clone() })
     }
 
     /// Sends a request and waits for the response. Error codes inside the response are not checked.

@@ -1,0 +1,129 @@
+//! `barnabas apply` and `barnabas export`: topics, users, ACLs and quotas as a YAML file.
+//!
+//! `apply` parses the file, compares it with the cluster, and lets the cluster validate the resulting plan before the
+//! first change. It keeps no state and uses only Kafka's admin APIs, so a failed run can be repeated.
+
+mod change;
+mod export;
+mod file;
+mod plan;
+#[cfg(test)]
+mod tests;
+mod topics;
+mod users;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use broker_client::cluster::Cluster;
+use broker_common::sort::OrderBy as _;
+use clap::Args;
+
+pub(super) use self::export::ExportArgs;
+use self::file::{Problem, ResourceFile};
+use self::plan::Plan;
+use super::confirm::ConfirmArgs;
+use super::failure::{Failure, FailureKind};
+use super::output::print_stderr;
+use super::session::{ClusterArgs, OutputArgs};
+use super::style::{counted, print_done};
+
+const EXAMPLES: &str = "Examples:\n  barnabas apply cluster.yaml\n      Show the plan and ask for confirmation.\n  \
+     barnabas apply cluster.yaml --prune --check\n      Exit with code 3 if the cluster differs from the file.\n  \
+     echo 'topics: [{name: orders, partitions: 6}]' | barnabas apply - --yes\n      Make sure that a topic exists.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct ApplyArgs {
+    /// A YAML or JSON file in the format of barnabas export, or - for stdin.
+    file: PathBuf,
+    /// Change nothing, and exit with code 3 if the plan has changes.
+    #[arg(long, conflicts_with_all = ["yes", "dry_run"])]
+    check: bool,
+    /// Remove the ACLs that the file does not list, but only those of its users and principals.
+    #[arg(long)]
+    prune: bool,
+    /// Allow config changes that can lose records, such as a shorter retention.
+    #[arg(long)]
+    allow_data_loss: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+impl ApplyArgs {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let name = self.file.display();
+        let text = if self.file == Path::new("-") {
+            io::read_to_string(io::stdin())
+        } else {
+            std::fs::read_to_string(&self.file)
+        };
+        let text = text.map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
+        let file = ResourceFile::parse(&text)
+            .map_err(|error| Failure::new(format!("{name}: {error}; nothing was changed")))?;
+        let mut problems = Vec::new();
+        let desired = file.resolve(self.file.parent().unwrap_or(Path::new("")), &mut problems);
+        self.report(&mut problems)?;
+        self.cluster.run_threaded(async |cluster| {
+            let mut plan = Plan::default();
+            topics::plan(&cluster, &desired.topics, &mut plan).await?;
+            plan.add_quotas(&cluster, &desired.quotas).await?;
+            // An ACL can reserve the cluster for a new user, which must therefore exist first.
+            users::plan(&cluster, &desired.users, &mut plan).await?;
+            plan.add_acls(&cluster, &desired, self.prune).await?;
+            self.report(&mut plan.problems)?;
+            self.finish(&cluster, &plan).await
+        })
+    }
+
+    /// Prints the problems in the order of the file, and fails if there are any.
+    fn report(&self, problems: &mut [Problem]) -> Result<(), Failure> {
+        problems.order_by_key(|problem| problem.line);
+        for Problem { line, message } in problems.iter() {
+            print_stderr(&format!("{}: line {line}: {message}", self.file.display()));
+        }
+        match problems.len() {
+            0 => Ok(()),
+            count => {
+                Err(Failure::new(format!("found {}; nothing was changed", counted(count, "error"))))
+            }
+        }
+    }
+
+    async fn finish(&self, cluster: &Cluster, plan: &Plan) -> Result<(), Failure> {
+        let differences = plan.differences();
+        if self.check || plan.changes.is_empty() {
+            self.output.show(plan)?;
+            if differences == 0 {
+                return Ok(());
+            }
+            let message =
+                format!("the cluster needs {} to match the file", counted(differences, "change"));
+            return Err(Failure::of_kind(FailureKind::Unhealthy, message));
+        }
+        if !(plan.warnings.is_empty() || self.allow_data_loss || self.confirm.is_dry_run()) {
+            self.output.show(plan)?;
+            return Err(Failure::new(
+                "the plan can lose records, so nothing was changed; correct the file, or pass --allow-data-loss",
+            ));
+        }
+        if !self.confirm.confirm(plan, &self.output, "Apply these changes?")? {
+            return Ok(());
+        }
+        for change in &plan.changes {
+            if let Err(error) = change.execute(cluster).await {
+                print_stderr(&format!(
+                    "the plan was applied up to the following step; run the command again to continue\n{}",
+                    change.lines().join("\n")
+                ));
+                return Err(error.into());
+            }
+        }
+        print_done(&format!("Applied {}.", counted(differences, "change")));
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! `barnabas export`: prints the resources of a cluster in a stable order, so that two exports can be compared.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+
+use broker_admin::acls::Acl;
+use broker_admin::users::{self, User};
+use broker_client::cluster::{Cluster, ClusterError};
+use broker_common::sort::CollectBTree as _;
+use clap::{Args, ValueEnum};
+use controller::acl::WILDCARD;
+use serde_saphyr::{Location, Spanned};
+
+use super::file::{AclEntry, DEFAULT_ENTITY, QuotaEntry, ResourceFile, TopicEntry, UserEntry};
+use super::plan::{current_acls, current_quotas};
+use super::topics;
+use crate::cli::failure::Failure;
+use crate::cli::session::ClusterArgs;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  barnabas export > cluster.yaml")]
+pub(in crate::cli) struct ExportArgs {
+    /// Export only these sections [default: all].
+    #[arg(long, value_enum, value_name = "SECTION", value_delimiter = ',')]
+    only: Vec<Section>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Section {
+    Topics,
+    Users,
+    Acls,
+    Quotas,
+}
+
+impl ExportArgs {
+    pub(in crate::cli) fn run(&self) -> Result<(), Failure> {
+        let file = self.cluster.run(async |cluster| Ok(self.read(&cluster).await?))?;
+        let text =
+            serde_saphyr::to_string(&file).map_err(|error| Failure::new(error.to_string()))?;
+        Ok(io::stdout().write_all(text.as_bytes())?)
+    }
+
+    async fn read(&self, cluster: &Cluster) -> Result<ResourceFile, ClusterError> {
+        let includes = |section: Section| self.only.is_empty() || self.only.contains(&section);
+        let mut file = ResourceFile::default();
+        if includes(Section::Topics) {
+            for (name, topic) in topics::current(cluster, &|_: &str| true).await? {
+                let configs = Some(
+                    topic
+                        .configs
+                        .into_iter()
+                        .map(|(key, value)| (key, spanned(value)))
+                        .collect_btree(),
+                );
+                let (partitions, replicas) = (Some(topic.partitions), Some(topic.replicas));
+                file.topics.push(spanned(TopicEntry { name, partitions, replicas, configs }));
+            }
+        }
+        if includes(Section::Users) {
+            file.users = users::list(cluster, None).await?.into_iter().map(user_entry).collect();
+        }
+        if includes(Section::Acls) {
+            file.acls =
+                acl_entries(current_acls(cluster, false).await?.iter().map(Acl::from).collect());
+        }
+        if includes(Section::Quotas) {
+            for (entity, values) in current_quotas(cluster).await? {
+                let name = |kind: &str| {
+                    entity
+                        .get(kind)
+                        .map(|name| name.as_deref().unwrap_or(DEFAULT_ENTITY).to_owned())
+                };
+                let limits =
+                    values.into_iter().map(|(key, value)| (key, value.to_string())).collect_btree();
+                file.quotas.push(spanned(QuotaEntry {
+                    user: name("user"),
+                    client: name("client-id"),
+                    ip: name("ip"),
+                    limits,
+                }));
+            }
+        }
+        Ok(file)
+    }
+}
+
+fn spanned<T>(value: T) -> Spanned<T> {
+    Spanned::new(value, Location::UNKNOWN, Location::UNKNOWN)
+}
+
+/// Omits the iteration count if it differs between the mechanisms.
+fn user_entry(User { name, credentials }: User) -> Spanned<UserEntry> {
+    let first = credentials.first().map(|credential| credential.iterations);
+    let common = first.filter(|count| credentials.iter().all(|other| other.iterations == *count));
+    let mechanisms = credentials.into_iter().map(|credential| credential.mechanism).collect();
+    spanned(UserEntry {
+        name,
+        mechanisms,
+        iterations: common.map(i32::cast_unsigned),
+        ..UserEntry::default()
+    })
+}
+
+/// Merges the ACLs that differ only in their operation.
+fn acl_entries(acls: Vec<Acl>) -> Vec<Spanned<AclEntry>> {
+    let mut merged: BTreeMap<AclEntry, Vec<String>> = BTreeMap::new();
+    for acl in acls {
+        let entry = AclEntry {
+            principal: acl.principal,
+            resource: acl.resource,
+            name: Some(acl.name),
+            prefixed: acl.is_prefixed,
+            deny: !acl.allows,
+            host: Some(acl.host).filter(|host| host != WILDCARD),
+            operations: Vec::new(),
+        };
+        merged.entry(entry).or_default().push(acl.operation);
+    }
+    merged
+        .into_iter()
+        .map(|(entry, operations)| spanned(AclEntry { operations, ..entry }))
+        .collect()
+}

@@ -1,0 +1,133 @@
+//! `barnabas apply` and `barnabas export`.
+
+use std::process::Command;
+
+use tests::barnabas::Node;
+use tests::cluster::wait_until;
+use tests::environment::{barnabas_binary, workspace};
+use tests::secured::Secured;
+use tests::tool::{ToolOutput, output_of};
+
+use super::{run_cli, run_cli_until};
+use crate::differential::ACL_CONFIGS;
+
+const ADMIN: &str = "--user admin --password admin-secret --sasl-mechanism PLAIN";
+const MATCHES: &str = "The cluster matches the file.\n";
+
+fn apply(address: &str, flags: &str, file: &str, password: &str) -> ToolOutput {
+    let mut command = Command::new(barnabas_binary());
+    command.args(["apply", "-", "-b", address]).args(flags.split_whitespace());
+    output_of(command.env("BILLING_PASSWORD", password), file)
+}
+
+/// Applies a file, waits until the broker has all changes, and returns the plan.
+fn converge(address: &str, flags: &str, file: &str, password: &str) -> String {
+    let plan = apply(address, &format!("{flags} --yes"), file, password).ok();
+    let check = format!("{flags} --check");
+    wait_until("the cluster matches the file", || {
+        apply(address, &check, file, password).success.then_some(())
+    });
+    plan
+}
+
+fn documented_example() -> String {
+    let guide = std::fs::read_to_string(workspace().join("docs/operate/apply.md")).unwrap();
+    guide.split_once("```yaml\n").unwrap().1.split_once("```").unwrap().0.to_owned()
+}
+
+#[test]
+fn export_round_trips_and_check_detects_manual_changes() {
+    let node = || ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let nodes = [node(), node()];
+    let (first, second) = (nodes[0].start(), nodes[1].start());
+    let (source, copy) = (first.bootstrap(), second.bootstrap());
+    // The anonymous user of this test loses access to a topic that has ACLs only for others.
+    let own_acl =
+        "acls:\n  - {principal: ANONYMOUS, resource: topic, name: '*', operations: [All]}\n";
+    let schedule = "topics:\n  - {name: later, configs: {barnabas.deliver.to: orders}}\n";
+    let file = documented_example().replace("acls:\n", own_acl).replace("topics:\n", schedule);
+    converge(&source, "", &file, "secret");
+    let exported = run_cli(&source, "export").ok();
+    for part in ["later", "2592000000", "SCRAM-SHA-512", "User:billing", "10485760", "<default>"] {
+        assert!(exported.contains(part), "{part}: {exported}");
+    }
+    assert_eq!(apply(&source, "--prune", &exported, "").ok(), MATCHES);
+    assert!(apply(&source, "--yes", &file, "secret").ok().starts_with("? user billing"));
+
+    assert!(
+        apply(&copy, "--yes", &exported, "").failed().contains("set password_file or password_env")
+    );
+    let with_password =
+        exported.replace("mechanisms:", "password_env: BILLING_PASSWORD\n  mechanisms:");
+    converge(&copy, "", &with_password, "secret");
+    assert_eq!(run_cli(&copy, "export").ok(), exported);
+
+    for change in [
+        "topic create unmanaged",
+        "topic alter orders --set compression.type=lz4",
+        "quota set --user billing --requests 50",
+        "acl add --user billing --user other --operation Delete --topic orders",
+    ] {
+        let _ = run_cli(&copy, change).ok();
+    }
+    let _ = run_cli_until(&copy, "acl list", "other");
+    let drift = apply(&copy, "--prune --check", &exported, "").failed();
+    assert!(drift.contains("needs 3 changes"), "{drift}");
+    converge(&copy, "--prune", &exported, "");
+    let after = run_cli(&copy, "export").ok();
+    assert!(after.contains("unmanaged") && after.contains("User:other"), "{after}");
+    first.stop();
+    second.stop();
+}
+
+#[test]
+fn invalid_and_destructive_files_change_nothing() {
+    let node = Node::new();
+    let broker = node.start();
+    let address = broker.bootstrap();
+    converge(&address, "", "topics: [{name: kept, configs: {retention.ms: -1}}]", "");
+    let before = run_cli(&address, "export").ok();
+    let invalid = "topics:
+- name: valid
+- {name: wide, replicas: 9}
+- name: kept
+  configs:
+    retention.m: 1
+quotas:
+- {user: a, limits: {speed: 1}}";
+    let errors = apply(&address, "--yes", invalid, "").failed();
+    for part in ["line 3: topic wide", "line 6: topic kept", "line 8: ", "found 3 errors"] {
+        assert!(errors.contains(part), "{part}: {errors}");
+    }
+    let file = |configs: &str| {
+        format!("topics: [{{name: valid}}, {{name: kept, partitions: 2, configs: {{{configs}}}}}]")
+    };
+    for configs in ["retention.ms: 1h", ""] {
+        assert!(
+            apply(&address, "--yes", &file(configs), "").failed().contains("--allow-data-loss")
+        );
+        assert!(apply(&address, "--dry-run", &file(configs), "").ok().contains("! topic kept"));
+    }
+    assert_eq!(run_cli(&address, "export").ok(), before);
+    converge(&address, "--allow-data-loss", &file("retention.ms: 1h"), "");
+    broker.stop();
+}
+
+#[test]
+fn a_new_password_replaces_the_old_one_for_every_mechanism() {
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let node = secured.node();
+    let broker = node.start();
+    let address = broker.bootstrap();
+    let file = "users:\n- name: billing\n  password_env: BILLING_PASSWORD\n";
+    assert_eq!(converge(&address, ADMIN, file, "old"), "+ user billing\n");
+    assert_eq!(apply(&address, ADMIN, file, "old").ok(), MATCHES);
+    let file = format!("{file}  mechanisms: [SCRAM-SHA-512]\n");
+    assert_eq!(converge(&address, ADMIN, &file, "new"), "~ user billing: new credentials\n");
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        let login =
+            format!("topic list --user billing --password new --sasl-mechanism {mechanism}");
+        let _ = run_cli(&address, &login).ok();
+    }
+    broker.stop();
+}
