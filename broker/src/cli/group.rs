@@ -1,6 +1,7 @@
 //! `barnabas group`, with one file per subcommand.
 
 mod delete;
+mod delete_offsets;
 mod describe;
 mod lag;
 mod list;
@@ -12,6 +13,7 @@ use broker_client::cluster::Cluster;
 use clap::Subcommand;
 
 use self::delete::DeleteArgs;
+use self::delete_offsets::DeleteOffsetsArgs;
 use self::describe::DescribeArgs;
 use self::lag::LagArgs;
 use self::list::ListArgs;
@@ -32,13 +34,18 @@ pub(super) enum GroupCommand {
     /// Show consumer lag per group and topic.
     #[command(after_help = "Example:\n  barnabas group lag billing --watch")]
     Lag(LagArgs),
-    /// Reset the offsets of an inactive group.
+    /// Reset the offsets of an inactive group, or copy them from another group.
     #[command(after_help = "Examples:\n  barnabas group seek billing --to start --dry-run\n  \
                       barnabas group seek billing --topic orders:0,3 --to 2026-12-17T10:00")]
     Seek(SeekArgs),
     /// Delete inactive groups and their committed offsets.
     #[command(after_help = "Example:\n  barnabas group delete billing --dry-run")]
     Delete(DeleteArgs),
+    /// Delete a group's offsets for a topic that it no longer consumes.
+    #[command(
+        after_help = "Example:\n  barnabas group delete-offsets billing --topic orders --dry-run"
+    )]
+    DeleteOffsets(DeleteOffsetsArgs),
 }
 
 impl GroupCommand {
@@ -49,6 +56,7 @@ impl GroupCommand {
             Self::Lag(args) => args.run(),
             Self::Seek(args) => args.run(),
             Self::Delete(args) => args.run(),
+            Self::DeleteOffsets(args) => args.run(),
         }
     }
 }

@@ -26,8 +26,16 @@ pub(in crate::cli) struct SeekArgs {
     group: String,
     /// New position: start, end, an offset, a time such as 2026-12-17T10:00 (UTC) or -10m, or +N or -N records relative
     /// to the committed offset.
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
-    to: String,
+    #[arg(
+        long,
+        value_name = "POSITION",
+        allow_hyphen_values = true,
+        required_unless_present = "to_group"
+    )]
+    to: Option<String>,
+    /// Copy the committed offsets of this group, which may be active.
+    #[arg(long, value_name = "GROUP", conflicts_with = "to")]
+    to_group: Option<String>,
     /// Only reset this topic or these partitions. May be repeated [default: all with committed offsets].
     #[arg(long, value_name = "TOPIC[:N,N]")]
     topic: Vec<PartitionSelector>,
@@ -53,12 +61,22 @@ struct OffsetChange {
 
 impl SeekArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let to = position::parse_past(&self.to, &self.zone, now_ms())?;
+        let to = self
+            .to
+            .as_ref()
+            .map(|to| position::parse_past(to, &self.zone, now_ms()))
+            .transpose()?;
         self.cluster.run(async |cluster| {
             let group = require_inactive(&cluster, &self.group).await?;
             let committed = groups::committed(&cluster, &group).await?;
-            let partitions = self.partitions(&cluster, &committed).await?;
-            let offsets = to.find(&cluster, &partitions, &committed).await?;
+            let offsets = match &to {
+                Some(to) => {
+                    let partitions = self.partitions(&cluster, &committed).await?;
+                    to.find(&cluster, &partitions, &committed).await?
+                }
+                None => self.source_offsets(&cluster).await?,
+            };
+            let partitions: Vec<TopicPartition> = offsets.keys().cloned().collect();
             let ends = offsets::find(&cluster, &partitions, OffsetSpec::End).await?;
             let changes = offset_changes(&committed, &offsets, &ends);
             if self.consent.confirm(&changes, &self.output, "Reset these offsets?")? {
@@ -68,6 +86,24 @@ impl SeekArgs {
             }
             Ok(())
         })
+    }
+
+    /// Returns the selected offsets of the group that `--to-group` names.
+    async fn source_offsets(&self, cluster: &Cluster) -> Result<Offsets, Failure> {
+        let name = self.to_group.as_deref().unwrap_or_default();
+        let source = groups::describe(cluster, name).await?;
+        let mut offsets = groups::committed(cluster, &source).await?;
+        if !self.topic.is_empty() {
+            let selected = partition_selector::partitions(cluster, &self.topic).await?;
+            offsets.retain(|partition, _| selected.contains(partition));
+        }
+        if offsets.is_empty() {
+            return Err(Failure::new(format!(
+                "group {name} has no offsets to copy; run barnabas group lag to see the topics of \
+                 each group"
+            )));
+        }
+        Ok(offsets)
     }
 
     async fn partitions(

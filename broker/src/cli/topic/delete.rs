@@ -4,6 +4,7 @@ use broker_admin::schedule::{self, BrokerTopic};
 use broker_admin::topics;
 use broker_admin::topics::TopicDescription;
 use broker_client::cluster::Cluster;
+use broker_common::pattern::Pattern;
 use clap::Args;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
@@ -18,8 +19,11 @@ use crate::cli::table::{heading, table};
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DeleteArgs {
     /// The topics to delete.
-    #[arg(value_name = "TOPIC", required = true)]
+    #[arg(value_name = "TOPIC", required_unless_present = "regex")]
     topics: Vec<String>,
+    /// Delete the topics whose whole name matches this regular expression, except internal topics and _schemas.
+    #[arg(short, long, value_name = "REGEX", value_parser = Pattern::new, conflicts_with = "topics")]
+    regex: Option<Pattern>,
     /// Skip topics that do not exist instead of failing.
     #[arg(long)]
     if_exists: bool,
@@ -73,15 +77,30 @@ impl DeleteArgs {
         })
     }
 
+    async fn names(&self, cluster: &Cluster) -> Result<Vec<String>, Failure> {
+        let Some(pattern) = &self.regex else { return Ok(self.topics.clone()) };
+        let all = topics::summaries(cluster, None).await?.into_iter().map(|it| it.topic.name);
+        let names: Vec<String> = all
+            .filter(|name| pattern.matches(name) && topics::protect_internal(name).is_ok())
+            .collect();
+        if names.is_empty() && !self.if_exists {
+            return Err(Failure::new(
+                "no topic matches --regex; it must match the whole name, as in 'test-.*'",
+            ));
+        }
+        Ok(names)
+    }
+
     /// Looks up all topics first, so that nothing is deleted if one does not exist.
     async fn find(&self, cluster: &Cluster) -> Result<Vec<TopicToDelete>, Failure> {
         // The list is needed only for warnings, so its failure must not prevent a deletion.
         let (mut found, schedules) =
             (Vec::new(), schedule::list(cluster).await.unwrap_or_default());
-        for name in &self.topics {
+        let names = self.names(cluster).await?;
+        for name in &names {
             match topics::describe(cluster, &[name]).await {
                 Ok(described) => {
-                    found.extend(described.iter().map(|it| summarize(it, &schedules, &self.topics)))
+                    found.extend(described.iter().map(|it| summarize(it, &schedules, &names)))
                 }
                 Err(error)
                     if self.if_exists

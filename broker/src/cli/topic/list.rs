@@ -1,6 +1,7 @@
 //! `barnabas topic list`: lists topics with their size and health.
 
 use broker_admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
+use broker_common::pattern::Pattern;
 use clap::Args;
 use serde::Serialize;
 
@@ -12,6 +13,9 @@ use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ListArgs {
+    /// Only list the topics whose whole name matches this regular expression.
+    #[arg(short, long, value_name = "REGEX", value_parser = Pattern::new)]
+    regex: Option<Pattern>,
     /// Also list internal topics, such as __consumer_offsets.
     #[arg(long)]
     internal: bool,
@@ -34,6 +38,9 @@ impl ListArgs {
         let listed: Vec<ListedTopic> = self.cluster.run(async |cluster| {
             let mut summaries = topics::summaries(&cluster, None).await?;
             summaries.retain(|summary| self.internal || !summary.topic.is_internal);
+            if let Some(pattern) = &self.regex {
+                summaries.retain(|summary| pattern.matches(&summary.topic.name));
+            }
             let names: Vec<&str> = summaries.iter().map(|it| it.topic.name.as_str()).collect();
             let mut usage = topics::usage(&cluster, &names).await?;
             let listed = |summary: TopicSummary| ListedTopic {

@@ -3,12 +3,14 @@
 use std::process::Command;
 
 use tests::barnabas::Node;
+use tests::client::Client;
 use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::tool::{kcat, kcat_command};
 
 use super::{record_cli, run_cli, run_cli_until, without_time_lag};
 use crate::differential::compare_with_kafka;
+use crate::web_console::produce;
 
 #[test]
 #[ignore = "needs kcat; run ./test full"]
@@ -104,5 +106,45 @@ fn lag_watch_survives_a_broker_restart() {
     let broker = node.start();
     let _ = kcat(&bootstrap, "-P -t letters", "2\n");
     let _ = watch.wait_for_line(r#""lag":1"#);
+    broker.stop();
+}
+
+#[test]
+fn copies_offsets_and_deletes_those_of_one_topic() {
+    let node = Node::new();
+    let broker = node.start();
+    let cli = |args: &str| run_cli(&node.bootstrap(), args);
+    for topic in ["a", "b"] {
+        let _ = cli(&format!("topic create {topic} -p 1")).ok();
+        produce(&mut Client::connect(&node.bootstrap()), topic, &["1", "2", "3"]);
+    }
+    let lag = || without_time_lag(&cli("group lag new").ok());
+    let _ = cli("group seek old --topic a --topic b --to 1 --yes").ok();
+    assert!(cli("group seek new --to-group typo --yes").stderr.contains("no offsets to copy"));
+    let _ = cli("group seek new --to-group old --topic a --yes").ok();
+    let _ = cli("group delete-offsets new --topic a --dry-run").ok();
+    assert_eq!(lag(), "GROUP  TOPIC  LAG\nnew    a      2\n");
+    let _ = cli("group seek new --to-group old --yes").ok();
+    let _ = cli("group delete-offsets new --topic a --yes").ok();
+    assert_eq!(lag(), "GROUP  TOPIC  LAG\nnew    b      2\n");
+    assert!(cli("group delete-offsets new --topic a --yes").stderr.contains("has no offsets"));
+    broker.stop();
+}
+
+#[test]
+fn topic_patterns_match_whole_names_and_never_delete_the_offsets_topic() {
+    let node = Node::new();
+    let broker = node.start();
+    let cli = |args: &str| run_cli(&node.bootstrap(), args);
+    for topic in ["test-1", "latest-2"] {
+        let _ = cli(&format!("topic create {topic} -p 1")).ok();
+    }
+    let _ = cli("group seek billing --topic latest-2 --to start --yes").ok();
+    let listed = cli("topic list --regex test-.*").ok();
+    assert!(listed.contains("test-1") && !listed.contains("latest-2"), "{listed}");
+    assert!(cli("topic delete --regex __.* --yes").stderr.contains("no topic matches"));
+    let _ = cli("topic delete --regex test-.* --yes").ok();
+    let listed = cli("topic list").ok();
+    assert!(!listed.contains("test-1") && listed.contains("latest-2"), "{listed}");
     broker.stop();
 }

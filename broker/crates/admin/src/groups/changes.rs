@@ -1,13 +1,19 @@
-//! Commits offsets for inactive groups and deletes groups.
+//! Commits offsets for inactive groups and deletes groups and their offsets.
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
-use protocol_codec::StrBytes;
+use protocol_codec::messages::delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use protocol_codec::messages::{delete_groups, offset_commit};
+use protocol_codec::messages::offset_delete::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use protocol_codec::messages::{
+    delete_groups, delete_share_group_offsets, offset_commit, offset_delete,
+};
+use protocol_codec::{ErrorCode, StrBytes};
 
-use super::{GroupDescription, GroupKind, share, with_group_context};
+use super::{GroupDescription, GroupKind, committed, share, with_group_context};
 use crate::grouping::by_topic;
 use crate::offsets::Offsets;
 
@@ -71,5 +77,51 @@ pub async fn delete(cluster: &Cluster, group: &str) -> Result<(), ClusterError> 
     response.results.iter().try_for_each(|result| {
         check(result.error_code, result.error_message.as_deref())
             .map_err(|error| with_group_context(error, group))
+    })
+}
+
+/// Deletes a group's offsets for one topic.
+///
+/// # Errors
+/// The group has no offsets for the topic, is subscribed to it or is an active share group, or the request fails.
+pub async fn delete_offsets(
+    cluster: &Cluster,
+    group: &GroupDescription,
+    topic: &str,
+) -> Result<(), ClusterError> {
+    let offsets = committed(cluster, group).await?;
+    let (kind, group) = (group.kind, &*group.group);
+    let partitions: Vec<_> = (offsets.keys().filter(|entry| *entry.topic == *topic))
+        .map(|entry| OffsetDeleteRequestPartition { partition_index: entry.partition })
+        .collect();
+    if partitions.is_empty() {
+        let message = Some(format!("group {group} has no offsets for topic {topic}"));
+        return Err(ClusterError::Rejected { code: ErrorCode::UnknownTopicOrPartition, message });
+    }
+    let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
+    let mut codes = Vec::new();
+    if kind == Some(GroupKind::Share) {
+        let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() }];
+        let request = delete_share_group_offsets::Request { group_id: group.into(), topics };
+        let response = cluster.send(coordinator, &request).await?;
+        codes.push(response.error_code);
+        codes.extend(response.responses.iter().map(|result| result.error_code));
+    } else {
+        let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
+        let request = offset_delete::Request { group_id: group.into(), topics };
+        let response = cluster.send(coordinator, &request).await?;
+        codes.push(response.error_code);
+        codes.extend(
+            response
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .map(|result| result.error_code),
+        );
+    }
+    codes.into_iter().try_for_each(|code| {
+        let message = (code == ErrorCode::GroupSubscribedToTopic.code())
+            .then(|| format!("members are subscribed to topic {topic}; stop them first"));
+        check(code, message.as_deref()).map_err(|error| with_group_context(error, group))
     })
 }

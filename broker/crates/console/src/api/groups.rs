@@ -75,6 +75,8 @@ pub(super) struct GroupDetails {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteRequest {
     group: String,
+    /// Deletes only the offsets for this topic.
+    topic: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -157,10 +159,21 @@ pub(super) async fn describe(
 pub(super) async fn delete(
     Editor(cluster): Editor,
     user: ConsoleUser,
-    Json(DeleteRequest { group }): Json<DeleteRequest>,
+    Json(DeleteRequest { group, topic }): Json<DeleteRequest>,
 ) -> Result<Json<()>, ApiError> {
-    describe_inactive(&user, &group).await?;
-    let deleted = groups::delete(&cluster, &group).await;
+    let deleted = if let Some(topic) = topic {
+        let described = groups::describe(&cluster, &group).await;
+        let described = described.map_err(on_resource(
+            &user,
+            Operation::Describe,
+            ResourceType::Group,
+            &group,
+        ))?;
+        groups::delete_offsets(&cluster, &described, &topic).await
+    } else {
+        describe_inactive(&user, &group).await?;
+        groups::delete(&cluster, &group).await
+    };
     deleted.map_err(on_resource(&user, Operation::Delete, ResourceType::Group, &group))?;
     Ok(Json(()))
 }

@@ -186,6 +186,26 @@ function openDeleteDialog(group) {
 }
 
 /**
+ * @param {Api.Group} group
+ * @param {() => void} onDeleted
+ */
+function openDeleteOffsetsDialog({ group, lag }, onDeleted) {
+  const options = lag.topics.map(({ topic }) => topic);
+  openFormDialog(`Delete offsets of ${group}`, [{ name: "topic", label: "Topic", type: "select", options }], {
+    description: "If the group consumes this topic again, its offset reset policy selects where it starts.",
+    submitLabel: "Delete offsets",
+    danger: true,
+    confirmText: group,
+    success: "Deleted the offsets.",
+    toCommand: ({ topic }) => `barnabas group delete-offsets --topic=${shellQuote(topic)} ${shellOperand(group)}`,
+    onSubmit: async ({ topic }) => {
+      await post("group/delete", { group, topic });
+      onDeleted();
+    },
+  });
+}
+
+/**
  * @param {ViewContext} context
  * @param {string} name
  */
@@ -213,6 +233,8 @@ export async function groupView({ main, session, signal, onError }, name) {
     empty: "The group has no active members.",
   });
   const resetButton = h("button", { disabled: true, onclick: () => reset(null) }, "Reset offsets…");
+  const deleteOffsets = () => group && openDeleteOffsetsDialog(group, () => refresh().catch(onError));
+  const offsetsButton = h("button", { disabled: true, onclick: deleteOffsets }, "Delete offsets…");
   const deleteButton = h(
     "button",
     { class: "danger", disabled: true, onclick: () => group && openDeleteDialog(group) },
@@ -226,6 +248,7 @@ export async function groupView({ main, session, signal, onError }, name) {
     samples.push({ time: Date.now(), lag: offline > 0 ? null : group.lag.lag });
     if (samples.length > LAG_SAMPLES_MAX) samples.shift();
     resetButton.disabled = deleteButton.disabled = false;
+    offsetsButton.disabled = partitions.length === 0;
     render(state, groupStateBadge(group.state));
     render(
       summary,
@@ -267,7 +290,7 @@ export async function groupView({ main, session, signal, onError }, name) {
       parent: PARENT,
       badges: state,
       command: `barnabas group describe ${shellOperand(name)}`,
-      actions: [may("Read") && resetButton, may("Delete") && deleteButton],
+      actions: [may("Read") && resetButton, may("Delete") && offsetsButton, may("Delete") && deleteButton],
     }),
     body,
   );

@@ -19,6 +19,16 @@ fn create_group(fixture: &Fixture, group: &str) {
     fixture.admin.ok("POST /api/group/reset-offsets", &request);
 }
 
+fn check_delete_offsets(fixture: &mut Fixture) {
+    create_group(fixture, "obsolete");
+    fixture.browser.run(
+        "await visit('#/groups/obsolete'); await having('main td', 'orders-0');
+         await click('main button', 'Delete offsets'); await fill({ confirmation: 'obsolete' });
+         await confirmDialog('Deleted the offsets'); await visit('#/groups');",
+    );
+    assert!(!fixture.cli("group lag obsolete").stdout.contains("orders"));
+}
+
 pub(super) fn check_members_reset_and_delete(fixture: &mut Fixture) {
     let _ = create_topic(&mut fixture.connect(1), "orders", 2, &[]);
     for partition in [0, 0, 0, 1, 1, 1] {
@@ -67,9 +77,10 @@ pub(super) fn check_members_reset_and_delete(fixture: &mut Fixture) {
     let active = json!({ "group": "active" });
     fixture.admin.assert_error("POST /api/group/delete", &active, 409, "active members");
 
+    check_delete_offsets(fixture);
     create_group(fixture, "obsolete");
     fixture.browser.run(
-        "await visit('#/groups/obsolete'); await having('main td', 'orders-0'); await click('main button', 'Delete');
+        "await visit('#/groups/obsolete'); await having('main td', 'orders-0'); await click('main button', 'Delete…');
          await having('dialog .preview td', 'orders'); await fill({ confirmation: 'obsolete' });
          await confirmDialog('Deleted group obsolete'); await having('main td a', 'billing');",
     );
