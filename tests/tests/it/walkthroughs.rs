@@ -33,7 +33,10 @@ fn run_walkthrough(page: &str) {
     let shown = blocks(&page, "text");
     assert!(!shown.is_empty());
     for text in shown {
-        assert!(output.contains(&text), "expected output:\n{text}actual output:\n{output}");
+        // The time lag at the end of a table depends on the speed of the machine.
+        let timed = text.strip_suffix(" s\n").filter(|_| text.contains("TIME LAG"));
+        let text = timed.map_or(text.as_str(), |rest| rest.trim_end_matches(char::is_numeric));
+        assert!(output.contains(text), "expected output:\n{text}actual output:\n{output}");
     }
     broker.stop();
 }
