@@ -73,7 +73,7 @@ pub(super) struct ProduceArgs {
     /// Like --schema, but with the registry at this URL, such as http://user:password@host.
     #[arg(long, value_name = "URL")]
     registry: Option<String>,
-    /// Write to this partition [default: chosen by key, like Kafka's clients].
+    /// Write to this partition [default: chosen by key, like Kafka's Java client].
     #[arg(short, long, value_name = "N")]
     partition: Option<i32>,
     /// Write each record to the partition given in its JSON.
@@ -217,6 +217,7 @@ impl ProduceArgs {
                     value: value.as_deref(),
                     headers: &headers,
                 };
+                target.check_tombstone(&record);
                 target.producer().await?.send(&record).await?;
             }
         }

@@ -3,7 +3,7 @@
 
 use std::future::pending;
 
-use broker_admin::producer::{ProduceError, Producer, ProducerConfig};
+use broker_admin::producer::{ProduceError, Producer, ProducerConfig, ProducerRecord};
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use broker_client::topic::Topic;
@@ -22,6 +22,8 @@ pub(super) struct TargetTopic<'a> {
     config: ProducerConfig,
     /// `None` if the topic does not exist yet.
     producer: Option<Producer>,
+    /// Whether the topic has several partitions, and no warning about a tombstone has been printed.
+    warns_of_tombstone: bool,
 }
 
 impl<'a> TargetTopic<'a> {
@@ -31,12 +33,25 @@ impl<'a> TargetTopic<'a> {
         topic: &'a str,
         config: ProducerConfig,
     ) -> Result<Self, Failure> {
-        let producer = match cluster.retry(|| Topic::find(cluster, topic)).await {
+        let found = cluster.retry(|| Topic::find(cluster, topic)).await;
+        let warns_of_tombstone = found.as_ref().is_ok_and(|topic| topic.leaders.len() > 1);
+        let producer = match found {
             Ok(topic) => Some(Producer::for_topic(cluster, topic, config).await?),
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
             Err(error) => return Err(error.into()),
         };
-        Ok(Self { cluster, topic, config, producer })
+        Ok(Self { cluster, topic, config, producer, warns_of_tombstone })
+    }
+
+    /// Warns once of a tombstone that may not reach the partition of its key.
+    pub(super) fn check_tombstone(&mut self, record: &ProducerRecord<'_>) {
+        let is_hashed = record.key.is_some() && record.partition.is_none();
+        if is_hashed && record.value.is_none() && std::mem::take(&mut self.warns_of_tombstone) {
+            print_stderr(
+                "a tombstone deletes its key only in one partition, which is chosen as by the Java client; if \
+                 another client such as librdkafka wrote the key, pass --partition or --same-partitions",
+            );
+        }
     }
 
     /// Returns the producer, creating the topic if necessary. Call it only when there is a record to send.
