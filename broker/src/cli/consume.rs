@@ -19,8 +19,9 @@ use std::time::{Duration, Instant};
 use broker_admin::consumer::offsets::find;
 use broker_admin::consumer::share::Acknowledgement;
 use broker_admin::consumer::{Consumer, FetchRange, Subscription};
+use broker_admin::formats::DataFormat;
 use broker_admin::offsets::Position;
-use broker_admin::topics;
+use broker_admin::{browse, topics};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
@@ -121,6 +122,16 @@ pub(super) struct ConsumeArgs {
     /// A kcat-style format string for each record; see the examples.
     #[arg(long, value_name = "PATTERN", value_parser = RecordFormat::pattern)]
     format: Option<RecordFormat>,
+    /// How to read keys for text output and for filters: auto, text, json, hex, int, uint, uuid, msgpack or schema.
+    /// Integers are big-endian and have 1, 2, 4 or 8 bytes.
+    #[arg(long, value_name = "FORMAT", default_value = "auto")]
+    key_format: DataFormat,
+    /// Like --key-format, for values.
+    #[arg(long, value_name = "FORMAT", default_value = "auto")]
+    value_format: DataFormat,
+    /// Like --key-format, for header values that are not printable text. Schemas do not apply to headers.
+    #[arg(long, value_name = "FORMAT", default_value = "auto")]
+    header_format: DataFormat,
     /// Decode Avro, Protobuf and JSON Schema data with the built-in schema registry. This is the default for -o text.
     #[arg(long)]
     schema: bool,
@@ -204,7 +215,15 @@ impl ConsumeArgs {
                 group: self.group.as_deref(),
                 range,
             };
-            reader.read(&cluster, (&mut printer, &delivery), stop).await
+            reader.read(&cluster, (&mut printer, &delivery), stop).await?;
+            if range.until == Until::Position(Position::End)
+                && !self.uncommitted
+                && !printer.is_full()
+            {
+                // All requested records were printed, so a failure of this check does not fail the command.
+                let _ignored = reader.report_open_transactions(&cluster).await;
+            }
+            Ok(())
         })
     }
 
@@ -224,6 +243,29 @@ impl ConsumeArgs {
 }
 
 impl TopicReader<'_> {
+    /// Explains why the output ends before the end of a topic.
+    async fn report_open_transactions(&self, cluster: &Cluster) -> Result<(), ClusterError> {
+        for topic in self.subscription.resolve(cluster).await? {
+            let name = &*topic.name;
+            let partitions: Vec<_> = topic
+                .leaders
+                .keys()
+                .filter(|index| self.partitions.is_empty() || self.partitions.contains(index))
+                .map(|index| TopicPartition::new(name, *index))
+                .collect();
+            let (_, open) =
+                browse::readable_ends(cluster, &partitions, self.range.isolation).await?;
+            let hidden: i64 = open.iter().map(|transaction| transaction.hidden).sum();
+            if hidden > 0 {
+                print_stderr(&format!(
+                    "open transactions hide up to {hidden} of the records in {name}; pass --uncommitted to \
+                     print them, or run barnabas txn list"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Reads until the end of the range or until `stop`.
     pub(super) async fn read(
         &self,

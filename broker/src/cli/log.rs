@@ -8,8 +8,6 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-pub(super) use self::dump::Decoder;
-
 /// Inspect log files. These commands are read-only.
 #[derive(Debug, Subcommand)]
 pub(super) enum LogCommand {

@@ -5,6 +5,7 @@ mod admin;
 mod javascript;
 mod outage;
 mod overview;
+mod record_search;
 mod records;
 mod reference;
 mod topics;
@@ -58,6 +59,15 @@ pub(crate) fn http_request(address: &str, line: &str, headers: &str) -> String {
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     response
+}
+
+/// Posts a JSON body without a session, and returns the whole response.
+pub(crate) fn post_anonymously(address: &str, path: &str, body: &str) -> String {
+    let length = body.len();
+    let rest = format!(
+        "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    http_request(address, &format!("POST {path}"), &rest)
 }
 
 /// Writes these values to partition 0.

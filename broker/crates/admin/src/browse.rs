@@ -6,31 +6,41 @@
 mod merge;
 mod partition;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::list_offsets::Isolation;
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_common::task::TaskSet;
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use bytes::Bytes;
 use protocol_codec::{ErrorCode, TopicPartition};
+use serde::Serialize;
 use tokio::sync::Semaphore;
 
-pub use self::partition::read_record;
-use self::partition::{OffsetRange, ScanLimits, scan_backward, scan_forward};
+use self::merge::Order;
+use self::partition::{OffsetRange, PartitionScan, ScanLimits, scan_backward, scan_forward};
+pub use self::partition::{read_record, read_record_as};
 use super::filter::RecordFilter;
+use super::formats::{FormatError, RecordFormats};
 use super::grouping::by_leader;
-use super::offsets::{self, OffsetSpec, no_leader_error};
+use super::offsets::{self, OffsetSpec, Offsets, no_leader_error};
 use super::topics;
 
-/// The maximum number of partitions per page.
-const PARTITIONS_MAX: usize = 100;
+/// The number of partitions that a search scans for one page. The others take their turn on later pages. A page without a
+/// filter reads all partitions, within the budget of this many.
+const SEARCH_PARTITIONS: usize = 100;
+
+/// The records that all partitions together contribute to the merge of a page without a filter, and the minimum of each.
+const CANDIDATES: usize = 16_000;
+const PARTITION_CANDIDATES_MIN: usize = 4;
 
 /// The read budget of a page, shared by all partitions.
 const PAGE_READ_BYTES: usize = 16 << 20;
 
-/// The minimum read budget of each partition.
+/// The minimum read budget of each of up to [`SEARCH_PARTITIONS`] partitions.
 const PARTITION_BYTES_MIN: usize = 1 << 20;
 
 /// The memory for the records of a page, all partitions together. Each partition may exceed its share by one record.
@@ -58,6 +68,16 @@ pub struct RecordField {
     pub prefix: Bytes,
     /// The size in bytes before truncation.
     pub size: usize,
+    /// The text in the chosen format, or `None` if the format does not convert the data.
+    pub formatted: Option<Box<Result<RecordField, FormatError>>>,
+}
+
+impl RecordField {
+    /// Copies at most `bytes_max` bytes of `data`.
+    pub fn new(data: &[u8], bytes_max: usize) -> Self {
+        let prefix = Bytes::copy_from_slice(data.get(..bytes_max).unwrap_or(data));
+        Self { prefix, size: data.len(), formatted: None }
+    }
 }
 
 /// A record prepared for display.
@@ -75,10 +95,13 @@ pub struct Record {
 }
 
 impl Record {
-    /// Returns the key and the value in the form of [`crate::records::schema_encoded`]. Null and truncated data is empty.
+    /// Returns the key and the value in the form of [`crate::records::schema_encoded`]. Null, truncated and formatted
+    /// data is empty.
     pub fn decodable(&self) -> [Bytes; 2] {
         [(KEY_HEADER, &self.key), (VALUE_HEADER, &self.value)].map(|(name, field)| {
-            let Some(field) = field.as_ref().filter(|field| field.prefix.len() == field.size)
+            let Some(field) = field
+                .as_ref()
+                .filter(|field| field.prefix.len() == field.size && field.formatted.is_none())
             else {
                 return Bytes::new();
             };
@@ -96,6 +119,8 @@ pub struct PageQuery {
     /// The maximum number of records.
     pub records: usize,
     pub filter: Arc<RecordFilter>,
+    pub formats: RecordFormats,
+    pub isolation: Isolation,
     /// Without a decoder, the filter sees the raw bytes of keys and values.
     pub decoder: Option<Arc<dyn FieldDecoder>>,
     /// The number of bytes kept of each key and value.
@@ -130,27 +155,83 @@ pub struct Page {
     pub leaderless: Vec<i32>,
     /// There are currently no more records in this direction.
     pub is_last: bool,
+    /// The number of offsets that are left in this direction.
+    pub remaining: i64,
+    /// Empty if uncommitted records are read.
+    pub open_transactions: Vec<OpenTransaction>,
+}
+
+/// The oldest open transaction of a partition. It hides all later records from `read_committed` consumers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct OpenTransaction {
+    pub partition: i32,
+    /// The last stable offset.
+    pub offset: i64,
+    /// The number of offsets from there to the high watermark.
+    pub hidden: i64,
+}
+
+/// A partition with a leader, and the cursor's position in it.
+struct Source {
+    leader: i32,
+    partition: TopicPartition,
+    available: OffsetRange,
+    position: i64,
+}
+
+impl Source {
+    /// Returns the number of offsets from `position` on in the cursor's direction.
+    fn remaining(&self, cursor: &Cursor, position: i64) -> i64 {
+        match cursor {
+            Cursor::Backward(_) => position - self.available.from,
+            Cursor::Forward(_) | Cursor::Newest(_) => self.available.to - position,
+        }
+    }
+
+    /// Returns the key by which partitions take turns. The least searched one is first, and finished ones are last.
+    fn turn(&self, cursor: &Cursor) -> i64 {
+        match (cursor, self.remaining(cursor, self.position)) {
+            (_, ..=0) => i64::MAX,
+            (Cursor::Newest(_), remaining) => -remaining,
+            (_, remaining) => self.available.to - self.available.from - remaining,
+        }
+    }
+}
+
+/// Returns the offset after the last readable record of each partition of one topic, and the transactions that hide later
+/// records. Leaderless partitions are omitted.
+///
+/// # Errors
+/// A Metadata or ListOffsets request fails.
+pub async fn readable_ends(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    isolation: Isolation,
+) -> Result<(Offsets, Vec<OpenTransaction>), ClusterError> {
+    // In the opposite order, a record that arrives between the requests would look like an open transaction.
+    let ends = offsets::find(cluster, partitions, OffsetSpec::End).await?;
+    if isolation == Isolation::ReadUncommitted {
+        return Ok((ends, Vec::new()));
+    }
+    let stable = offsets::find(cluster, partitions, OffsetSpec::CommittedEnd).await?;
+    let open = stable.iter().filter_map(|(entry, &offset)| {
+        let hidden = *ends.get(entry)? - offset;
+        (hidden > 0).then_some(OpenTransaction { partition: entry.partition, offset, hidden })
+    });
+    let open = open.collect();
+    Ok((stable, open))
 }
 
 /// Reads a page from the partitions in the cursor.
 ///
 /// # Errors
-/// The cursor has too many partitions or an unknown one, or a fetch fails.
+/// The cursor has an unknown partition, or a fetch fails.
 pub async fn page(
     cluster: &Cluster,
     topic: &str,
     cursor: &Cursor,
     query: &PageQuery,
 ) -> Result<Page, ClusterError> {
-    let (Cursor::Forward(positions) | Cursor::Backward(positions) | Cursor::Newest(positions)) =
-        cursor;
-    if positions.len() > PARTITIONS_MAX {
-        let message = format!("{topic} has {} partitions; choose one of them", positions.len());
-        return Err(ClusterError::Rejected {
-            code: ErrorCode::InvalidRequest,
-            message: Some(message),
-        });
-    }
     cluster.retry(|| page_once(cluster, topic, cursor, query)).await
 }
 
@@ -164,37 +245,90 @@ async fn page_once(
         cursor;
     let partitions: Vec<_> =
         positions.keys().map(|entry| TopicPartition::new(topic, *entry)).collect();
-    let (starts, ends, leaders) = tokio::try_join!(
+    let (starts, (ends, open_transactions), leaders) = tokio::try_join!(
         offsets::find(cluster, &partitions, OffsetSpec::Start),
         // Records of an open transaction become visible on commit, so the next page must start before them.
-        offsets::find(cluster, &partitions, OffsetSpec::CommittedEnd),
+        readable_ends(cluster, &partitions, query.isolation),
         by_leader(cluster, &partitions),
     )?;
     let leaderless = leaderless_partitions(cluster, topic, &partitions, &leaders).await?;
-    let read_bytes = (PAGE_READ_BYTES / positions.len().max(1)).max(PARTITION_BYTES_MIN);
-    let kept_bytes = KEPT_BYTES / positions.len().max(1);
-    let limits = ScanLimits { read_bytes, kept_bytes };
-    let query = &PageQuery { schema_bytes: query.schema_bytes.min(kept_bytes), ..query.clone() };
-    let fetches = Arc::new(Semaphore::new(CONCURRENT_PARTITIONS));
-    let mut skipped = 0;
-    let mut tasks = TaskSet::default();
-    for (leader, partition) in leaders
-        .into_iter()
-        .flat_map(|(leader, led)| led.into_iter().map(move |entry| (leader, entry)))
-    {
-        let (Some(start), Some(end)) = (starts.get(&partition), ends.get(&partition)) else {
-            // The partition had no leader during ListOffsets and has gained one since.
-            return Err(no_leader_error(&partition));
-        };
-        let available = OffsetRange { from: *start, to: *end };
-        let requested = positions.get(&partition.partition).copied().unwrap_or_default();
-        let position = requested.max(available.from).min(available.to);
-        let span = span(cursor, position, available, query, positions.len());
-        if let Cursor::Newest(_) = cursor {
-            // This includes records that retention deleted before they were read.
-            skipped += span.from - requested.max(0).min(position);
+    let (mut sources, mut skipped) = (Vec::new(), 0);
+    for (leader, led) in leaders {
+        for partition in led {
+            let (Some(&from), Some(&to)) = (starts.get(&partition), ends.get(&partition)) else {
+                // The partition had no leader during ListOffsets and has gained one since.
+                return Err(no_leader_error(&partition));
+            };
+            let requested = positions.get(&partition.partition).copied().unwrap_or_default();
+            let position = requested.max(from).min(to);
+            sources.push(Source {
+                leader,
+                partition,
+                available: OffsetRange { from, to },
+                position,
+            });
         }
-        let is_back = matches!(cursor, Cursor::Backward(_));
+    }
+    sources.order_by_key(|source| source.turn(cursor));
+    let scans = scan_sources(cluster, &sources, cursor, query).await?;
+    if let Cursor::Newest(_) = cursor {
+        for scan in &scans {
+            // This includes records that retention deleted before they were read.
+            let requested = positions.get(&scan.partition).copied().unwrap_or_default();
+            skipped += (scan.span.from - requested.max(0)).max(0);
+        }
+    }
+    let order = if query.filter.is_empty() { Order::AcrossPages } else { Order::WithinPage };
+    let mut page = match cursor {
+        Cursor::Backward(_) => merge::newest(scans, query.records, order),
+        Cursor::Forward(_) | Cursor::Newest(_) => merge::oldest(scans, query.records, order),
+    };
+    for partition in &leaderless {
+        let position = positions.get(partition).copied().unwrap_or_default();
+        page.before.insert(*partition, position);
+        page.after.insert(*partition, position);
+    }
+    let next = if let Cursor::Backward(_) = cursor { &page.before } else { &page.after };
+    let remaining = sources
+        .iter()
+        .filter_map(|source| {
+            Some(source.remaining(cursor, *next.get(&source.partition.partition)?).max(0))
+        })
+        .sum();
+    Ok(Page { skipped, leaderless, remaining, open_transactions, ..page })
+}
+
+/// Scans the partitions whose turn it is, and returns empty scans for the others. `sources` is ordered by turn.
+async fn scan_sources(
+    cluster: &Cluster,
+    sources: &[Source],
+    cursor: &Cursor,
+    query: &PageQuery,
+) -> Result<Vec<PartitionScan>, ClusterError> {
+    let unfinished =
+        sources.partition_point(|source| source.remaining(cursor, source.position) > 0);
+    let count =
+        if query.filter.is_empty() { unfinished } else { unfinished.min(SEARCH_PARTITIONS) };
+    let share = |total: usize| total / count.max(1);
+    let read_bytes = share(PAGE_READ_BYTES.max(count.min(SEARCH_PARTITIONS) * PARTITION_BYTES_MIN));
+    let limits = ScanLimits { read_bytes, kept_bytes: share(KEPT_BYTES) };
+    let mut query =
+        PageQuery { schema_bytes: query.schema_bytes.min(limits.kept_bytes), ..query.clone() };
+    if query.filter.is_empty() && !matches!(cursor, Cursor::Newest(_)) {
+        query.records = query.records.min(share(CANDIDATES).max(PARTITION_CANDIDATES_MIN));
+    }
+    let is_back = matches!(cursor, Cursor::Backward(_));
+    let fetches = Arc::new(Semaphore::new(CONCURRENT_PARTITIONS));
+    let (mut scans, mut tasks) = (Vec::new(), TaskSet::default());
+    for (index, source) in sources.iter().enumerate() {
+        let Source { leader, available, position, .. } = *source;
+        let partition = source.partition.clone();
+        if index >= count {
+            let scan = PartitionScan::empty(partition.partition, position);
+            scans.push(PartitionScan { is_last: index >= unfinished, ..scan });
+            continue;
+        }
+        let span = span(cursor, position, available, &query, count);
         let (cluster, query, fetches) = (cluster.clone(), query.clone(), fetches.clone());
         tasks.spawn(async move {
             let _permit = fetches.acquire().await;
@@ -212,18 +346,10 @@ async fn page_once(
             Ok::<_, ClusterError>(scan)
         });
     }
-    let scans = tasks.join_all().await.into_iter().collect::<Result<Vec<_>, ClusterError>>()?;
-    let mut page = match cursor {
-        Cursor::Backward(_) => merge::newest(scans, query.records),
-        Cursor::Forward(_) | Cursor::Newest(_) => merge::oldest(scans, query.records),
-    };
-    for (partition, position) in
-        positions.iter().filter(|(partition, _)| leaderless.contains(partition))
-    {
-        page.before.insert(*partition, *position);
-        page.after.insert(*partition, *position);
+    for scan in tasks.join_all().await {
+        scans.push(scan?);
     }
-    Ok(Page { skipped, leaderless, ..page })
+    Ok(scans)
 }
 
 /// Returns the partitions that have no leader.
@@ -236,8 +362,9 @@ async fn leaderless_partitions(
     partitions: &[TopicPartition],
     leaders: &BTreeMap<i32, Vec<TopicPartition>>,
 ) -> Result<Vec<i32>, ClusterError> {
-    let is_led = |entry: &&TopicPartition| leaders.values().flatten().any(|led| led == *entry);
-    let missing: Vec<_> = partitions.iter().filter(|entry| !is_led(entry)).collect();
+    let led: BTreeSet<i32> = leaders.values().flatten().map(|led| led.partition).collect_btree();
+    let missing: Vec<_> =
+        partitions.iter().filter(|entry| !led.contains(&entry.partition)).collect();
     if missing.is_empty() {
         return Ok(Vec::new());
     }
@@ -251,7 +378,7 @@ async fn leaderless_partitions(
     Ok(missing.iter().map(|entry| entry.partition).collect())
 }
 
-/// Returns the offset range to scan in a partition. The newest records are split evenly across all partitions.
+/// Returns the offset range to scan in a partition. The newest records are split evenly across the partitions that have any.
 fn span(
     cursor: &Cursor,
     position: i64,

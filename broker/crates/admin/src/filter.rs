@@ -13,6 +13,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::formats::DataFormat;
 use super::records::FieldView;
 use crate::consumer::ConsumerRecord;
 
@@ -99,27 +100,81 @@ impl RecordFilter {
         &self,
         record: &ConsumerRecord<'_>,
         (key, value): (FieldView<'_>, FieldView<'_>),
+        header_format: DataFormat,
     ) -> bool {
         let has_key = |expected: &String| match key {
-            FieldView::Raw(key) => key == Some(expected.as_bytes()),
-            FieldView::Json(json) => json == expected || unquoted(json) == expected.as_str(),
+            FieldView::Raw(key) => key.is_some_and(|key| equals(key, expected)),
+            FieldView::Json(json) => {
+                equals(json.as_bytes(), expected) || unquoted(json) == expected.as_str()
+            }
         };
         let has_header = |condition: &HeaderCondition| {
             let mut headers = record.headers;
-            headers.any(|header| condition.matches(header.key, header.value))
+            headers.any(|header| condition.matches(header.key, header.value, header_format))
         };
         let has_field =
             |condition: &FieldCondition| bytes(value).is_some_and(|json| condition.matches(json));
         let has_text = |TextSearch(regex): &TextSearch| {
-            let headers = record.headers.flat_map(|header| [Some(header.key), header.value]);
-            let parts = [bytes(key), bytes(value)].into_iter().chain(headers);
-            parts.flatten().any(|part| regex.is_match(part))
+            let mut headers = record.headers;
+            let in_header = |value: &[u8]| contains(&header_format.header_text(value), regex);
+            [bytes(key), bytes(value)].into_iter().flatten().any(|part| contains(part, regex))
+                || headers
+                    .any(|header| regex.is_match(header.key) || header.value.is_some_and(in_header))
         };
         self.key.as_ref().is_none_or(has_key)
             && self.headers.iter().all(has_header)
             && self.search.as_ref().is_none_or(has_text)
             && self.fields.iter().all(has_field)
     }
+}
+
+/// Returns whether `regex` matches the data, either as it is stored or with its JSON escapes resolved.
+pub fn contains(data: &[u8], regex: &Regex) -> bool {
+    regex.is_match(data) || unescaped(data).is_some_and(|text| regex.is_match(&text))
+}
+
+fn equals(data: &[u8], expected: &str) -> bool {
+    data == expected.as_bytes() || unescaped(data).is_some_and(|text| text == expected.as_bytes())
+}
+
+/// Resolves JSON escapes, or returns `None` if there can be none. Serializers differ in what they escape: Python all
+/// non-ASCII characters, Go `<` and `&`, and PHP `/`.
+fn unescaped(data: &[u8]) -> Option<Vec<u8>> {
+    if !data.contains(&b'\\') || !data.contains(&b'"') {
+        return None;
+    }
+    let (mut text, mut rest) = (Vec::with_capacity(data.len()), data);
+    while let Some((byte, tail)) = rest.split_first() {
+        if let Some((character, length)) = leading_escape(rest) {
+            text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            rest = rest.get(length..)?;
+        } else {
+            text.push(*byte);
+            rest = tail;
+        }
+    }
+    Some(text)
+}
+
+/// Returns the character and the length of the escape at the start of `data` (RFC 8259, section 7).
+fn leading_escape(data: &[u8]) -> Option<(char, usize)> {
+    const UNIT_BYTES: usize = 6;
+    let character = match *data.strip_prefix(b"\\")?.first()? {
+        byte @ (b'"' | b'\\' | b'/') => char::from(byte),
+        b'b' => '\x08',
+        b'f' => '\x0c',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        _ => {
+            let units = data.as_chunks::<UNIT_BYTES>().0.iter().map_while(|unit| {
+                u16::from_str_radix(std::str::from_utf8(unit).ok()?.strip_prefix("\\u")?, 16).ok()
+            });
+            let character = char::decode_utf16(units).next()?.ok()?;
+            return Some((character, character.len_utf16() * UNIT_BYTES));
+        }
+    };
+    Some((character, 2))
 }
 
 fn bytes(field: FieldView<'_>) -> Option<&[u8]> {
@@ -160,9 +215,11 @@ impl FromStr for HeaderCondition {
 }
 
 impl HeaderCondition {
-    fn matches(&self, name: &[u8], value: Option<&[u8]>) -> bool {
+    fn matches(&self, name: &[u8], value: Option<&[u8]>, format: DataFormat) -> bool {
         name == self.name.as_bytes()
-            && self.value.as_ref().is_none_or(|expected| value == Some(expected.as_bytes()))
+            && self.value.as_ref().is_none_or(|expected| {
+                value.is_some_and(|value| equals(&format.header_text(value), expected))
+            })
     }
 }
 
@@ -265,6 +322,20 @@ mod tests {
 
     fn matches(condition: &str, value: &[u8]) -> bool {
         condition.parse::<FieldCondition>().unwrap().matches(value)
+    }
+
+    #[test]
+    fn search_resolves_json_escapes() {
+        for (text, data, expected) in [
+            ("müller", r#"{"name":"M\u00fcller"}"#, true),
+            (r"\u00fc", r#""M\u00fcller""#, true),
+            ("a/b \"\u{1f600}", r#""a\/b \"\ud83d\ude00""#, true),
+            ("ü", r#""\\u00fc""#, false),
+            ("ü", r#""\ud83d\u00FC\u00\"#, true),
+        ] {
+            let TextSearch(regex) = text.parse::<TextSearch>().unwrap();
+            assert_eq!(contains(data.as_bytes(), &regex), expected, "{data}");
+        }
     }
 
     #[test]

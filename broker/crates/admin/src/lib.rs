@@ -18,6 +18,7 @@ pub mod disks;
 pub mod doctor;
 pub mod features;
 pub mod filter;
+pub mod formats;
 mod grouping;
 pub mod groups;
 pub mod load;

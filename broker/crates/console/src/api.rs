@@ -9,6 +9,7 @@ mod configs;
 mod coordinators;
 mod deadline;
 mod diagnostics;
+mod faults;
 mod find;
 mod groups;
 mod login;
@@ -38,12 +39,12 @@ use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_response_with_state};
 use axum::response::Response;
-use broker_http::ConnectionAddrs;
 
 use self::routing::{get, post};
 use super::HttpState;
 use super::error::{ApiError, errors_as_json};
 use super::limits::small_body;
+use super::visitor::Visitor;
 
 /// Returns the routes below `/api`. A layer applies to the routes above it, and the last layer runs first.
 pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
@@ -109,6 +110,8 @@ fn admin_routes() -> Router<HttpState> {
         .route("/mirrors", get(mirrors::list))
         .route("/subjects", get(subjects::list))
         .route("/subject", get(subjects::describe))
+        .route("/faults", get(faults::list).merge(post(faults::add)))
+        .route("/faults/delete", post(faults::delete))
         .route("/drains", post(reassignments::drain))
         .route("/drains/cancel", post(reassignments::cancel_drain))
         .route("/balancer", post(reassignments::pause))
@@ -117,12 +120,12 @@ fn admin_routes() -> Router<HttpState> {
 /// Middleware that authenticates a request before its body is read, and passes the console user to the handler.
 async fn authenticate(
     State(state): State<HttpState>,
-    endpoints: ConnectionAddrs,
+    visitor: Visitor,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let (mut head, body) = request.into_parts();
-    let console_user = state.users.admit(&head.headers, endpoints).await?;
+    let console_user = state.users.admit(&visitor).await?;
     // Without logins, all clients are the same principal and only the connection limit applies.
     let user = console_user.user.as_deref();
     let _permit = user.map(|user| state.limits.requests.acquire(user, 1)).transpose()?;

@@ -252,9 +252,7 @@ impl RegistryState {
     fn decode(&mut self, source: &dyn Source, part: &Bytes, json_bytes: usize) -> DecodeResult {
         match self.codec.decode(source, part) {
             Decoded::Json(json, _) => {
-                let json = json.as_bytes();
-                let prefix = Bytes::copy_from_slice(json.get(..json_bytes).unwrap_or(json));
-                DecodeResult::Json(RecordField { prefix, size: json.len() })
+                DecodeResult::Json(RecordField::new(json.as_bytes(), json_bytes))
             }
             Decoded::Plain => DecodeResult::Plain,
             Decoded::Unreadable { reason, is_first } => {

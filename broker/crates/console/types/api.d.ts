@@ -22,7 +22,7 @@ declare namespace Api {
     [path: `topics/${string}/summary`]: DetailedTopic;
     [path: `topics/${string}/partitions`]: Partition[];
     [path: `topics/${string}/consumers`]: { groups: Consumer[]; unchecked: number; failed_brokers: number[] };
-    [path: `topics/${string}/records`]: RecordPage;
+    [path: `topics/${string}/${"records" | "records/page"}`]: RecordPage;
     [path: `topics/${string}/delete-records`]: PlannedDeletion[];
     [path: `topics/${string}/schedule`]: Schedule | null;
     [path: `topics/${string}/schedule/pending`]: { records: PendingRecord[]; unavailable_partitions: number[] };
@@ -43,6 +43,7 @@ declare namespace Api {
     login: null;
     logout: null;
     topics: { name: string; partitions: number | null; replication_factor: number | null };
+    [path: `topics/${string}/records/page`]: RecordPage;
     [path: `topics/${string}/records`]: { partition: number; offset: number | null };
     [path: `topics/${string}/${"partitions" | "delete-records" | "delete"}`]: null;
     [path: `${"topics" | "brokers"}/${string}/configs`]: null;
@@ -325,6 +326,8 @@ declare namespace Api {
     skipped: number;
     leaderless: number[];
     last: boolean;
+    remaining: number;
+    open_transactions: { partition: number; offset: number; hidden: number }[];
     filter_warning?: string;
   }
 

@@ -152,4 +152,8 @@ type FullRecord = Api.TopicRecord<Api.Content>;
 type ProduceCopy = ((record: FullRecord) => void) | null;
 
 /** The query of the record browser, which record-query.js describes. */
-type RecordQuery = Record<"from" | "partition" | "search" | "key" | "header" | "where", string>;
+type RecordQuery = Record<"from" | "partition" | "search" | "key" | `${"key" | "value" | "header"}_format`, string> & {
+  header: string[];
+  where: string[];
+  uncommitted: boolean;
+};

@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 
 use broker_admin::consumer::ConsumerRecord;
+use broker_admin::formats::DataFormat;
 use broker_admin::records;
 use broker_admin::records::FieldView;
 
@@ -115,7 +116,7 @@ impl RecordFormat {
         topic: &str,
         record: &ConsumerRecord<'_>,
         (key, value): (FieldView<'_>, FieldView<'_>),
-        (bytes, zone): (ByteEncoding, &ZoneArgs),
+        (bytes, header_format, zone): (ByteEncoding, DataFormat, &ZoneArgs),
     ) {
         let pieces = match self {
             Self::Json => {
@@ -137,7 +138,7 @@ impl RecordFormat {
                 FormatItem::KeyLength => write!(out, "{}", length(record.key)),
                 FormatItem::Value => bytes.write_field(out, value),
                 FormatItem::ValueLength => write!(out, "{}", length(record.value)),
-                FormatItem::Headers => headers(out, record, bytes),
+                FormatItem::Headers => headers(out, record, bytes, header_format),
                 FormatItem::Timestamp => write!(out, "{}", record.timestamp_ms),
                 FormatItem::Time => write!(out, "{}", zone.show(record.timestamp_ms)),
             };
@@ -177,7 +178,12 @@ impl ByteEncoding {
 }
 
 /// Writes headers as `name=value,name=value`.
-fn headers(out: &mut Vec<u8>, record: &ConsumerRecord<'_>, bytes: ByteEncoding) -> io::Result<()> {
+fn headers(
+    out: &mut Vec<u8>,
+    record: &ConsumerRecord<'_>,
+    bytes: ByteEncoding,
+    format: DataFormat,
+) -> io::Result<()> {
     for (index, header) in record.headers.enumerate() {
         if index > 0 {
             out.push(b',');
@@ -185,7 +191,7 @@ fn headers(out: &mut Vec<u8>, record: &ConsumerRecord<'_>, bytes: ByteEncoding) 
         bytes.write(out, header.key)?;
         if let Some(value) = header.value {
             out.push(b'=');
-            bytes.write(out, value)?;
+            bytes.write(out, &format.header_text(value))?;
         }
     }
     Ok(())
@@ -241,7 +247,7 @@ mod tests {
             "t",
             &record,
             shown,
-            (bytes, &zone),
+            (bytes, DataFormat::Auto, &zone),
         );
         String::from_utf8(out).unwrap()
     }

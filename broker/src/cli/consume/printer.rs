@@ -5,7 +5,8 @@ use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
 
 use broker_admin::consumer::{ConsumerRecord, Fetched};
-use broker_admin::filter::RecordFilter;
+use broker_admin::filter::{RecordFilter, contains};
+use broker_admin::formats::{CoordinatorTopic, DataFormat, RecordFormats};
 use broker_admin::records;
 use broker_admin::records::FieldView;
 use broker_client::cluster::Cluster;
@@ -21,7 +22,6 @@ use super::kafka_format::KafkaFormat;
 use super::stop::IdleTimer;
 use super::{ConsumeArgs, Output};
 use crate::cli::failure::Failure;
-use crate::cli::log::Decoder;
 use crate::cli::output::print_stderr;
 use crate::cli::schema;
 use crate::cli::zone::ZoneArgs;
@@ -41,6 +41,9 @@ pub(in crate::cli) struct Printer {
     zone: ZoneArgs,
     grep: Option<Regex>,
     filter: RecordFilter,
+    formats: RecordFormats,
+    /// Whether a key, or a value, did not have its format. Only the first one is reported.
+    has_format_error: [bool; 2],
     registry: Option<Registry>,
     /// Whether the records of internal topics are printed as JSON.
     decodes_internal_topics: bool,
@@ -115,6 +118,8 @@ impl Printer {
             zone: ZoneArgs::default(),
             grep: None,
             filter: RecordFilter::default(),
+            formats: RecordFormats::default(),
+            has_format_error: [false; 2],
             registry: None,
             decodes_internal_topics: false,
             hides_progress_records: false,
@@ -129,7 +134,7 @@ impl Printer {
     pub(super) fn new(args: &ConsumeArgs) -> Result<Self, Failure> {
         let decodes_internal_topics = !args.raw
             && args.output != Output::Hex
-            && args.topics.iter().any(|topic| Decoder::of_topic(topic) != Decoder::None);
+            && args.topics.iter().any(|topic| CoordinatorTopic::from_name(topic).is_some());
         let format = match (&args.format, args.output) {
             (Some(_), Output::Json) => {
                 return Err(Failure::usage("--format cannot be combined with -o json"));
@@ -151,6 +156,13 @@ impl Printer {
             zone: args.zone.clone(),
             grep: args.grep.clone(),
             filter: args.filter.to_filter(),
+            formats: RecordFormats {
+                key: args.key_format,
+                value: args.value_format,
+                header: args.header_format,
+                coordinator: None,
+            },
+            has_format_error: [false; 2],
             registry: None,
             decodes_internal_topics,
             hides_progress_records: !args.raw,
@@ -170,8 +182,8 @@ impl Printer {
         delivery: &StdoutWriter,
     ) -> Result<(), Failure> {
         let partition = TopicPartition::new(topic.clone(), fetched.partition);
-        let decoder =
-            if self.decodes_internal_topics { Decoder::of_topic(topic) } else { Decoder::None };
+        self.formats.coordinator =
+            CoordinatorTopic::from_name(topic).filter(|_| self.decodes_internal_topics);
         if fetched.deleted > 0 {
             let deleted = fetched.deleted;
             print_stderr(&format!(
@@ -187,11 +199,7 @@ impl Printer {
             if self.hides_progress_records && is_progress_record(&record) {
                 continue;
             }
-            let [(mut key, key_schema), (mut value, value_schema)] =
-                self.decode(&record).map(Option::unzip);
-            if let Some(decoded) = decoder.coordinator_record(record.key, record.value) {
-                (key, value) = (Some(decoded.0), decoded.1);
-            }
+            let [(key, key_schema), (value, value_schema)] = self.decode(&record);
             let shown =
                 (field_view(record.key, key.as_ref()), field_view(record.value, value.as_ref()));
             if !self.passes_filters(&record, shown) {
@@ -231,8 +239,17 @@ impl Printer {
         (key, value): (FieldView<'_>, FieldView<'_>),
         schemas: (Option<SchemaRef>, Option<SchemaRef>),
     ) {
+        // JSON and hex output keep the exact bytes, so that `produce --from-json` does not write converted data.
+        let is_exact =
+            matches!(self.format, RecordFormat::Json) || matches!(self.bytes, ByteEncoding::Hex);
+        let is_raw = |format: DataFormat| {
+            is_exact && !matches!(format, DataFormat::Auto | DataFormat::Schema)
+        };
+        let key = if is_raw(self.formats.key) { FieldView::Raw(record.key) } else { key };
+        let value = if is_raw(self.formats.value) { FieldView::Raw(record.value) } else { value };
+        let header_format = if is_exact { DataFormat::Auto } else { self.formats.header };
         let (RecordFormat::Json, Some(_)) = (&self.format, &self.registry) else {
-            let options = (self.bytes, &self.zone);
+            let options = (self.bytes, header_format, &self.zone);
             return self.format.write(out, topic, record, (key, value), options);
         };
         records::write_with_schemas(out, topic, record, (key, value), schemas);
@@ -272,7 +289,9 @@ impl Printer {
 
     /// Selects the registry that decodes records. By default, JSON and hex output keep the exact bytes.
     pub(super) fn select_registry(&mut self, args: &ConsumeArgs, cluster: &Cluster) {
-        let is_requested = args.schema || args.registry.is_some();
+        let is_requested = args.schema
+            || args.registry.is_some()
+            || [args.key_format, args.value_format].contains(&DataFormat::Schema);
         let is_default = args.output == Output::Text && !args.raw && !self.decodes_internal_topics;
         self.registry = (is_requested || is_default).then(|| Registry {
             source: schema::source(cluster, args.registry.as_deref()),
@@ -283,13 +302,25 @@ impl Printer {
         });
     }
 
-    /// Decodes the key and the value with their schemas, if they have any.
-    fn decode(&mut self, record: &ConsumerRecord<'_>) -> [Option<(String, SchemaRef)>; 2] {
-        let Some(registry) = self.registry.as_mut().filter(|registry| registry.applies()) else {
-            return [None, None];
-        };
-        let [key, value] = records::schema_encoded(record);
-        [(0, key), (1, value)].map(|(part, data)| registry.decode(part, &data?))
+    /// Returns the text of the key and the value, if their format or a schema converts them, and that schema.
+    fn decode(&mut self, record: &ConsumerRecord<'_>) -> [(Option<String>, Option<SchemaRef>); 2] {
+        let mut registry = self.registry.as_mut().filter(|registry| registry.applies());
+        let [key, value] =
+            if registry.is_some() { records::schema_encoded(record) } else { [None, None] };
+        let [key_text, value_text] = self.formats.apply(record);
+        [(0_usize, key_text, key), (1, value_text, value)].map(|(part, text, encoded)| match text {
+            Some(Ok(text)) => (Some(text), None),
+            Some(Err(error)) => {
+                if !std::mem::replace(&mut self.has_format_error[part], true) {
+                    let (name, offset) = (["key", "value"][part], record.offset);
+                    print_stderr(&format!(
+                        "the {name} at offset {offset} is left unchanged: {error}"
+                    ));
+                }
+                (None, None)
+            }
+            None => encoded.and_then(|data| registry.as_mut()?.decode(part, &data)).unzip(),
+        })
     }
 
     fn passes_filters(
@@ -299,13 +330,13 @@ impl Printer {
     ) -> bool {
         let matches = |regex: &Regex| {
             [key, value].into_iter().any(|field| match field {
-                FieldView::Raw(field) => field.is_some_and(|bytes| regex.is_match(bytes)),
-                FieldView::Json(json) => regex.is_match(json.as_bytes()),
+                FieldView::Raw(field) => field.is_some_and(|bytes| contains(bytes, regex)),
+                FieldView::Json(json) => contains(json.as_bytes(), regex),
             })
         };
         self.before_ms.is_none_or(|before| record.timestamp_ms < before)
             && self.grep.as_ref().is_none_or(matches)
-            && self.filter.matches(record, (key, value))
+            && self.filter.matches(record, (key, value), self.formats.header)
     }
 }
 

@@ -69,7 +69,7 @@ impl Decoder {
     }
 
     /// Returns the decoder for the records of a topic.
-    pub(in crate::cli) fn of_topic(topic: &str) -> Self {
+    fn of_topic(topic: &str) -> Self {
         match topic {
             "__consumer_offsets" => Self::Offsets,
             "__transaction_state" => Self::Transactions,

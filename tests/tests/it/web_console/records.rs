@@ -43,6 +43,24 @@ fn check_record_copy(browser: &mut Browser, client: &mut Client) {
     assert_eq!(values.as_str(), Some("one\r\ntwo|one\r\ntwo"));
 }
 
+/// Checks that a copy stays in the partition of the original. The key hashes to only one of the two partitions.
+fn check_tombstones(browser: &mut Browser, client: &mut Client) {
+    let _ = create_topic(client, "keyed", 2, &[]);
+    browser.run(
+        "const { post } = await import(new URL('api.js', all('script[type=module]')[0].src));
+         for (const partition of [0, 1])
+           await post('topics/keyed/records', { partition, key: { base64: 'AAAAKg==' }, value: `in ${partition}` });
+         location.hash = '#/topics/keyed/records?key_format=int&key=42';
+         for (const partition of [0, 1]) {
+           const row = await having('.record', `in ${partition}`);
+           row.click(); await click('button', 'Produce a copy');
+           (await until(() => document.querySelector('dialog [name=tombstone]'))).click();
+           await submit(); await having(`[data-position='${partition}:1']`, '42null');
+           row.click(); await until(() => !document.querySelector('dialog'));
+         }",
+    );
+}
+
 /// Checks that a reader positioned during an open transaction sees its records after the commit.
 fn check_committed_transaction(address: &str, client: &mut Client) {
     let _ = create_topic(client, "paid", 1, &[]);
@@ -146,6 +164,7 @@ fn browses_records_groups_and_errors() {
 
     check_error_dialog(&mut browser);
     check_record_copy(&mut browser, &mut client);
+    check_tombstones(&mut browser, &mut client);
     check_committed_transaction(&address, &mut client);
 
     browser.run(
@@ -165,7 +184,7 @@ fn browses_records_groups_and_errors() {
          type(await until(() => document.querySelector('.search input')), 'din');
          await until(() => all('.results a').length === 1 && all('.results a')[0].textContent.includes('readings'));
          document.querySelector('.results a').click();
-         (await having('.records tr', '42')).click(); await having('.details', 'decoded with its schema');",
+         (await having('.records tr', '42')).click(); await having('.details', '(decoded)');",
     );
 
     // A live view survives a restart and picks up the changed write permission.

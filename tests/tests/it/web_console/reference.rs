@@ -203,7 +203,8 @@ fn post_routes_need_write_access() {
     let (node, address) = with_console(Node::new());
     let broker = node.start();
     for route in documented_routes() {
-        if route.starts_with("POST") && !SESSION_ROUTES.contains(&route.as_str()) {
+        let is_read = route.ends_with("/records/page");
+        if route.starts_with("POST") && !is_read && !SESSION_ROUTES.contains(&route.as_str()) {
             assert_eq!(status(&address, &request_line(&route), "Host: localhost"), 403, "{route}");
         }
     }

@@ -6,13 +6,36 @@ use std::collections::VecDeque;
 use super::partition::PartitionScan;
 use super::{Page, Record};
 
+/// The extent to which records are ordered by timestamp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    /// A page ends early if the next record may not have been read yet.
+    AcrossPages,
+    /// A page takes all that it can, because a search would have to scan the rest again.
+    WithinPage,
+}
+
+impl Order {
+    /// Returns the partitions whose last scanned record ends the page.
+    fn barriers(self, scans: &[PartitionScan]) -> Vec<i32> {
+        let unfinished = scans.iter().filter(|scan| self == Self::AcrossPages && !scan.is_last);
+        unfinished.map(|scan| scan.partition).collect()
+    }
+}
+
 /// Takes the oldest records. The rest are left for the next page.
-pub(super) fn oldest(scans: Vec<PartitionScan>, records_max: usize) -> Page {
+pub(super) fn oldest(scans: Vec<PartitionScan>, records_max: usize, order: Order) -> Page {
+    let barriers = order.barriers(&scans);
     let (mut page, mut queues) = gather(scans);
     while page.records.len() < records_max
         && let Some(queue) = next(&mut queues, |queue| queue.front(), i64::saturating_neg)
     {
         page.records.extend(queue.pop_front());
+        if queue.is_empty()
+            && page.records.last().is_some_and(|last| barriers.contains(&last.partition))
+        {
+            break;
+        }
     }
     for first in queues.iter().filter_map(VecDeque::front) {
         page.after.insert(first.partition, first.offset);
@@ -22,12 +45,18 @@ pub(super) fn oldest(scans: Vec<PartitionScan>, records_max: usize) -> Page {
 }
 
 /// Takes the newest records. The rest are left for the previous page.
-pub(super) fn newest(scans: Vec<PartitionScan>, records_max: usize) -> Page {
+pub(super) fn newest(scans: Vec<PartitionScan>, records_max: usize, order: Order) -> Page {
+    let barriers = order.barriers(&scans);
     let (mut page, mut queues) = gather(scans);
     while page.records.len() < records_max
         && let Some(queue) = next(&mut queues, |queue| queue.back(), |time| time)
     {
         page.records.extend(queue.pop_back());
+        if queue.is_empty()
+            && page.records.last().is_some_and(|last| barriers.contains(&last.partition))
+        {
+            break;
+        }
     }
     page.records.reverse();
     for last in queues.iter().filter_map(VecDeque::back) {
@@ -94,14 +123,25 @@ mod tests {
     }
 
     #[test]
+    fn page_ends_before_it_passes_unread_records() {
+        let both = || vec![PartitionScan { is_last: false, ..scan(0, &[5]) }, scan(1, &[1, 9])];
+        assert_eq!(positions(&oldest(both(), 9, Order::AcrossPages)), [(1, 10), (0, 10)]);
+        assert_eq!(positions(&newest(both(), 9, Order::AcrossPages)), [(0, 10), (1, 11)]);
+        assert_eq!(oldest(both(), 9, Order::WithinPage).records.len(), 3);
+    }
+
+    #[test]
     fn next_page_starts_where_this_one_ends() {
         let both = || vec![scan(0, &[1, 9, 3]), scan(1, &[2, 4])];
-        let page = oldest(both(), 3);
+        let page = oldest(both(), 3, Order::AcrossPages);
         assert_eq!(positions(&page), [(0, 10), (1, 10), (1, 11)]);
         assert_eq!((page.after[&0], page.after[&1], page.is_last), (11, 12, false));
-        let page = newest(both(), 3);
+        let page = newest(both(), 3, Order::AcrossPages);
         assert_eq!(positions(&page), [(0, 11), (0, 12), (1, 11)]);
         assert_eq!((page.before[&0], page.before[&1], page.is_last), (11, 11, false));
-        assert!(oldest(both(), 5).is_last && newest(both(), 5).is_last);
+        assert!(
+            oldest(both(), 5, Order::AcrossPages).is_last
+                && newest(both(), 5, Order::AcrossPages).is_last
+        );
     }
 }

@@ -1,11 +1,10 @@
-//! Scans one partition for the topic browser. Reads only committed records and truncates large ones.
+//! Scans one partition for the topic browser. Large records are truncated.
 
 use std::io;
 use std::sync::LazyLock;
 
 use broker_client::cluster::{Broker, Cluster, ClusterError, check};
 use broker_client::list_offsets::Isolation;
-use bytes::Bytes;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
 use protocol_codec::records::BatchHeader;
 use protocol_codec::records::compression::DecompressError;
@@ -16,12 +15,17 @@ use tokio::sync::Semaphore;
 
 use super::{PageQuery, Record, RecordField};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
+use crate::formats::{Formatted, RecordFormats};
 use crate::grouping::by_leader;
 use crate::offsets::no_leader_error;
 use crate::records::{FieldView, schema_encoded};
 
 /// The size of one fetch. A larger batch is returned alone and in full.
-const FETCH_BYTES: i32 = 256 << 10;
+const FETCH_BYTES_MIN: i32 = 16 << 10;
+const FETCH_BYTES_MAX: i32 = 256 << 10;
+
+/// A small read budget is split into this many fetches, because the first one often has enough records.
+const FETCHES_PER_BUDGET: usize = 4;
 
 /// The limit on the decompressed size of one fetch. The data is untrusted, and any console user can request it.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
@@ -66,6 +70,20 @@ pub(super) struct PartitionScan {
     pub(super) kept_bytes: usize,
     /// There are currently no more records in this direction.
     pub(super) is_last: bool,
+}
+
+impl PartitionScan {
+    /// Returns a scan that has not advanced from `offset`.
+    pub(super) fn empty(partition: i32, offset: i64) -> Self {
+        let (span, records) = (OffsetRange { from: offset, to: offset }, Vec::new());
+        Self { partition, span, records, scanned: 0, bytes: 0, kept_bytes: 0, is_last: false }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct FetchOptions {
+    bytes: i32,
+    isolation: Isolation,
 }
 
 /// When a scan stops. The next scan resumes there.
@@ -123,15 +141,11 @@ async fn scan_range(
     limits: ScanLimits,
     end: StopCondition,
 ) -> Result<PartitionScan, ClusterError> {
-    let number = partition.partition;
-    let mut scan = PartitionScan {
-        partition: number,
-        span: OffsetRange { from: span.from, to: span.from },
-        records: Vec::new(),
-        scanned: 0,
-        bytes: 0,
-        kept_bytes: 0,
-        is_last: false,
+    let mut scan = PartitionScan::empty(partition.partition, span.from);
+    let bytes = i32::try_from(limits.read_bytes / FETCHES_PER_BUDGET).unwrap_or(i32::MAX);
+    let options = FetchOptions {
+        bytes: bytes.clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX),
+        isolation: query.isolation,
     };
     let records_max = query.records;
     let is_full = move |scan: &PartitionScan| {
@@ -145,7 +159,7 @@ async fn scan_range(
         }
     };
     while scan.span.to < span.to && !is_full(&scan) && has_budget(&scan) {
-        let data = fetch(broker, partition, scan.span.to).await?;
+        let data = fetch(broker, partition, scan.span.to, options).await?;
         scan.bytes += data.records.as_ref().map_or(0, Records::len);
         let before = scan.span.to;
         let query = query.clone();
@@ -196,7 +210,28 @@ pub async fn read_record(
     partition: &TopicPartition,
     offset: i64,
 ) -> Result<Option<Record>, ClusterError> {
-    let query = PageQuery { records: 1, field_bytes: usize::MAX, ..PageQuery::default() };
+    read_record_as(cluster, partition, offset, RecordFormats::default(), Isolation::ReadCommitted)
+        .await
+}
+
+/// Like [`read_record`], with the given formats and isolation level.
+///
+/// # Errors
+/// The partition has no leader, or the fetch fails.
+pub async fn read_record_as(
+    cluster: &Cluster,
+    partition: &TopicPartition,
+    offset: i64,
+    formats: RecordFormats,
+    isolation: Isolation,
+) -> Result<Option<Record>, ClusterError> {
+    let query = PageQuery {
+        records: 1,
+        field_bytes: usize::MAX,
+        formats,
+        isolation,
+        ..PageQuery::default()
+    };
     let span = OffsetRange { from: offset, to: offset.saturating_add(1) };
     let attempt = || async {
         let leaders = by_leader(cluster, std::slice::from_ref(partition)).await?;
@@ -211,19 +246,24 @@ pub async fn read_record(
     cluster.retry(attempt).await
 }
 
-/// Fetches from `offset`. The result has no records only at the last stable offset: an empty response below it means
+/// Fetches from `offset`. The result has no records only at the readable end: an empty response below it means
 /// that the broker is downloading them from tiered storage.
 async fn fetch(
     broker: &Broker,
     partition: &TopicPartition,
     offset: i64,
+    options: FetchOptions,
 ) -> Result<PartitionData, ClusterError> {
     const RETRIES_MAX: usize = 20;
     const RETRY_WAIT_MS: i32 = 500;
     for attempt in 0..=RETRIES_MAX {
         let max_wait_ms = if attempt == 0 { 0 } else { RETRY_WAIT_MS };
-        let data = fetch_once(broker, partition, offset, max_wait_ms).await?;
-        if offset >= data.last_stable_offset || data.records.as_ref().map_or(0, Records::len) > 0 {
+        let data = fetch_once(broker, partition, offset, max_wait_ms, options).await?;
+        let end = match options.isolation {
+            Isolation::ReadCommitted => data.last_stable_offset,
+            Isolation::ReadUncommitted => data.high_watermark,
+        };
+        if offset >= end || data.records.as_ref().map_or(0, Records::len) > 0 {
             return Ok(data);
         }
     }
@@ -241,14 +281,14 @@ async fn fetch_once(
     partition: &TopicPartition,
     offset: i64,
     max_wait_ms: i32,
+    options: FetchOptions,
 ) -> Result<PartitionData, ClusterError> {
     /// The last version that identifies topics by name, which older brokers also support.
     const BY_NAME: i16 = 12;
-    const READ_COMMITTED: i8 = 1;
     let fetch_partition = FetchPartition {
         partition: partition.partition,
         fetch_offset: offset,
-        partition_max_bytes: FETCH_BYTES,
+        partition_max_bytes: options.bytes,
         ..Default::default()
     };
     let topic = FetchTopic {
@@ -260,8 +300,8 @@ async fn fetch_once(
         replica_id: -1,
         max_wait_ms,
         min_bytes: 1,
-        max_bytes: FETCH_BYTES,
-        isolation_level: READ_COMMITTED,
+        max_bytes: options.bytes,
+        isolation_level: options.isolation.level(),
         topics: vec![topic],
         ..Default::default()
     };
@@ -286,8 +326,7 @@ fn read(
         code: ErrorCode::InvalidRecord,
         message: Some(format!("partition {partition}, starting at offset {from}: {error}")),
     };
-    let fetched =
-        Fetched::read(data, (from, Some(end)), Isolation::ReadCommitted).map_err(unreadable)?;
+    let fetched = Fetched::read(data, (from, Some(end)), query.isolation).map_err(unreadable)?;
     let mut records = fetched.records_within(DECOMPRESSED_BYTES_MAX);
     while !is_full(scan) {
         match records.next_record() {
@@ -349,38 +388,45 @@ fn memory(record: &Record) -> usize {
 }
 
 fn length(part: Option<&RecordField>) -> usize {
-    part.map_or(0, |part| part.prefix.len())
+    part.map_or(0, |part| {
+        part.prefix.len() + length(part.formatted.as_deref().and_then(|text| text.as_ref().ok()))
+    })
 }
 
 fn passes_filter(record: &ConsumerRecord<'_>, query: &PageQuery) -> bool {
     if query.filter.is_empty() {
         return true;
     }
-    let [key, value] = match &query.decoder {
-        Some(decoder) => schema_encoded(record).map(|data| decoder.to_json(&data?)),
-        None => [None, None],
-    };
+    let [key, value] = query.formats.apply(record);
+    let [key, value] = [(0_usize, key), (1, value)].map(|(part, formatted)| match formatted {
+        Some(text) => text.ok(),
+        None => query.decoder.as_ref()?.to_json(schema_encoded(record)[part].as_deref()?),
+    });
     let key = key.as_deref().map_or(FieldView::Raw(record.key), FieldView::Json);
     let value = value.as_deref().map_or(FieldView::Raw(record.value), FieldView::Json);
-    query.filter.matches(record, (key, value))
+    query.filter.matches(record, (key, value), query.formats.header)
 }
 
 fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
-    let prefix = |part: &[u8], bytes: usize| RecordField {
-        prefix: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
-        size: part.len(),
+    let field = |part: &[u8], formatted: Formatted, bytes: usize| RecordField {
+        formatted: formatted
+            .map(|text| Box::new(text.map(|text| RecordField::new(text.as_bytes(), bytes)))),
+        ..RecordField::new(part, bytes)
     };
     let [key_has_schema, value_has_schema] = schema_encoded(record).map(|data| data.is_some());
-    let part = |part: &[u8], has_schema: bool| {
-        let is_whole = has_schema && part.len() <= query.schema_bytes;
-        prefix(part, if is_whole { part.len() } else { query.field_bytes })
+    let [key_text, value_text] = query.formats.apply(record);
+    let part = |part: &[u8], formatted: Formatted, has_schema: bool| {
+        let is_whole = has_schema && formatted.is_none() && part.len() <= query.schema_bytes;
+        field(part, formatted, if is_whole { part.len() } else { query.field_bytes })
     };
     let (mut headers, mut header_bytes) = (Vec::new(), 0);
     for header in record.headers.take(HEADERS_MAX) {
         if header_bytes >= HEADER_BYTES_MAX || header.key.len() > HEADER_PART_BYTES {
             break;
         }
-        let value = header.value.map(|value| prefix(value, HEADER_PART_BYTES));
+        let value = header.value.map(|value| {
+            field(value, query.formats.header.apply_to_header(value), HEADER_PART_BYTES)
+        });
         header_bytes += header.key.len() + length(value.as_ref());
         headers.push((String::from_utf8_lossy(header.key).into_owned(), value));
     }
@@ -389,8 +435,8 @@ fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
         partition: record.partition,
         offset: record.offset,
         timestamp: record.timestamp_ms,
-        key: record.key.map(|key| part(key, key_has_schema)),
-        value: record.value.map(|value| part(value, value_has_schema)),
+        key: record.key.map(|key| part(key, key_text, key_has_schema)),
+        value: record.value.map(|value| part(value, value_text, value_has_schema)),
         headers,
         note: (shown < all).then(|| {
             format!(

@@ -6,18 +6,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::{Path, Query, State};
-use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{FromRequest as _, Path, Query, Request, State};
+use axum::http::{StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use broker_admin::browse;
-use broker_admin::browse::{Cursor, FieldDecoder, PageQuery, Record, RecordField};
+use broker_admin::browse::{Cursor, FieldDecoder, OpenTransaction, PageQuery, Record, RecordField};
 use broker_admin::filter::{FilterError, RecordFilter};
+use broker_admin::formats::{CoordinatorTopic, DataFormat, RecordFormats};
 use broker_admin::offsets;
 use broker_admin::offsets::OffsetSpec;
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
+use broker_client::list_offsets::Isolation;
 use broker_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
@@ -26,12 +30,19 @@ use super::{ApiError, number};
 use crate::record_memory::RecordMemory;
 use crate::schemas::{DecodeResult, SchemaCache, Schemas};
 use crate::user::ConsoleUser;
+use crate::{HttpState, limits};
 
 /// Longer keys and values are truncated in a page and can be downloaded separately.
 const FIELD_BYTES: usize = 1024;
 
 /// Larger schema-encoded keys and values are shown undecoded.
 const SCHEMA_BYTES: usize = 256 << 10;
+
+/// A cursor of 10,000 partitions fits with any offsets.
+const CURSOR_BYTES_MAX: usize = 256 << 10;
+
+/// Each header or field filter scans a record again.
+const CONDITIONS_MAX: usize = 16;
 
 const RECORDS_MAX: usize = 500;
 const RECORDS_DEFAULT: usize = 50;
@@ -50,10 +61,22 @@ pub(super) struct RecordsQuery {
     /// The filters, in the syntax of the options of `barnabas consume` with the same names.
     search: Option<String>,
     key: Option<String>,
-    header: Option<String>,
-    #[serde(rename = "where")]
-    field: Option<String>,
+    /// The parameters `header` and `where`, which may be repeated.
+    #[serde(skip)]
+    conditions: Vec<(String, String)>,
+    key_format: DataFormat,
+    value_format: DataFormat,
+    header_format: DataFormat,
+    uncommitted: bool,
     limit: Option<usize>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CursorBody {
+    forward: Option<String>,
+    backward: Option<String>,
+    newest: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -68,6 +91,9 @@ pub(super) struct RecordsResponse {
     leaderless: Vec<i32>,
     /// There are currently no more records in this direction.
     last: bool,
+    /// The number of offsets that are left in this direction.
+    remaining: i64,
+    open_transactions: Vec<OpenTransaction>,
     /// The reason why the filters saw the raw bytes of schema-encoded data, so that matches may be missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     filter_warning: Option<String>,
@@ -96,7 +122,7 @@ struct FieldText {
     /// The size in bytes before truncation.
     size: usize,
     truncated: bool,
-    /// The JSON form, if the data is schema-encoded and the schema is available.
+    /// The text in the chosen format, or the JSON form of schema-encoded data or of a coordinator record.
     #[serde(skip_serializing_if = "Option::is_none")]
     decoded: Option<Box<FieldText>>,
     /// The reason why decoding failed.
@@ -106,27 +132,89 @@ struct FieldText {
 
 pub(super) async fn page(
     user: ConsoleUser,
-    State(schemas): State<Arc<SchemaCache>>,
-    State(memory): State<Arc<RecordMemory>>,
+    State(state): State<HttpState>,
     Path(topic): Path<String>,
-    Query(query): Query<RecordsQuery>,
-) -> Result<impl IntoResponse, ApiError> {
+    uri: Uri,
+) -> Result<Response, ApiError> {
+    respond(user, &state, topic, RecordsQuery::parse(&uri)?).await
+}
+
+/// Like [`page`], with the cursor in the body. The cursor of a few hundred partitions exceeds the URL limit of proxies.
+pub(super) async fn page_at_cursor(
+    user: ConsoleUser,
+    State(state): State<HttpState>,
+    Path(topic): Path<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let query = RecordsQuery::parse(request.uri())?;
+    let request = limits::read_body(request, CURSOR_BYTES_MAX).await?;
+    let Json(CursorBody { forward, backward, newest }) =
+        Json::<CursorBody>::from_request(request, &())
+            .await
+            .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
+    respond(user, &state, topic, RecordsQuery { forward, backward, newest, ..query }).await
+}
+
+async fn respond(
+    user: ConsoleUser,
+    state: &HttpState,
+    topic: String,
+    query: RecordsQuery,
+) -> Result<Response, ApiError> {
+    let memory = &state.record_memory;
     let _permit = memory.admit(user.user.clone()).await;
-    let page = read_page(&user.cluster, &schemas.for_user(&user), topic, query).await?;
+    let page = read_page(&user.cluster, &state.schemas.for_user(&user), topic, query).await?;
     let json = serde_json::to_vec(&page)
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-    Ok(([(header::CONTENT_TYPE, "application/json")], memory.charge(user.user, json.into())?))
+    let body = memory.charge(user.user, json.into())?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 impl RecordsQuery {
+    fn parse(uri: &Uri) -> Result<Self, ApiError> {
+        let invalid = |rejection: QueryRejection| ApiError::bad_request(rejection.body_text());
+        let Query(query) = Query::<Self>::try_from_uri(uri).map_err(invalid)?;
+        let Query(mut conditions) =
+            Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(invalid)?;
+        conditions
+            .retain(|(name, text)| matches!(name.as_str(), "header" | "where") && !text.is_empty());
+        if conditions.len() > CONDITIONS_MAX {
+            return Err(ApiError::bad_request(format!(
+                "the query has {} header and field filters, and the limit is {CONDITIONS_MAX}",
+                conditions.len()
+            )));
+        }
+        Ok(Self { conditions, ..query })
+    }
+
     fn filter(&self) -> Result<RecordFilter, FilterError> {
         let non_empty = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        Ok(RecordFilter {
+        let mut filter = RecordFilter {
             search: non_empty(&self.search).map(|text| text.parse()).transpose()?,
             key: non_empty(&self.key),
-            headers: Vec::from_iter(non_empty(&self.header).map(|text| text.parse()).transpose()?),
-            fields: Vec::from_iter(non_empty(&self.field).map(|text| text.parse()).transpose()?),
-        })
+            ..RecordFilter::default()
+        };
+        for (name, text) in &self.conditions {
+            if name == "header" {
+                filter.headers.push(text.parse()?);
+            } else {
+                filter.fields.push(text.parse()?);
+            }
+        }
+        Ok(filter)
+    }
+
+    fn formats(&self, topic: &str) -> RecordFormats {
+        RecordFormats {
+            key: self.key_format,
+            value: self.value_format,
+            header: self.header_format,
+            coordinator: CoordinatorTopic::from_name(topic),
+        }
+    }
+
+    fn isolation(&self) -> Isolation {
+        if self.uncommitted { Isolation::ReadUncommitted } else { Isolation::ReadCommitted }
     }
 }
 
@@ -191,11 +279,21 @@ async fn read_page(
     query: RecordsQuery,
 ) -> Result<RecordsResponse, ApiError> {
     let filter = query.filter().map_err(|error| ApiError::bad_request(error.to_string()))?;
+    if !schemas.has_registry()
+        && [query.key_format, query.value_format].contains(&DataFormat::Schema)
+    {
+        return Err(ApiError::bad_request(
+            "the format schema needs a schema registry; set barnabas.registry.listeners or \
+             barnabas.http.registry.url",
+        ));
+    }
     let cursor = resolve_cursor(cluster, &topic, &query).await?;
     let decoder = schemas.search_decoder();
     let page_query = PageQuery {
         records: query.limit.unwrap_or(RECORDS_DEFAULT).clamp(1, RECORDS_MAX),
         filter: Arc::new(filter),
+        formats: query.formats(&topic),
+        isolation: query.isolation(),
         decoder: decoder.clone().map(|decoder| -> Arc<dyn FieldDecoder> { decoder }),
         field_bytes: FIELD_BYTES,
         schema_bytes: if schemas.has_registry() { SCHEMA_BYTES } else { 0 },
@@ -221,23 +319,33 @@ async fn read_page(
         skipped: page.skipped,
         leaderless: page.leaderless,
         last: page.is_last,
+        remaining: page.remaining,
+        open_transactions: page.open_transactions,
         filter_warning: decoder.and_then(|decoder| decoder.failure()),
     })
 }
 
-/// Serves a complete key or value, either raw or decoded with its schema (`key.json`, `value.json`). It is sent as an
+/// Serves a complete key or value, either raw or decoded (`key.json`, `value.json`). It is sent as an
 /// attachment so that browsers never execute it.
 pub(super) async fn download_field(
     user: ConsoleUser,
     State(schemas): State<Arc<SchemaCache>>,
     State(memory): State<Arc<RecordMemory>>,
     Path((topic, partition, offset, part)): Path<(String, i32, i64, String)>,
+    Query(query): Query<RecordsQuery>,
 ) -> Result<impl IntoResponse, ApiError> {
     // This rejects an unknown or unauthorized topic at once. Reading would treat it as leaderless and retry.
     topics::partitions(&user.cluster, &[&topic]).await?;
     let topic_partition = TopicPartition::new(&*topic, partition);
     let _permit = memory.admit(user.user.clone()).await;
-    let record = browse::read_record(&user.cluster, &topic_partition, offset).await?;
+    let record = browse::read_record_as(
+        &user.cluster,
+        &topic_partition,
+        offset,
+        query.formats(&topic),
+        query.isolation(),
+    )
+    .await?;
     let missing =
         || ApiError::not_found(format!("{topic_partition} has no record at offset {offset}"));
     let record = record.ok_or_else(missing)?;
@@ -245,25 +353,25 @@ pub(super) async fn download_field(
         return Err(ApiError::bad_request(note));
     }
     let (name, is_json) = part.strip_suffix(".json").map_or((&*part, false), |name| (name, true));
-    let [key, value] = if is_json {
-        record.decodable()
-    } else {
-        [record.key, record.value].map(|part| part.map(|part| part.prefix).unwrap_or_default())
-    };
-    let mut bytes = match name {
-        "key" => key,
-        "value" => value,
+    let [key, value] = if is_json { record.decodable() } else { Default::default() };
+    let (field, encoded) = match name {
+        "key" => (record.key, key),
+        "value" => (record.value, value),
         _ => return Err(ApiError::not_found("unknown record field; expected key or value")),
     };
-    if is_json {
-        bytes = match schemas.for_user(&user).decode(vec![bytes], usize::MAX).await.pop() {
+    let bytes = if !is_json {
+        field.map(|field| field.prefix).unwrap_or_default()
+    } else if let Some(formatted) = field.and_then(|field| field.formatted) {
+        (*formatted).map_err(|error| ApiError::bad_request(error.to_string()))?.prefix
+    } else {
+        match schemas.for_user(&user).decode(vec![encoded], usize::MAX).await.pop() {
             Some(DecodeResult::Json(json)) => json.prefix,
             Some(DecodeResult::Unreadable(reason)) => return Err(ApiError::bad_request(reason)),
             Some(DecodeResult::Plain) | None => {
                 return Err(ApiError::not_found("the data has no schema"));
             }
-        };
-    }
+        }
+    };
     let name = format!("attachment; filename=\"{topic}-{partition}-{offset}.{part}\"");
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -321,7 +429,7 @@ impl FieldText {
 
 impl From<RecordField> for FieldText {
     fn from(part: RecordField) -> Self {
-        let RecordField { prefix, size } = part;
+        let RecordField { prefix, size, formatted } = part;
         let prefix = prefix.slice(..prefix.len().min(FIELD_BYTES));
         let is_truncated = prefix.len() < size;
         let text = match std::str::from_utf8(&prefix) {
@@ -334,20 +442,23 @@ impl From<RecordField> for FieldText {
         };
         let base64 = text.is_none().then(|| BASE64_STANDARD.encode(&prefix));
         let text = text.map(str::to_owned);
-        Self { text, base64, size, truncated: is_truncated, decoded: None, decode_error: None }
+        let (decoded, decode_error) = match formatted.map(|formatted| *formatted) {
+            Some(Ok(text)) => (Some(Box::new(Self::from(text))), None),
+            Some(Err(error)) => (None, Some(error.to_string())),
+            None => (None, None),
+        };
+        Self { text, base64, size, truncated: is_truncated, decoded, decode_error }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     #[test]
     fn truncates_text_at_character_boundary_and_encodes_binary() {
         let shown = |bytes: &[u8], size| {
-            let text = FieldText::from(RecordField { prefix: Bytes::copy_from_slice(bytes), size });
+            let text = FieldText::from(RecordField { size, ..RecordField::new(bytes, usize::MAX) });
             (text.text, text.base64, text.truncated)
         };
         assert_eq!(shown("aü".as_bytes(), 3), (Some("aü".into()), None, false));

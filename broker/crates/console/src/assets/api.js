@@ -34,6 +34,13 @@ export class ApiError extends Error {
   }
 }
 
+/** @param {object | null} body */
+const postOptions = (body) => ({
+  method: "POST",
+  headers: { "Content-Type": "application/json" },
+  body: JSON.stringify(body),
+});
+
 /** @param {Response} response */
 async function parseResponse(response) {
   if (response.ok) return response.json();
@@ -68,11 +75,17 @@ export function connectionStatus() {
 /**
  * @param {string} url
  * @param {AbortSignal} [signal]
+ * @param {object} [body]
  */
-async function getOnce(url, signal) {
+async function getOnce(url, signal, body) {
   const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   try {
-    return await parseResponse(await send(url, { signal: signal ? AbortSignal.any([signal, timeout]) : timeout }));
+    return await parseResponse(
+      await send(url, {
+        ...(body && postOptions(body)),
+        signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
+      }),
+    );
   } catch (error) {
     signal?.throwIfAborted();
     if (timeout.aborted) throw new ApiError(0, `the node did not respond within ${REQUEST_TIMEOUT_MS / 1000} s`);
@@ -86,15 +99,16 @@ async function getOnce(url, signal) {
  * Every change of that status dispatches the event "connectionstatus".
  * @template {keyof Api.Get} Path
  * @param {Path} path
- * @param {Record<string, Scalar>} query
+ * @param {Record<string, Scalar | string[]>} query
  * @param {AbortSignal} [signal]
  * @param {(reason: string) => void} [onDelay]
+ * @param {object} [body] The parameters that are too large for a URL. They turn the request into a POST.
  * @returns {Promise<Api.Get[Path]>}
  */
-export async function get(path, query = {}, signal = undefined, onDelay = undefined) {
+export async function get(path, query = {}, signal = undefined, onDelay = undefined, body = undefined) {
   const params = Object.entries(query)
     .filter(([, value]) => value !== undefined && value !== "" && value !== false)
-    .map(([name, value]) => [name, String(value)]);
+    .flatMap(([name, value]) => [value].flat().map((element) => [name, String(element)]));
   const url = params.length ? `${path}?${new URLSearchParams(params)}` : path;
   const loaded = (signal && lastLoaded.get(signal)) ?? new Map();
   if (signal) lastLoaded.set(signal, loaded);
@@ -107,11 +121,13 @@ export async function get(path, query = {}, signal = undefined, onDelay = undefi
     dispatchEvent(new Event("connectionstatus"));
   };
   const lateTimer =
-    previous?.url === url ? setTimeout(reportDelay, REFRESH_LATE_MS, "the node is slow to respond") : undefined;
+    previous?.url === url && !body
+      ? setTimeout(reportDelay, REFRESH_LATE_MS, "the node is slow to respond")
+      : undefined;
   try {
     for (;;) {
       try {
-        const response = await getOnce(url, signal);
+        const response = await getOnce(url, signal, body);
         loaded.set(path, { url, time: Date.now() });
         return response;
       } catch (error) {
@@ -148,8 +164,7 @@ export async function permissions({ session, signal }, resource, name) {
  * @returns {Promise<Api.Post[Path]>}
  */
 export async function post(path, body = null) {
-  const headers = { "Content-Type": "application/json" };
-  return parseResponse(await send(path, { method: "POST", headers, body: JSON.stringify(body) }));
+  return parseResponse(await send(path, postOptions(body)));
 }
 
 /**

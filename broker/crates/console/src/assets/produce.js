@@ -3,7 +3,7 @@
 import { post } from "./api.js";
 import { openFormDialog } from "./dialog.js";
 import { shellArguments, shellQuote } from "./dom.js";
-import { toJsonRecord } from "./record.js";
+import { isBinary, toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
 /** @typedef {ReturnType<typeof toJsonRecord>} JsonRecord */
@@ -17,7 +17,11 @@ const BINARY_PLACEHOLDER = "(binary data)";
  * @param {Api.Bytes | null} content
  */
 const fieldText = (content) =>
-  content === null ? "" : typeof content === "string" ? content.replace(/\r\n?/g, "\n") : BINARY_PLACEHOLDER;
+  content === null
+    ? ""
+    : typeof content === "string" && !isBinary(content)
+      ? content.replace(/\r\n?/g, "\n")
+      : BINARY_PLACEHOLDER;
 
 /** @param {JsonRecord["headers"][number]} header */
 const headerLine = ({ key, value }) =>
@@ -56,11 +60,12 @@ function readRecord(values, original) {
  * @param {string} topic
  * @param {JsonRecord} record
  * @param {FormValues} values
+ * @param {number | null} partition
  */
-function produceCommand(topic, record, { partition, encode }) {
+function produceCommand(topic, record, { encode }, partition) {
   /** @param {unknown[]} options */
   const command = (options) =>
-    `barnabas produce ${shellArguments(topic, [partition && `-p ${partition}`, encode && "--schema", ...options])}`;
+    `barnabas produce ${shellArguments(topic, [partition !== null && `-p ${partition}`, encode && "--schema", ...options])}`;
   // Shells differ in how echo treats backslashes, and a leading hyphen would start an option.
   /**
    * @param {unknown} text
@@ -94,6 +99,10 @@ function produceCommand(topic, record, { partition, encode }) {
  */
 export function openProduceDialog(topic, template, onProduced) {
   const original = template ? toJsonRecord(template) : { key: null, value: "", headers: [] };
+  // Clients hash keys differently, so only the original's partition is known to hold its key.
+  /** @param {FormValues} values */
+  const partitionOf = ({ partition, key }) =>
+    partition !== "" ? Number(partition) : template && key === fieldText(original.key) ? template.partition : null;
   openFormDialog(
     `Produce to ${topic}`,
     [
@@ -125,17 +134,26 @@ export function openProduceDialog(topic, template, onProduced) {
         placeholder: "content-type=application/json",
         hint: "One NAME=VALUE or NAME: VALUE per line. A name alone has a null value.",
       },
-      { name: "partition", label: "Partition", type: "number", min: 0, placeholder: "Automatic (by key)" },
+      {
+        name: "partition",
+        label: "Partition",
+        type: "number",
+        min: 0,
+        placeholder: template ? `${template.partition}, or automatic if you change the key` : "Automatic (by key)",
+        hint: template
+          ? null
+          : 'Keys are hashed as by the Java client. To replace or delete a key that another client wrote, use "Produce a copy" on its record.',
+      },
     ],
     {
       submitLabel: "Produce",
       wide: true,
-      toCommand: (values) => produceCommand(topic, readRecord(values, original), values),
+      toCommand: (values) => produceCommand(topic, readRecord(values, original), values, partitionOf(values)),
       onSubmit: async (values) => {
         const position = await post(`${topicPath(topic)}/records`, {
           ...readRecord(values, original),
           encode: values.encode,
-          partition: values.partition === "" ? null : Number(values.partition),
+          partition: partitionOf(values),
         });
         onProduced();
         return position;

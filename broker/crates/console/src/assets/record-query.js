@@ -3,18 +3,31 @@
 // A query has these properties, which are also the parameters of the URL and of the API:
 //   from                        "start", "end", an offset, or "@" followed by milliseconds since the Unix epoch.
 //   partition                   is empty for all partitions.
-//   search, key, header, where  the filters, in the syntax of the options of `barnabas consume`.
+//   search, key, header, where  the filters, in the syntax of the options of `barnabas consume`. The last two are lists.
+//   *_format                    the formats of keys, values and headers. They are empty for "auto".
+//   uncommitted                 includes the records of open and aborted transactions.
 
 import { get } from "./api.js";
-import { select } from "./components.js";
+import { checkbox, select } from "./components.js";
 import { openFormDialog } from "./dialog.js";
 import { h, shellArguments, shellQuote } from "./dom.js";
 import { formatCount, formatSize, formatTime, isLocalTime, parseTimeInput, timeZoneName } from "./format.js";
 import { fetchFullRecord, isRetrievable, toJsonRecord } from "./record.js";
 import { topicPath } from "./topic-actions.js";
 
-/** @type {(keyof RecordQuery)[]} */
-const FILTERS = ["search", "key", "header", "where"];
+const FILTERS = /** @type {const} */ (["search", "key", "header", "where"]);
+const FORMAT_PARAMS = /** @type {const} */ (["key_format", "value_format", "header_format"]);
+const FORMATS = Object.entries({
+  "": "automatic",
+  text: "text",
+  json: "JSON",
+  hex: "hex",
+  int: "integer",
+  uint: "unsigned integer",
+  uuid: "UUID",
+  msgpack: "MessagePack",
+  schema: "schema",
+});
 
 // The browser holds an export in memory until it is complete.
 const EXPORT_RECORDS_MAX = 100_000;
@@ -24,18 +37,27 @@ const EXPORT_PAGE_RECORDS = 500;
 /** @param {URLSearchParams} params */
 export const readQuery = (params) =>
   /** @type {RecordQuery} */ ({
-    ...Object.fromEntries(["partition", ...FILTERS].map((name) => [name, params.get(name) ?? ""])),
+    ...Object.fromEntries(
+      ["partition", "search", "key", ...FORMAT_PARAMS].map((name) => [name, params.get(name) ?? ""]),
+    ),
     from: params.get("from") ?? "end",
+    header: params.getAll("header").filter(Boolean),
+    where: params.getAll("where").filter(Boolean),
+    uncommitted: params.get("uncommitted") === "true",
   });
 
 /** @param {RecordQuery} query */
-export const hasFilter = (query) => FILTERS.some((name) => query[name]);
+export const hasFilter = (query) => FILTERS.some((name) => query[name].length > 0);
 
 /**
- * Returns the API parameters that every page of a query needs.
- * @param {RecordQuery} query
+ * Returns one page of a query. An empty `cursor` selects the first page.
+ * @param {string} topic
+ * @param {RecordQuery & {limit?: number}} query
+ * @param {object} cursor
+ * @param {AbortSignal} signal
  */
-export const filterParams = (query) => Object.fromEntries(FILTERS.map((name) => [name, query[name]]));
+export const fetchPage = (topic, query, cursor, signal) =>
+  get(`${topicPath(topic)}/records/page`, query, signal, undefined, cursor);
 
 /**
  * Returns the command that reads the records of a query. Without a filter, "end" stands for the last `count` records.
@@ -54,10 +76,51 @@ export function consumeCommand(topic, query, count = 50, extra = "") {
     `--from ${shellQuote(start)}`,
     isTime && isLocalTime() && "--zone local",
     partition && `--partition ${shellQuote(partition)}`,
-    ...FILTERS.map((name) => query[name] && `--${name} ${shellQuote(query[name])}`),
+    ...[...FILTERS, ...FORMAT_PARAMS].flatMap((name) =>
+      [query[name]].flat().map((text) => text && `--${name.replace("_", "-")} ${shellQuote(text)}`),
+    ),
+    query.uncommitted && "--uncommitted",
     extra,
   ];
   return `barnabas consume ${shellArguments(topic, options)}`;
+}
+
+/**
+ * Returns the fields of a filter that can have several conditions, and a button that adds a field.
+ * @param {string} subject
+ * @param {string} placeholder
+ * @param {string[]} conditions
+ * @param {(conditions: string[]) => void} onChange
+ */
+function conditionInputs(subject, placeholder, conditions, onChange) {
+  let applied = JSON.stringify(conditions);
+  const apply = () => {
+    const values = inputs.map((input) => input.value).filter(Boolean);
+    if (JSON.stringify(values) !== applied) onChange(values);
+    applied = JSON.stringify(values);
+  };
+  const label = `Filter by ${subject}`;
+  /** @type {(value: string) => HTMLInputElement} */
+  const create = (value) =>
+    h("input", {
+      type: "search",
+      "aria-label": label,
+      title: label,
+      placeholder,
+      value,
+      onchange: apply,
+      oninput: (event) => event.currentTarget.value || apply(),
+    });
+  const inputs = (conditions.length ? conditions : [""]).map(create);
+  const add = () => {
+    const input = create("");
+    inputs.push(input);
+    button.before(input);
+    input.focus();
+  };
+  const title = `Add a ${subject} condition`;
+  const button = h("button", { "aria-label": title, title, onclick: add }, "+");
+  return [...inputs, button];
 }
 
 /**
@@ -101,7 +164,7 @@ export function queryControls(query, onChange) {
         : query.from;
   };
   showPosition();
-  /** @type {(name: keyof RecordQuery, label: string, placeholder: string, attributes?: object) => Child} */
+  /** @type {(name: "partition" | "search" | "key", label: string, placeholder: string, attributes?: object) => Child} */
   const input = (name, label, placeholder, attributes = { type: "search" }) => {
     /** @param {{currentTarget: HTMLInputElement}} event */
     const apply = ({ currentTarget: target }) => target.value !== query[name] && onChange({ [name]: target.value });
@@ -125,8 +188,21 @@ export function queryControls(query, onChange) {
     filters: [
       input("search", "Search records", "Search key, value and headers"),
       input("key", "Filter by key", "Exact key"),
-      input("header", "Filter by header", "Header: name=value"),
-      input("where", "Filter by JSON field", "JSON field: order.total>100"),
+      conditionInputs("header", "Header: name=value", query.header, (header) => onChange({ header })),
+      conditionInputs("JSON field", "JSON field: order.total>100", query.where, (where) => onChange({ where })),
+    ],
+    display: [
+      FORMAT_PARAMS.map((name, index) => {
+        const part = ["Key", "Value", "Header"][index];
+        const formats = FORMATS.filter(([format]) => part !== "Header" || format !== "schema");
+        return select(
+          `${part} format`,
+          formats.map(([format, label]) => [format, `${part}: ${label}`]),
+          query[name],
+          (format) => onChange({ [name]: format }),
+        );
+      }),
+      checkbox("Show uncommitted", query.uncommitted, (uncommitted) => onChange({ uncommitted })),
     ],
     showPosition,
   };
@@ -146,12 +222,11 @@ async function exportLines(topic, query, count, signal, onProgress) {
   const lines = [];
   /** @type {string | undefined} */
   let filterWarning;
-  /** @type {Record<string, string>} */
-  let params = { from: query.from, partition: query.partition };
+  let [cursor, hasHidden] = [{}, false];
   let [bytes, scanned] = [0, 0];
   for (let isLast = false; !isLast && lines.length < count; ) {
     const limit = Math.min(EXPORT_PAGE_RECORDS, count - lines.length);
-    const page = await get(`${topicPath(topic)}/records`, { ...params, ...filterParams(query), limit }, signal);
+    const page = await fetchPage(topic, { ...query, limit }, cursor, signal);
     if (page.leaderless.length)
       throw new Error(
         `The export would be incomplete, because partition ${page.leaderless.join(", ")} has no leader. Select another partition or try again later.`,
@@ -163,7 +238,7 @@ async function exportLines(topic, query, count, signal, onProgress) {
           `The record at offset ${offset} of partition ${partition} is too large for the web console. Use the command above.`,
         );
       signal.throwIfAborted();
-      const line = `${JSON.stringify({ topic, partition, offset, timestamp, ...toJsonRecord(await fetchFullRecord(topic, record)) })}\n`;
+      const line = `${JSON.stringify({ topic, partition, offset, timestamp, ...toJsonRecord(await fetchFullRecord(topic, query, record)) })}\n`;
       bytes += line.length;
       if (bytes > EXPORT_BYTES_MAX)
         throw new Error(
@@ -174,9 +249,10 @@ async function exportLines(topic, query, count, signal, onProgress) {
     scanned += page.scanned;
     filterWarning ??= page.filter_warning;
     onProgress(`${formatCount(lines.length, "record")} exported, ${formatCount(scanned, "record")} scanned…`);
-    [params, isLast] = [isBackward ? { backward: page.before } : { forward: page.after }, page.last];
+    hasHidden ||= page.open_transactions.length > 0;
+    [cursor, isLast] = [isBackward ? { backward: page.before } : { forward: page.after }, page.last];
   }
-  return { lines: isBackward ? lines.reverse() : lines, filterWarning };
+  return { lines: isBackward ? lines.reverse() : lines, filterWarning, hasHidden };
 }
 
 /**
@@ -214,7 +290,7 @@ export function openExportDialog(topic, query, viewSignal) {
           ? `${consumeCommand(topic, query, count || 1, "-o json")} | tail -n ${count || 1} > ${shellQuote(fileName)}`
           : `${consumeCommand(topic, query, count || 1, `-o json -n ${count || 1}`)} > ${shellQuote(fileName)}`,
       onSubmit: async ({ count }) => {
-        const { lines, filterWarning } = await exportLines(
+        const { lines, filterWarning, hasHidden } = await exportLines(
           topic,
           query,
           Number(count),
@@ -223,9 +299,10 @@ export function openExportDialog(topic, query, viewSignal) {
             progress.textContent = text;
           },
         ).finally(() => progress.replaceChildren());
-        const warning = filterWarning
+        let warning = filterWarning
           ? ` Matches may be missing, because some records could not be decoded: ${filterWarning}`
           : "";
+        if (hasHidden) warning += " Open transactions hide further records.";
         if (lines.length === 0) throw new Error(`There are no records to export.${warning}`);
         const url = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
         h("a", { href: url, download: fileName }).click();

@@ -18,17 +18,60 @@ const PREVIEW_MATCH_INDEX_MAX = 36;
 const PREVIEW_CONTEXT_LENGTH = 16;
 const HIGHLIGHTS_MAX = 1000;
 
+// Browsers draw these control characters as boxes or not at all.
+const UNPRINTABLE = /[^\P{Cc}\t\n\r]/gu;
+const PREVIEW_BYTES = 16;
+
 /**
+ * Returns the API path of a complete key or value, or of its decoded form.
  * @param {string} topic
+ * @param {RecordQuery} query
  * @param {Api.TopicRecord} record
+ * @param {"key" | "value"} part
+ * @param {boolean} isDecoded
  */
-const recordPath = (topic, record) => `${topicPath(topic)}/records/${record.partition}/${record.offset}`;
+function payloadPath(topic, query, record, part, isDecoded) {
+  const params = new URLSearchParams({ uncommitted: String(query.uncommitted) });
+  if (isDecoded) params.set(`${part}_format`, query[`${part}_format`] || "auto");
+  return `${topicPath(topic)}/records/${record.partition}/${record.offset}/${part}${isDecoded ? ".json" : ""}?${params}`;
+}
+
+/**
+ * Returns whether the data is UTF-8 only by chance, like a small integer.
+ * @param {string} text
+ */
+export const isBinary = (text) => text.length <= PREVIEW_BYTES && text.search(UNPRINTABLE) >= 0;
+
+/** @param {Api.Content} content */
+const toBytes = (content) =>
+  content.text === undefined ? fromBase64(content.base64) : new TextEncoder().encode(content.text);
+
+/**
+ * Resolves the JSON escapes that only hide a printable character, and escapes control characters.
+ * @param {string} text
+ */
+function readable(text) {
+  /** @param {string} escaped */
+  const resolve = (escaped) => JSON.stringify(JSON.parse(`"${escaped}"`)).slice(1, -1);
+  const resolved = text.includes('"') ? text.replace(/\\[\\/]|(?:\\u[\da-fA-F]{4})+/g, resolve) : text;
+  return resolved.replace(UNPRINTABLE, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
+}
+
+/**
+ * Returns the first bytes in hex. Data with the size of a Java int or long is also shown as that number.
+ * @param {Uint8Array} bytes
+ */
+function binaryPreview(bytes) {
+  const hex = `0x${Array.from(bytes.subarray(0, PREVIEW_BYTES), (byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+  if (bytes.length !== 4 && bytes.length !== 8) return bytes.length > PREVIEW_BYTES ? `${hex}…` : hex;
+  return [`${BigInt.asIntN(8 * bytes.length, BigInt(hex))} `, h("span", { class: "muted" }, `(${hex})`)];
+}
 
 /**
  * Returns the expression that finds the search text like the node does, or null if there is no search.
  * @param {string} text
  */
-export const searchPattern = (text) => (text ? new RegExp(text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), "giu") : null);
+const searchPattern = (text) => (text ? new RegExp(text.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), "giu") : null);
 
 /**
  * Wraps the matches in the text of `element` in mark elements. A match may span several text nodes.
@@ -72,12 +115,13 @@ function payloadPreview(payload, pattern) {
   if (payload === null) return h("span", { class: "muted" }, "null");
   if (payload.size === 0) return h("span", { class: "muted" }, "empty");
   if (payload.decoded) return payloadPreview(payload.decoded, pattern);
-  if (payload.text === undefined) return hexDump(fromBase64(payload.base64).subarray(0, 16)).slice(8);
-  const index = pattern ? payload.text.search(pattern) : -1;
+  if (payload.text === undefined || isBinary(payload.text)) return binaryPreview(toBytes(payload));
+  const text = readable(payload.text);
+  const index = pattern ? text.search(pattern) : -1;
   const start = index > PREVIEW_MATCH_INDEX_MAX ? index - PREVIEW_CONTEXT_LENGTH : 0;
   return [
-    start ? [payload.text.slice(0, PREVIEW_CONTEXT_LENGTH), h("span", { class: "muted" }, " … ")] : null,
-    highlight(h("span", {}, payload.text.slice(start, start + PREVIEW_LENGTH)), pattern),
+    start ? [text.slice(0, PREVIEW_CONTEXT_LENGTH), h("span", { class: "muted" }, " … ")] : null,
+    highlight(h("span", {}, text.slice(start, start + PREVIEW_LENGTH)), pattern),
   ];
 }
 
@@ -85,7 +129,9 @@ function payloadPreview(payload, pattern) {
 function formatBytes(raw) {
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(raw);
-    return formatJson(text) ?? text;
+    if (isBinary(text)) return hexDump(raw);
+    const shown = readable(text);
+    return formatJson(shown) ?? shown;
   } catch {
     return hexDump(raw.subarray(0, 64_000));
   }
@@ -101,15 +147,14 @@ function formatBytes(raw) {
  */
 function payloadDetails(label, payload, pattern, path) {
   if (payload === null) return h("p", {}, label, " ", h("span", { class: "muted" }, "null"));
-  if (payload.decoded)
-    return payloadDetails(`${label} (decoded with its schema)`, payload.decoded, pattern, path && `${path}.json`);
+  if (payload.decoded) return payloadDetails([label, " (decoded)"], payload.decoded, pattern, path);
   const content = h("pre", {});
   /** @param {Uint8Array} raw */
   const show = (raw) => {
     content.replaceChildren(formatBytes(raw));
     highlight(content, pattern);
   };
-  show(payload.text === undefined ? fromBase64(payload.base64) : new TextEncoder().encode(payload.text));
+  show(toBytes(payload));
   /** @param {{currentTarget: HTMLButtonElement}} [event] */
   const showAll = (event) => {
     if (event) event.currentTarget.disabled = true;
@@ -129,9 +174,7 @@ function payloadDetails(label, payload, pattern, path) {
         : null,
       path && payload.size > 0 ? h("a", { href: `api/${path}`, download: "" }, "Download") : null,
     ),
-    payload.decode_error
-      ? h("p", { class: "critical" }, `Failed to decode the data with its schema: ${payload.decode_error}`)
-      : null,
+    payload.decode_error ? h("p", { class: "critical" }, `Failed to decode the data: ${payload.decode_error}`) : null,
     content,
   ];
 }
@@ -153,15 +196,16 @@ function toBase64(bytes) {
 /**
  * Returns the record with its complete key and value.
  * @param {string} topic
+ * @param {RecordQuery} query
  * @param {Api.TopicRecord} record
  * @returns {Promise<FullRecord>}
  */
-export async function fetchFullRecord(topic, record) {
+export async function fetchFullRecord(topic, query, record) {
   /** @param {"key" | "value"} name */
   const fullPayload = async (name) => {
     const payload = record[name];
     if (!payload?.truncated) return payload;
-    const raw = await getBytes(`${recordPath(topic, record)}/${name}`);
+    const raw = await getBytes(payloadPath(topic, query, record, name, false));
     try {
       return { text: new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(raw) };
     } catch {
@@ -194,15 +238,17 @@ export const wideRow = (className, ...children) => h("tr", { class: className },
 
 /**
  * @param {string} topic
+ * @param {RecordQuery} query
  * @param {Api.TopicRecord} record
- * @param {RegExp | null} pattern
  * @param {ProduceCopy} produceCopy
  */
-function detailsRow(topic, record, pattern, produceCopy) {
-  const path = recordPath(topic, record);
+function detailsRow(topic, query, record, produceCopy) {
+  const pattern = searchPattern(query.search);
+  /** @param {"key" | "value"} part */
+  const path = (part) => payloadPath(topic, query, record, part, Boolean(record[part]?.decoded));
   const errorMessage = h("p", { class: "error", role: "alert" });
   const copy = () =>
-    fetchFullRecord(topic, record).then(produceCopy, (error) => {
+    fetchFullRecord(topic, query, record).then(produceCopy, (error) => {
       errorMessage.textContent = error.message;
     });
   return wideRow(
@@ -211,8 +257,8 @@ function detailsRow(topic, record, pattern, produceCopy) {
     record.headers.map(([name, value]) =>
       payloadDetails(["Header ", highlight(h("span", {}, name), pattern)], value, pattern),
     ),
-    payloadDetails("Key", record.key, pattern, `${path}/key`),
-    payloadDetails("Value", record.value, pattern, `${path}/value`),
+    payloadDetails("Key", record.key, pattern, path("key")),
+    payloadDetails("Value", record.value, pattern, path("value")),
     produceCopy && isRetrievable(record) ? h("button", { onclick: copy }, "Produce a copy…") : null,
     errorMessage,
   );
@@ -226,20 +272,23 @@ function detailsRow(topic, record, pattern, produceCopy) {
 function matchingHeader(record, pattern) {
   const text =
     pattern &&
-    record.headers.map(([name, value]) => `${name}=${value?.text ?? ""}`).find((line) => line.search(pattern) >= 0);
+    record.headers
+      .map(([name, value]) => `${name}=${(value?.decoded ?? value)?.text ?? ""}`)
+      .find((line) => readable(line).search(pattern) >= 0);
   return text
     ? h("span", { class: "header-match", title: "Matching header" }, payloadPreview({ text }, pattern))
     : null;
 }
 
 /**
- * Returns the row of a record. `pattern` is a result of `searchPattern`, and `produceCopy` is null in read-only mode.
+ * Returns the row of a record. `produceCopy` is null in read-only mode.
  * @param {string} topic
+ * @param {RecordQuery} query
  * @param {Api.TopicRecord} record
- * @param {RegExp | null} pattern
  * @param {ProduceCopy} produceCopy
  */
-export function recordRow(topic, record, pattern, produceCopy) {
+export function recordRow(topic, query, record, produceCopy) {
+  const pattern = searchPattern(query.search);
   const element = h(
     "tr",
     { class: "record", tabindex: 0, "data-position": `${record.partition}:${record.offset}` },
@@ -259,7 +308,7 @@ export function recordRow(topic, record, pattern, produceCopy) {
   const toggleDetails = () => {
     const next = element.nextElementSibling;
     if (next?.classList.contains("details")) next.remove();
-    else element.after(detailsRow(topic, record, pattern, produceCopy));
+    else element.after(detailsRow(topic, query, record, produceCopy));
   };
   element.addEventListener("click", toggleDetails);
   element.addEventListener("keydown", (event) => event.key === "Enter" && toggleDetails());

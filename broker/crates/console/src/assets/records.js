@@ -1,15 +1,13 @@
 // The record browser: paging from an offset or a timestamp, searching and live tailing.
 
-import { get } from "./api.js";
-import { notice } from "./components.js";
+import { notice, usageBar } from "./components.js";
 import { commandButton, h, render } from "./dom.js";
 import { formatCount, formatNumber, timeZoneName } from "./format.js";
 import { sleep, whenVisible } from "./polling.js";
 import { openProduceDialog } from "./produce.js";
-import { recordRow, searchPattern, wideRow } from "./record.js";
-import { consumeCommand, filterParams, hasFilter, openExportDialog, queryControls, readQuery } from "./record-query.js";
+import { recordRow, wideRow } from "./record.js";
+import { consumeCommand, fetchPage, hasFilter, openExportDialog, queryControls, readQuery } from "./record-query.js";
 import { mirrorInUrl } from "./table.js";
-import { topicPath } from "./topic-actions.js";
 
 const LIVE_INTERVAL_MS = 1000;
 const LIVE_RECORDS_MAX = 200;
@@ -41,10 +39,16 @@ class RecordList {
   after = null;
   found = 0;
   scanned = 0;
+  /** The number of offsets that are left to search. */
+  remaining = 0;
+  /** @type {Api.RecordPage["open_transactions"]} */
+  openTransactions = [];
   /** The number of records that live mode did not read. */
   skipped = 0;
   /** Whether live mode has removed the oldest rows, so that an older page would leave a gap. */
   isTrimmed = false;
+  /** Whether the last poll of live mode read any records. */
+  isReceiving = false;
   hasOlder = true;
   hasNewer = true;
   /** @type {number[]} */
@@ -68,14 +72,13 @@ class RecordList {
    * @param {{signal: AbortSignal, produceCopy: ProduceCopy, onUpdate: () => void}} options
    */
   constructor(topic, query, { signal, produceCopy, onUpdate }) {
-    const pattern = searchPattern(query.search);
     this.topic = topic;
     this.query = query;
     this.signal = signal;
     this.onUpdate = onUpdate;
     this.isNewestFirst = query.from === "end";
     /** @param {Api.TopicRecord} record */
-    this.toRow = (record) => recordRow(topic, record, pattern, produceCopy);
+    this.toRow = (record) => recordRow(topic, query, record, produceCopy);
   }
 
   /**
@@ -106,15 +109,17 @@ class RecordList {
   }
 
   /**
-   * @param {Record<string, Scalar>} params
+   * @param {object} cursor
    * @param {AbortSignal} signal
+   * @param {number} [limit]
    */
-  async #fetchPage(params, signal) {
-    const page = await get(`${topicPath(this.topic)}/records`, { ...params, ...filterParams(this.query) }, signal);
+  async #fetchPage(cursor, signal, limit) {
+    const page = await fetchPage(this.topic, { ...this.query, limit }, cursor, signal);
     signal.throwIfAborted();
     this.found += page.records.length;
     this.scanned += page.scanned;
     this.leaderless = page.leaderless;
+    this.openTransactions = page.open_transactions;
     this.filterWarning ??= page.filter_warning;
     return page;
   }
@@ -140,12 +145,9 @@ class RecordList {
       const [startTime, foundBefore] = [performance.now(), this.found];
       for (;;) {
         const isFirst = this.after === null;
-        const params = isFirst
-          ? { from: this.query.from, partition: this.query.partition }
-          : isOlder
-            ? { backward: this.before }
-            : { forward: this.after };
-        const page = await this.#fetchPage(params, signal);
+        const cursor = isFirst ? {} : isOlder ? { backward: this.before } : { forward: this.after };
+        const page = await this.#fetchPage(cursor, signal);
+        if (isOlder === this.isNewestFirst) this.remaining = page.remaining;
         if (isOlder && this.isTrimmed) return;
         this.#insert(page, isOlder);
         if (isOlder || isFirst) this.before = page.before;
@@ -167,11 +169,9 @@ class RecordList {
     return this.#run("tailing", async (signal) => {
       for (;;) {
         await whenVisible();
-        const page = await this.#fetchPage(
-          { newest: this.after, partition: this.query.partition, limit: LIVE_RECORDS_MAX },
-          signal,
-        );
+        const page = await this.#fetchPage({ newest: this.after }, signal, LIVE_RECORDS_MAX);
         this.after = page.after;
+        this.isReceiving = page.scanned > 0;
         this.skipped += page.skipped;
         if (page.skipped > 0) this.element.prepend(wideRow("gap", `${formatCount(page.skipped, "record")} skipped`));
         this.#insert(page, false);
@@ -186,6 +186,12 @@ class RecordList {
     });
   }
 
+  get emptyText() {
+    if (this.remaining > 0) return "No records found so far.";
+    if (hasFilter(this.query) || this.query.uncommitted) return "No records found.";
+    return "No records found. Transaction markers and the records of open or aborted transactions are not shown.";
+  }
+
   get status() {
     const isPaused =
       hasFilter(this.query) &&
@@ -198,6 +204,7 @@ class RecordList {
       hasFilter(this.query) &&
         this.after !== null &&
         `${formatCount(this.found, "record")} found, ${formatNumber(this.scanned)} scanned`,
+      hasFilter(this.query) && this.remaining > 0 && `${formatNumber(this.remaining)} left`,
       isPaused && `click ${this.isNewestFirst ? "Older" : "Newer"} to continue the search`,
       this.skipped > 0 && `${formatNumber(this.skipped)} skipped`,
       this.isTrimmed && `the newest ${formatNumber(LIVE_ROWS_MAX)} are listed`,
@@ -209,9 +216,17 @@ class RecordList {
 
   /** Returns the [tone, text] pairs that explain why records may be missing. */
   get warnings() {
+    const [open, ...others] = this.openTransactions;
+    const hidden = this.openTransactions.reduce((sum, transaction) => sum + transaction.hidden, 0);
     /** @type {([Tone, string] | Falsy)[]} */
     const warnings = [
       this.error && ["critical", this.error.message],
+      // A transactional producer would make this notice flicker above a live list.
+      open &&
+        !(this.tailing && this.isReceiving) && [
+          "info",
+          `An open transaction hides up to ${formatCount(hidden, "record")}, from offset ${open.offset} of partition ${open.partition}${others.length ? ` and in ${formatCount(others.length, "other partition")}` : ""}. Select "Show uncommitted" to see them, or find the transaction under Cluster, Transactions.`,
+        ],
       this.leaderless.length > 0 && [
         "warning",
         `Records from partitions without a leader are not shown: ${this.leaderless.join(", ")}`,
@@ -257,6 +272,8 @@ export async function recordsTab({ container, may, signal, query: params, onErro
     olderButton.disabled = !isReady || !list.hasOlder || list.isTrimmed;
     newerButton.disabled = !isReady || isLive;
     stopButton.hidden = !list.loading || list.after === null || !hasFilter(query);
+    render(progress, !stopButton.hidden && usageBar(list.scanned / (list.scanned + list.remaining || 1)));
+    emptyMessage.textContent = list.emptyText;
     emptyMessage.hidden = !isReady || list.element.hasChildNodes();
   };
   const showQuery = () => {
@@ -327,7 +344,8 @@ export async function recordsTab({ container, may, signal, query: params, onErro
       ),
     ),
   );
-  const emptyMessage = h("div", { class: "empty" }, "No records found.");
+  const emptyMessage = h("div", { class: "empty" });
+  const progress = h("span", {});
   render(
     container,
     h(
@@ -343,8 +361,9 @@ export async function recordsTab({ container, may, signal, query: params, onErro
       ),
     ),
     h("div", { class: "toolbar records-filters" }, controls.filters),
+    h("div", { class: "toolbar records-toolbar" }, controls.display),
     warnings,
-    h("div", { class: "toolbar records-status" }, status, stopButton, command),
+    h("div", { class: "toolbar records-status" }, progress, status, stopButton, command),
     h("div", { class: "panel table records" }, table, emptyMessage),
     h("div", { class: "pager" }, olderButton, newerButton),
   );

@@ -31,13 +31,16 @@ const columnClass = (column) =>
 
 /**
  * Replaces query parameters in the URL fragment without navigating. Empty values are removed.
- * @param {Record<string, Scalar>} values
+ * @param {Record<string, Scalar | string[]>} values
  */
 export function mirrorInUrl(values) {
   const [path, queryString] = location.hash.split("?");
   const params = new URLSearchParams(queryString);
   for (const [name, value] of Object.entries(values)) {
-    if (value) params.set(name, String(value));
+    if (Array.isArray(value)) {
+      params.delete(name);
+      for (const element of value) params.append(name, element);
+    } else if (value) params.set(name, String(value));
     else params.delete(name);
   }
   history.replaceState(null, "", `${path || "#/"}${params.size ? `?${params}` : ""}`);

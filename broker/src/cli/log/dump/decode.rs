@@ -1,9 +1,9 @@
 //! Decodes the keys and values of internal topics for display.
 
+use broker_admin::formats::CoordinatorTopic;
 use broker_config::settings::redacted;
 use bytes::Bytes;
 use controller::image::configs::ConfigResourceType;
-use protocol_codec::coordinator_records::{consumer_offsets, share_group_state, transaction_state};
 use protocol_codec::json::JsonWriter;
 use protocol_codec::metadata_records::{MetadataRecord, QuorumRecord};
 use protocol_codec::records::RecordView;
@@ -13,49 +13,20 @@ use crate::cli::output::Value;
 
 type NamedFields = Vec<(&'static str, Value)>;
 
-/// Decodes a coordinator record's key and value, with type and version, in the format of Kafka's tool.
-macro_rules! coordinator {
-    ($topic:ident, $key:expr, $value:expr) => {{
-        let key = $topic::Key::decode(Bytes::copy_from_slice($key?)).ok()?;
-        let number = key.record_type();
-        let value = match $value {
-            Some(value) => {
-                let version = i16::from_be_bytes(*value.first_chunk()?);
-                let value = $topic::Value::decode(number, Bytes::copy_from_slice(value)).ok()?;
-                Some(typed("version", version, |w| value.write_json(w, version)))
-            }
-            None => None,
-        };
-        Some((typed("type", number, |w| key.write_json(w)), value))
-    }};
-}
-
-impl Decoder {
-    /// Returns the key and value of a coordinator record as JSON. A tombstone has no value. Returns `None` for other
-    /// topics and for records that cannot be decoded.
-    pub(in crate::cli) fn coordinator_record(
-        self,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
-    ) -> Option<(String, Option<String>)> {
-        match self {
-            Self::None | Self::Metadata => None,
-            Self::Offsets => coordinator!(consumer_offsets, key, value),
-            Self::Transactions => coordinator!(transaction_state, key, value),
-            Self::ShareState => coordinator!(share_group_state, key, value),
-        }
-    }
-}
-
 /// Returns the key and payload fields. Undecodable records, such as those of a newer Kafka, are shown raw.
 pub(super) fn fields(decoder: Decoder, record: &RecordView<'_>) -> NamedFields {
+    let coordinator = |topic: CoordinatorTopic| {
+        let (key, value) = topic.decode(record.key, record.value)?;
+        let mut fields = vec![("key", Value::Json(key))];
+        fields.extend(value.map(|value| ("payload", Value::Json(value))));
+        Some(fields)
+    };
     let decoded = match decoder {
+        Decoder::None => None,
+        Decoder::Offsets => coordinator(CoordinatorTopic::Offsets),
+        Decoder::Transactions => coordinator(CoordinatorTopic::Transactions),
+        Decoder::ShareState => coordinator(CoordinatorTopic::ShareState),
         Decoder::Metadata => record.value.map(Bytes::copy_from_slice).and_then(metadata),
-        _ => decoder.coordinator_record(record.key, record.value).map(|(key, value)| {
-            let mut fields = vec![("key", Value::Json(key))];
-            fields.extend(value.map(|value| ("payload", Value::Json(value))));
-            fields
-        }),
     };
     decoded.unwrap_or_else(|| raw(record))
 }
@@ -75,18 +46,6 @@ fn write(write: impl FnOnce(&mut JsonWriter)) -> String {
     let mut w = JsonWriter::new();
     write(&mut w);
     w.finish()
-}
-
-/// Writes `{"type":"1","data":...}`. Kafka writes the number as a string.
-fn typed(name: &str, number: i16, data: impl FnOnce(&mut JsonWriter)) -> String {
-    write(|w| {
-        w.begin_object();
-        w.key(name);
-        w.string(&number.to_string());
-        w.key("data");
-        data(w);
-        w.end_object();
-    })
 }
 
 fn metadata(value: Bytes) -> Option<NamedFields> {

@@ -57,6 +57,7 @@ fn topic_requests() -> Vec<(&'static str, Value, &'static str)> {
         ("GET /api/topics/orders/configs", Value::Null),
         ("GET /api/topics/orders/records", Value::Null),
         ("GET /api/topics/orders/records?forward=0:0&search=order", Value::Null),
+        ("POST /api/topics/orders/records/page?uncommitted=true", json!({ "forward": "0:0" })),
         ("GET /api/topics/orders/records/0/0/value", Value::Null),
         ("GET /api/topics/orders/delete-records?before=end", Value::Null),
         ("POST /api/topics/orders/delete-records", json!({ "offsets": { "0": 1 } })),
