@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_common::test_seeds::{first_failure, short_or_long};
 use broker_config::LoginModules;
@@ -97,7 +97,12 @@ struct SingleUser(ScramKeys);
 impl ScramUsers for SingleUser {
     fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let credential = Credential::Scram { user: name.into(), mechanism: mechanism.code() };
-        let login = Login { principal: Principal::user(name), expires_at_ms: None, credential };
+        let login = Login {
+            principal: Principal::user(name),
+            groups: Groups::default(),
+            expires_at_ms: None,
+            credential,
+        };
         (name == "a").then(|| (self.0.clone(), login))
     }
 

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use broker_admin::acls::{AccessCheck, explain, operation_name};
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use clap::{Args, Subcommand};
 
@@ -53,6 +53,9 @@ pub(super) struct CheckArgs {
     /// The user, such as alice, or a full principal, such as User:CN=alice.
     #[arg(long, visible_alias = "principal", value_name = "USER")]
     user: String,
+    /// A group that the identity provider lists for the user, such as developers. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    member_of: Vec<String>,
     /// The operation: Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs,
     /// IdempotentWrite, CreateTokens, DescribeTokens or TwoPhaseCommit.
     #[arg(long, value_parser = operation)]
@@ -117,6 +120,7 @@ impl CheckArgs {
         let (kind, name) = self.resource.named();
         let check = AccessCheck {
             principal: Principal::parse_or_user(&self.user),
+            groups: Groups::new(&self.member_of),
             address: self.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             operation: self.operation,
             kind,

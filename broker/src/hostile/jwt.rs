@@ -91,6 +91,7 @@ fn validate(token: &str, keys: &Jwks) -> bool {
         clock_skew_seconds: 0,
         scope_claim_name: "scope".to_owned(),
         sub_claim_name: "sub".to_owned(),
+        groups: None,
     };
     let Ok(jws) = Jwt::parse(token) else { return false };
     let _ = jws.remaining_lifetime(NOW_SECONDS * 1000);

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, LazyLock};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::LoginModules;
 use broker_config::oauth::UnsecuredRules;
@@ -58,7 +58,12 @@ struct Users;
 impl ScramUsers for Users {
     fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let credential = Credential::Scram { user: name.into(), mechanism: mechanism.code() };
-        let login = Login { principal: Principal::user(name), expires_at_ms: None, credential };
+        let login = Login {
+            principal: Principal::user(name),
+            groups: Groups::default(),
+            expires_at_ms: None,
+            credential,
+        };
         (name == USER).then(|| (self.decoy(mechanism, name, false), login))
     }
 

@@ -1,6 +1,7 @@
 //! Principals: a type and a name, written as `User:alice`.
 
 use std::fmt;
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// The identity of a connection (Kafka's `KafkaPrincipal`). On PLAINTEXT listeners it is `User:ANONYMOUS`.
@@ -41,6 +42,38 @@ impl Principal {
 impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.kind, self.name)
+    }
+}
+
+/// The groups that a user belongs to, as sorted `Group:NAME` principals. Clones share the list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Groups(Option<Arc<[Principal]>>);
+
+impl Groups {
+    /// Returns the groups with these names, which do not include `Group:`. Empty and repeated names are ignored.
+    pub fn new(names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let kind: Arc<str> = "Group".into();
+        let mut groups: Vec<Principal> = names
+            .into_iter()
+            .map(|name| Principal { kind: kind.clone(), name: name.as_ref().into() })
+            .collect();
+        groups.retain(|group| !group.name.is_empty());
+        groups.sort_unstable();
+        groups.dedup();
+        Self((!groups.is_empty()).then(|| groups.into()))
+    }
+
+    /// Returns the names, without `Group:`.
+    pub fn names(&self) -> Vec<String> {
+        self.iter().map(|group| group.name.to_string()).collect()
+    }
+}
+
+impl Deref for Groups {
+    type Target = [Principal];
+
+    fn deref(&self) -> &[Principal] {
+        self.0.as_deref().unwrap_or_default()
     }
 }
 

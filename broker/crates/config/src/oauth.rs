@@ -2,7 +2,9 @@
 //!
 //! Kafka accepts unsigned tokens unless a callback handler class is set. Here they must be enabled explicitly.
 
+mod groups;
 mod login;
+mod oidc;
 mod options;
 mod strimzi;
 
@@ -18,7 +20,9 @@ use super::jaas::LoginModules;
 use super::listener_keys::ListenerKeys;
 use super::settings::Layers;
 
+pub use self::groups::GroupsClaim;
 pub use self::login::{Assertion, CredentialSource, OauthLogin, TokenOrigin, TokenRefresh};
+pub use self::oidc::OidcConfig;
 pub use self::options::{OptionError, ProviderEndpoint};
 pub(crate) use self::strimzi::global_options;
 pub use self::strimzi::{StrimziRules, UsernameClaim};
@@ -44,6 +48,7 @@ pub struct ClaimRules {
     pub clock_skew_seconds: i64,
     pub scope_claim_name: String,
     pub sub_claim_name: String,
+    pub groups: Option<GroupsClaim>,
 }
 
 /// The location of the identity provider's JWKS.
@@ -101,8 +106,10 @@ impl OauthConfig {
     ) -> Result<Self, ConfigError> {
         let keys = ListenerKeys { layers, listener, mechanism: Some(SaslMechanism::OauthBearer) };
         let options = Options::for_listener(keys, jaas)?;
-        let read_strimzi =
-            || strimzi::validator(&options).map_err(|error| error.for_listener(keys));
+        let groups = GroupsClaim::read(keys)?;
+        let read_strimzi = || {
+            strimzi::validator(&options, groups.clone()).map_err(|error| error.for_listener(keys))
+        };
         // Strimzi's listeners have an `unsecured` option only to satisfy Kafka's default login handler.
         let is_strimzi = jaas.option_names().any(|name| name.starts_with("oauth."))
             || (options.get(URL).is_none() && strimzi::configures_validator(&layers.strimzi));
@@ -122,7 +129,7 @@ impl OauthConfig {
         if unsecured {
             let rules = UnsecuredRules::new(|name| jaas.option(name));
             return rules
-                .map(Self::Unsecured)
+                .map(|rules| Self::Unsecured(UnsecuredRules { groups, ..rules }))
                 .map_err(|reason| keys.rejected("sasl.jaas.config", reason));
         }
         let Some(url) = keys.text(URL)? else {
@@ -150,6 +157,15 @@ impl OauthConfig {
                 key_use: KeyUse::SignatureOrUnset,
             },
         })
+    }
+
+    /// Returns the claim that lists a user's groups, or `None` if users have no groups.
+    pub fn groups(&self) -> Option<&GroupsClaim> {
+        match self {
+            Self::Signed { rules, .. } => rules.groups.as_ref(),
+            Self::Strimzi { rules, .. } => rules.groups.as_ref(),
+            Self::Unsecured(rules) => rules.groups.as_ref(),
+        }
     }
 
     /// Returns startup warnings about token checks that are disabled on `listener`.
@@ -214,6 +230,7 @@ impl ListenerKeys<'_> {
             clock_skew_seconds: i64::try_from(skew).unwrap_or(i64::MAX),
             scope_claim_name: claim("sasl.oauthbearer.scope.claim.name")?,
             sub_claim_name: claim("sasl.oauthbearer.sub.claim.name")?,
+            groups: GroupsClaim::read(*self)?,
         })
     }
 }
@@ -240,6 +257,7 @@ pub struct UnsecuredRules {
     pub scope_claim_name: String,
     pub required_scope: Vec<String>,
     pub clock_skew_ms: i64,
+    pub groups: Option<GroupsClaim>,
 }
 
 const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
@@ -276,6 +294,7 @@ impl UnsecuredRules {
                 .to_owned(),
             required_scope: required.split_ascii_whitespace().map(str::to_owned).collect(),
             clock_skew_ms,
+            groups: None,
         })
     }
 }

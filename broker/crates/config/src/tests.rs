@@ -214,9 +214,11 @@ fn enumerated_keys_reject_unknown_values() {
         // Any string can be a hostname of the web console, the name of a topic or a path.
         let takes_any = [
             "barnabas.http.names",
+            "barnabas.cluster.name",
             "barnabas.create.topics",
             "barnabas.balance.excluded.topics",
             "barnabas.mirror.config.dir",
+            "barnabas.oauth.groups.claim",
             "barnabas.ssl.crl.location",
         ]
         .contains(&key.name);

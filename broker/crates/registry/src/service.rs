@@ -122,7 +122,8 @@ impl Registry {
             // A repeated deletion would report that its target does not exist.
             let is_repeatable = request.method != "DELETE";
             let principal = (principal.kind.to_string(), principal.name.to_string());
-            let write = PeerRequest::Write { principal, host, request: owned.clone() };
+            let groups = context.connection.groups().names();
+            let write = PeerRequest::Write { principal, groups, host, request: owned.clone() };
             match self.send_write(write, is_repeatable).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,

@@ -90,6 +90,11 @@ impl Authenticator {
         }
     }
 
+    /// Counts a login or a refresh of the web console's single sign-on.
+    pub fn record_oidc(&self, outcome: LoginOutcome) {
+        self.logins.record(&Arc::<str>::from("CONSOLE"), "OIDC", outcome, Instant::now());
+    }
+
     /// Returns the validators of the OAUTHBEARER listeners.
     pub fn validators(&self) -> &TokenValidators {
         &self.validators
@@ -278,6 +283,7 @@ impl Authenticator {
         let is_reauth = exchange.is_authenticated();
         let result = exchange.step(message, now, max_reauth)?;
         if let Ok(SaslProgress { authenticated: Some(session), .. }) = &result {
+            client.set_groups(session.login.groups.clone());
             client.authenticated_as(session.login.principal.clone());
             self.log_prior_failures(client, &session.login.principal.name);
         }

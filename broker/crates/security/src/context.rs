@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use broker_common::extensions::Extensions;
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_config::SecurityProtocol;
 use parking_lot::Mutex;
 use protocol_codec::{ApiKey, StrBytes};
@@ -45,8 +45,13 @@ pub struct ConnectionInfo {
     pub opened: Instant,
     /// See [`ConnectionInfo::is_internal`].
     is_internal: bool,
+    /// See [`ConnectionInfo::is_assumed`].
+    is_assumed: bool,
+    /// The state that replaces this one before the next request, once the connection has assumed an identity.
+    pub successor: OnceLock<Arc<ConnectionInfo>>,
     /// Set once, on authentication.
     principal: OnceLock<Principal>,
+    groups: Mutex<Groups>,
     /// `None` if the listener does not use SASL.
     exchange: Option<Mutex<SaslExchange>>,
     /// The client's software name and version from ApiVersions.
@@ -132,7 +137,10 @@ impl ConnectionInfo {
             protocol: at.protocol,
             opened: Instant::now(),
             is_internal: false,
+            is_assumed: false,
+            successor: OnceLock::new(),
             principal: OnceLock::new(),
+            groups: Mutex::default(),
             exchange: at.protocol.has_sasl().then(Mutex::default),
             client_software: OnceLock::new(),
             is_held: AtomicBool::new(false),
@@ -141,6 +149,28 @@ impl ConnectionInfo {
             client: OnceLock::new(),
             attachment: OnceLock::new(),
         }
+    }
+
+    /// Creates the state of a connection that a web console uses for `user` at `peer`. It counts as PLAINTEXT, so it can
+    /// neither authenticate again nor request delegation tokens.
+    pub fn assumed(
+        id: u64,
+        listener: &str,
+        peer: SocketAddr,
+        user: &str,
+        groups: &[String],
+    ) -> Self {
+        let protocol = SecurityProtocol::Plaintext;
+        let listener = ListenerInfo { name: listener.into(), kind: ListenerKind::Broker, protocol };
+        let connection = Self { is_assumed: true, ..Self::new(id, &listener, peer) };
+        connection.authenticated_as(Principal::user(user));
+        connection.set_groups(Groups::new(groups));
+        connection
+    }
+
+    /// Returns whether the connection has the identity of a console user.
+    pub fn is_assumed(&self) -> bool {
+        self.is_assumed
     }
 
     /// Returns whether the broker itself is the sender. This is never true for a network connection.
@@ -157,6 +187,16 @@ impl ConnectionInfo {
     /// Sets the principal, which can never change afterwards. Returns false if a different principal is already set.
     pub fn authenticated_as(&self, principal: Principal) -> bool {
         *self.principal.get_or_init(|| principal.clone()) == principal
+    }
+
+    /// Returns the groups of the principal, as of its last authentication.
+    pub fn groups(&self) -> Groups {
+        self.groups.lock().clone()
+    }
+
+    /// Replaces the groups of the principal.
+    pub fn set_groups(&self, groups: Groups) {
+        *self.groups.lock() = groups;
     }
 
     /// Returns the state of the SASL exchange, or `None` if the listener does not use SASL.

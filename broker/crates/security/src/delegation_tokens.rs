@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::{BrokerConfig, SaslConfig};
 use controller::MetadataImage;
@@ -82,6 +82,7 @@ pub(super) fn is_orphaned(
 pub(super) fn login(token: &DelegationToken) -> Login {
     Login {
         principal: Principal::parse_or_user(&token.owner),
+        groups: Groups::default(),
         expires_at_ms: Some(token.expiration_timestamp_ms),
         credential: Credential::DelegationToken { id: (&*token.token_id).into() },
     }

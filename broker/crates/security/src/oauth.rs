@@ -7,6 +7,7 @@
 //! | `jwt.rs`, `jwks.rs` | JWT parsing and signature verification |
 //! | `claims.rs` | validation of subject, audience, issuer and expiry |
 //! | `provider.rs` | fetching and refreshing the JWKS |
+//! | `oidc.rs` | single sign-on for the web console |
 //! | `unsecured.rs` | unsigned tokens, for development |
 //! | `source.rs` | obtaining and refreshing the tokens of outgoing connections |
 //! | `request.rs`, `credentials.rs` | requests to the identity provider, and their credentials |
@@ -16,6 +17,7 @@ mod credentials;
 pub mod initial_response;
 pub mod jwks;
 pub mod jwt;
+pub mod oidc;
 pub(crate) mod provider;
 mod request;
 mod server;

@@ -89,7 +89,8 @@ impl Authorizer for StandardAuthorizer {
         resource: Resource<'_>,
         purpose: Purpose,
     ) -> Decision {
-        let client = client(request);
+        let groups = request.connection.groups();
+        let client = client(request, &groups);
         let loaded = self.loaded.load();
         let rule = match loaded.as_deref() {
             _ if self.is_super(client.principal) => MatchingRule::SuperUser,
@@ -116,7 +117,8 @@ impl Authorizer for StandardAuthorizer {
         operation: Operation,
         kind: ResourceType,
     ) -> Decision {
-        let client = client(request);
+        let groups = request.connection.groups();
+        let client = client(request, &groups);
         if self.is_super(client.principal) {
             return Decision::Allowed;
         }
@@ -147,7 +149,7 @@ impl Authorizer for StandardAuthorizer {
     }
 }
 
-fn client(request: &RequestContext) -> Requester<'_> {
+fn client<'a>(request: &'a RequestContext, groups: &'a [Principal]) -> Requester<'a> {
     let connection = &request.connection;
-    Requester { principal: connection.principal(), address: connection.peer.ip() }
+    Requester { principal: connection.principal(), groups, address: connection.peer.ip() }
 }

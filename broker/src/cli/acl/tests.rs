@@ -1,6 +1,7 @@
 //! Tests the explanations for common ACL mistakes, and that the commands in them parse.
 
 use broker_admin::acls::AuthorizerState;
+use broker_common::principal::Groups;
 use clap::Parser as _;
 use controller::acl::{
     ALLOW, AclBinding, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD,
@@ -54,6 +55,7 @@ fn check_access(
     };
     let check = AccessCheck {
         principal: Principal::parse("User:alice").unwrap(),
+        groups: Groups::default(),
         address: "10.0.0.1".parse().unwrap(),
         operation,
         kind,

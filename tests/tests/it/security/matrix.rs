@@ -41,13 +41,13 @@ fn authorization_matches_kafka_for_every_api() {
     let rows = rows::read();
     let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let broker = node.start();
-    let ours = run_matrix(&broker.bootstrap(), &rows);
+    let ours = run_matrix(&broker.bootstrap(), &rows, None);
     broker.stop();
     let count: usize = ours.iter().map(|results| results.responses.len()).sum();
     assert!(count > 1000, "only {count} requests were sent");
     let run_on_kafka = || {
         let kafka = Kafka::start(ACL_CONFIGS);
-        transcript(&run_matrix(&kafka.bootstrap(), &rows))
+        transcript(&run_matrix(&kafka.bootstrap(), &rows, None))
     };
     if is_long() {
         // Only the short form has a stored transcript.
@@ -59,6 +59,40 @@ fn authorization_matches_kafka_for_every_api() {
         "permissions in the API table affect no response",
         &ineffective_permissions(&rows, &ours),
     );
+}
+
+mod ecosystem {
+    use super::*;
+    use crate::security::oauth::groups::unsigned_jaas;
+
+    #[test]
+    #[ignore = "run ./test ecosystem"]
+    fn group_acls_equal_user_acls_for_every_api() {
+        let mut rows = rows::read();
+        // The SASL and delegation token APIs depend on the listener.
+        rows.retain(|row| !row.name.starts_with("Sasl") && !row.name.contains("DelegationToken"));
+        let [users, groups] = [false, true].map(|uses_groups| {
+            let node =
+                ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+            let oauth = format!("127.0.0.1:{}", free_port());
+            let listeners = format!("PLAINTEXT://{},SASL_PLAINTEXT://{oauth}", node.bootstrap());
+            let node = node
+                .with("listeners", &listeners)
+                .with("barnabas.oauth.groups.claim", "groups")
+                .with("sasl.enabled.mechanisms", "OAUTHBEARER")
+                .with(
+                    "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config",
+                    &unsigned_jaas(),
+                );
+            let broker = node.start();
+            transcript(&run_matrix(
+                &broker.bootstrap(),
+                &rows,
+                uses_groups.then_some(oauth.as_str()),
+            ))
+        });
+        assert_same(("groups", &groups), ("users", &users), "");
+    }
 }
 
 /// A client that reaches the controller listener could otherwise change all metadata.
@@ -172,8 +206,8 @@ fn revealed<'a>(
 
 /// Sends, for each identity, the requests that could depend on its permissions. The long form sends all requests in all
 /// versions. Deletions come last.
-fn run_matrix(bootstrap: &str, rows: &[ApiRow]) -> Vec<ApiResults> {
-    let mut identities = all_identities(rows);
+fn run_matrix(bootstrap: &str, rows: &[ApiRow], oauth: Option<&str>) -> Vec<ApiResults> {
+    let mut identities = all_identities(rows, oauth);
     rules::prepare(bootstrap, &mut identities);
     let (last, first): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.name.starts_with("Delete"));

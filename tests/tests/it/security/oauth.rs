@@ -1,7 +1,9 @@
 //! OAUTHBEARER authentication against a fake identity provider with its own CA.
 
+pub(super) mod groups;
 mod mirror;
 mod outages;
+mod sso;
 mod strimzi;
 
 use std::io::Write as _;
@@ -48,16 +50,7 @@ impl Provider {
     }
 
     fn with_certificate(pem: &[u8]) -> Self {
-        let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().unwrap();
-        let key = PrivateKeyDer::from_pem_slice(pem).unwrap();
-        let crypto = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = rustls::ServerConfig::builder_with_provider(crypto)
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .unwrap();
-        let config = Arc::new(config);
+        let config = server_tls(pem);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}/keys", listener.local_addr().unwrap());
         let provider = Self {
@@ -126,18 +119,36 @@ impl Provider {
     }
 }
 
+fn server_tls(pem: &[u8]) -> Arc<rustls::ServerConfig> {
+    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().unwrap();
+    let key = PrivateKeyDer::from_pem_slice(pem).unwrap();
+    let crypto = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(crypto)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key)
+        .unwrap();
+    Arc::new(config)
+}
+
 /// Reads an HTTP request, including its form body.
 fn read_request(stream: &mut impl std::io::Read) -> Option<String> {
     let (mut request, mut buffer) = (String::new(), [0; 4096]);
     loop {
         let count = stream.read(&mut buffer).ok().filter(|count| *count > 0)?;
         request += &String::from_utf8_lossy(&buffer[..count]);
-        if request.ends_with("\r\n\r\n") && request.starts_with("GET")
-            || request.contains("grant_type=client_credentials")
+        let Some((head, body)) = request.split_once("\r\n\r\n") else { continue };
+        if body.len() >= header(head, "content-length").map_or(0, |it| it.parse::<usize>().unwrap())
         {
             return Some(request);
         }
     }
+}
+
+fn header<'a>(message: &'a str, name: &str) -> Option<&'a str> {
+    let mut headers = message.lines().filter_map(|line| line.split_once(": "));
+    headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
 fn jwks(keys: &[(String, KeyPair)]) -> String {

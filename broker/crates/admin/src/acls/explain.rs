@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::shell;
 use broker_config::AuthorizerConfig;
 use broker_security::audit::MatchingRule;
@@ -35,6 +35,7 @@ pub enum AuthorizerState {
 #[derive(Clone, Debug)]
 pub struct AccessCheck {
     pub principal: Principal,
+    pub groups: Groups,
     /// The IP address of the client.
     pub address: IpAddr,
     pub operation: Operation,
@@ -73,6 +74,12 @@ pub fn explain(state: &AuthorizerState, check: &AccessCheck, broker: &str) -> (b
         return (true, output);
     }
     let mut output = describe_decision(check, rule);
+    if !is_super
+        && check.groups.is_empty()
+        && acls.iter().any(|acl| acl.principal.starts_with("Group:"))
+    {
+        output.push_str("This assumes that the user is a member of no group; name any groups with --member-of.\n");
+    }
     if is_allowed {
         if !is_super {
             output.push_str(&check.missing_group_hint(&exceptions, &index, broker));
@@ -140,7 +147,7 @@ impl AccessCheck {
     }
 
     fn client(&self) -> Requester<'_> {
-        Requester { principal: &self.principal, address: self.address }
+        Requester { principal: &self.principal, groups: &self.groups, address: self.address }
     }
 
     /// Returns whether this checks IdempotentWrite and the user may write to some topic, which implies it (KIP-679).

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::options::{OptionError, Options, basic};
-use super::{JwksRefresh, KeySource, KeyUse, OauthConfig};
+use super::{GroupsClaim, JwksRefresh, KeySource, KeyUse, OauthConfig};
 use crate::jvm::SystemProperties;
 use crate::settings::{Origin, Setting, Settings};
 
@@ -21,12 +21,12 @@ const IMPLEMENTED: &str = "access.token access.token.is.jwt access.token.locatio
     read.timeout.seconds refresh.token refresh.token.location scope server.bearer.token \
     server.bearer.token.location ssl.endpoint.identification.algorithm ssl.truststore.certificates \
     ssl.truststore.location ssl.truststore.password token.endpoint.uri username.claim \
-    username.prefix valid.issuer.uri validation.skip.type.check";
+    username.prefix valid.issuer.uri validation.skip.type.check groups.claim groups.claim.delimiter";
 
-/// The options that do not affect access. They concern the JVM, retries, introspection or custom authorizers.
+/// The options that do not affect access. They concern the JVM, retries or introspection.
 const WITHOUT_EFFECT: &str = "config.id crypto.provider.bouncycastle \
-    crypto.provider.bouncycastle.position enable.metrics fail.fast groups.claim \
-    groups.claim.delimiter http.retries http.retry.pause.millis ssl.secure.random.implementation \
+    crypto.provider.bouncycastle.position enable.metrics fail.fast \
+    http.retries http.retry.pause.millis ssl.secure.random.implementation \
     ssl.truststore.type userinfo.endpoint.uri valid.token.type";
 
 /// The unsupported options, each with the closest built-in feature. They may be set to `false`.
@@ -48,6 +48,7 @@ pub struct StrimziRules {
     pub checks_token_type: bool,
     /// The first of these claims that a token has names the user.
     pub usernames: Vec<UsernameClaim>,
+    pub groups: Option<GroupsClaim>,
 }
 
 /// A claim that holds a username.
@@ -85,8 +86,11 @@ pub(super) fn configures_validator(global: &Settings) -> bool {
     names.into_iter().any(|name| global.contains_key(name))
 }
 
-/// Reads the equivalent of `JaasServerOauthValidatorCallbackHandler`.
-pub(super) fn validator(options: &Options) -> Result<OauthConfig, OptionError> {
+/// Reads the equivalent of `JaasServerOauthValidatorCallbackHandler`. `groups` applies without `oauth.groups.claim`.
+pub(super) fn validator(
+    options: &Options,
+    groups: Option<GroupsClaim>,
+) -> Result<OauthConfig, OptionError> {
     for (option, _) in options.with_prefix("oauth.") {
         if !option.starts_with("sasl.extension.") && accepted().all(|known| known != option) {
             let known = UNSUPPORTED.iter().find(|(known, _)| *known == option);
@@ -113,7 +117,7 @@ pub(super) fn validator(options: &Options) -> Result<OauthConfig, OptionError> {
     let client = options.get("oauth.client.id").zip(options.get("oauth.client.secret"));
     endpoint.authorization = bearer.or(client.map(|(id, secret)| basic(id, secret)));
     let keys = KeySource::Url(Box::new(endpoint));
-    Ok(OauthConfig::Strimzi { rules: rules(options)?, keys, refresh: refresh(options)? })
+    Ok(OauthConfig::Strimzi { rules: rules(options, groups)?, keys, refresh: refresh(options)? })
 }
 
 fn refresh(options: &Options) -> Result<JwksRefresh, OptionError> {
@@ -139,7 +143,7 @@ fn refresh(options: &Options) -> Result<JwksRefresh, OptionError> {
     })
 }
 
-fn rules(options: &Options) -> Result<StrimziRules, OptionError> {
+fn rules(options: &Options, groups: Option<GroupsClaim>) -> Result<StrimziRules, OptionError> {
     const ISSUER: &str = "oauth.valid.issuer.uri";
     if options.flag("oauth.check.issuer", true)? {
         options.required(ISSUER, "unless oauth.check.issuer is false")?;
@@ -158,6 +162,7 @@ fn rules(options: &Options) -> Result<StrimziRules, OptionError> {
         audience: audience.map(str::to_owned),
         checks_token_type: options.flag("oauth.check.access.token.type", !skips_type)?,
         usernames: [preferred].into_iter().chain(fallback).collect(),
+        groups: GroupsClaim::from_strimzi(options)?.or(groups),
     })
 }
 
@@ -176,10 +181,15 @@ fn username(options: &Options, name: &str) -> Result<Option<UsernameClaim>, Opti
 }
 
 /// Parses a claim name, or a JSONPath that starts with a bracket and consists only of member names.
-fn claim_path(mut text: &str) -> Option<Vec<String>> {
+fn claim_path(text: &str) -> Option<Vec<String>> {
     if !text.starts_with('[') {
         return Some(vec![text.to_owned()]);
     }
+    member_names(text)
+}
+
+/// Parses member names like `a.b` or `['a'].['b']`.
+pub(super) fn member_names(mut text: &str) -> Option<Vec<String>> {
     let mut path = Vec::new();
     while !text.is_empty() {
         let (name, rest) = match text.strip_prefix("['") {

@@ -60,6 +60,7 @@ fn reads_listener_oauth_config() {
             clock_skew_seconds: 5,
             scope_claim_name: "scp".to_owned(),
             sub_claim_name: "email".to_owned(),
+            groups: None,
         },
         keys: KeySource::Url(Box::new(ProviderEndpoint {
             url: "https://idp/keys".to_owned(),

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use axum::Json;
 use axum::extract::Query;
 use broker_admin::acls::{self, AccessCheck, Acl, AuthorizerState, code_of};
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use controller::acl::{AclBinding, OPERATIONS, RESOURCE_TYPES, WILDCARD};
@@ -68,6 +68,9 @@ struct Resource {
 #[derive(Debug, Deserialize)]
 pub(super) struct CheckQuery {
     user: String,
+    /// The groups of the user, separated by semicolons, because LDAP names contain commas.
+    #[serde(default)]
+    groups: String,
     operation: String,
     resource: String,
     #[serde(default)]
@@ -144,6 +147,7 @@ pub(super) async fn check(
     let (kind, name) = Resource { resource: query.resource, name: query.name }.resolve()?;
     let check = AccessCheck {
         principal: principal(&query.user)?,
+        groups: Groups::new(query.groups.split(';').map(str::trim)),
         address: query.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         operation,
         kind,

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use axum::http::StatusCode;
 use broker_admin::acls::{AccessCheck, operation_name};
 use broker_client::cluster::ClusterError;
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use protocol_codec::ErrorCode;
 
@@ -54,6 +54,7 @@ fn missing(user: &ConsoleUser, operation: Operation, kind: ResourceType, name: &
     };
     let check = AccessCheck {
         principal: user.user.as_deref().map_or_else(Principal::anonymous, Principal::user),
+        groups: Groups::default(),
         address: Ipv4Addr::UNSPECIFIED.into(),
         operation,
         kind,

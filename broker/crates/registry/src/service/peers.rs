@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_client::json_api::registry::{PeerRequest, RegistryRequest, RestResponse};
 use broker_client::json_api::{JsonResponse as _, encode_request};
 use broker_common::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC};
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_coordinator::runtime::partition_for;
 use broker_replication::Partition;
 use broker_replication::inter_broker::{TopicPartitionKey, client_on, leader_changed};
@@ -61,9 +61,10 @@ impl Registry {
                 let group = group.ok_or("the group coordinator is not available")?;
                 return Ok(serde_json::to_vec(&!group.members.is_empty())?.into());
             }
-            PeerRequest::Write { principal: (kind, name), host, request } => {
+            PeerRequest::Write { principal: (kind, name), groups, host, request } => {
                 let principal = Principal { kind: kind.into(), name: name.into() };
                 let context = context_of(principal, SocketAddr::new(host, 0));
+                context.connection.set_groups(Groups::new(groups));
                 self.write(&|store: &Store| self.decide(store, &context, borrow(&request))).await?
             }
             PeerRequest::Restore { records, reserved } => {

@@ -9,7 +9,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_common::blocking;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::{ScramKeys, ScramMechanism};
-use broker_config::EnabledMechanism;
+use broker_config::{EnabledMechanism, SaslConfig};
+use controller::MetadataImage;
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq as _;
 
@@ -18,13 +19,24 @@ use super::scram_users::ListenerUsers;
 use crate::context::{ConnectionInfo, ListenerInfo};
 use crate::metrics::LoginOutcome;
 use crate::sasl::exchange::{Framing, Now};
-use crate::sasl::mechanism::{AuthFailure, Login, Mechanism};
+use crate::sasl::mechanism::{AuthFailure, Credential, Login, Mechanism};
 use crate::sasl::plain::{PlainServer, client_message};
 use crate::sasl::scram::ScramUsers;
+
+const PASSWORDS: &[SaslMechanism] =
+    &[SaslMechanism::Plain, SaslMechanism::ScramSha512, SaslMechanism::ScramSha256];
+const TOKENS: &[SaslMechanism] = &[SaslMechanism::OauthBearer];
 
 /// The last login on an HTTP connection, with the digest of its header. It saves hashing the password for each request.
 #[derive(Debug, Default)]
 pub struct HttpSession(Mutex<Option<(Vec<u8>, Arc<ConnectionInfo>)>>);
+
+/// A login that outlives its connection. [`Authenticator::is_current`] revalidates it.
+#[derive(Debug)]
+pub struct FormLogin {
+    pub client: Arc<ConnectionInfo>,
+    password_digest: Option<Vec<u8>>,
+}
 
 /// The reason why an `Authorization` header is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,15 +68,68 @@ impl Authenticator {
             return Ok(client);
         }
         let (mechanisms, message) = sasl_message(header).ok_or(HttpLoginError::Invalid)?;
+        let client = self.verify(mechanisms, &message, listeners, peer, wall_ms).await.map_err(
+            |failure| {
+                if failure.is_transient {
+                    HttpLoginError::Transient
+                } else {
+                    HttpLoginError::Invalid
+                }
+            },
+        )?;
+        *session.0.lock() = Some((fingerprint, client.clone()));
+        Ok(client)
+    }
+
+    /// Verifies a login form. `secret` is the password of `user`, or a token if there is no user.
+    ///
+    /// # Errors
+    /// As [`Self::http_login`].
+    pub async fn form_login(
+        self: &Arc<Self>,
+        user: Option<&str>,
+        secret: &str,
+        listeners: &[ListenerInfo],
+        peer: SocketAddr,
+        wall_ms: i64,
+    ) -> Result<FormLogin, AuthFailure> {
+        // These are read first, so that a password change during the verification also ends the login.
+        let (image, config) = (self.image.load_full(), self.config.load_full());
+        let (mechanisms, message) = match user {
+            Some(user) => (PASSWORDS, client_message(user, secret)),
+            None => (TOKENS, bearer_message(secret.trim())),
+        };
+        let client = self.verify(mechanisms, &message, listeners, peer, wall_ms).await?;
+        Ok(FormLogin { password_digest: password_digest(&client, &image, &config), client })
+    }
+
+    /// Returns whether the password of a login is unchanged, or its token has not expired.
+    pub fn is_current(&self, login: &FormLogin, wall_ms: i64) -> bool {
+        let expires_at_ms = login.client.exchange().and_then(|it| it.lock().login()?.expires_at_ms);
+        expires_at_ms.is_none_or(|end| wall_ms < end)
+            && self.confirm(&login.client, || wall_ms).is_ok()
+            && login.password_digest
+                == password_digest(&login.client, &self.image.load(), &self.config.load())
+    }
+
+    async fn verify(
+        self: &Arc<Self>,
+        mechanisms: &[SaslMechanism],
+        message: &[u8],
+        listeners: &[ListenerInfo],
+        peer: SocketAddr,
+        wall_ms: i64,
+    ) -> Result<Arc<ConnectionInfo>, AuthFailure> {
         let mut failures = Vec::new();
         for listener in listeners {
             for &mechanism in mechanisms {
                 let client = Arc::new(ConnectionInfo::new(0, listener, peer));
                 let is_loading = self.may_lack_credentials(&client, mechanism);
-                match self.attempt(&client, mechanism, &message, wall_ms).await {
+                match self.attempt(&client, mechanism, message, wall_ms).await {
                     None => {}
                     Some(Ok(login)) => {
                         self.log_prior_failures(&client, &login.principal.name);
+                        client.set_groups(login.groups.clone());
                         client.authenticated_as(login.principal);
                         self.logins.record(
                             &client.listener,
@@ -72,7 +137,6 @@ impl Authenticator {
                             LoginOutcome::Success,
                             Instant::now(),
                         );
-                        *session.0.lock() = Some((fingerprint, client.clone()));
                         return Ok(client);
                     }
                     Some(Err(mut failure)) => {
@@ -83,7 +147,8 @@ impl Authenticator {
             }
         }
         let worst = failures.into_iter().max_by_key(|(_, _, it)| (it.is_transient, it.user_exists));
-        let (client, mechanism, failure) = worst.ok_or(HttpLoginError::Invalid)?;
+        let (client, mechanism, failure) =
+            worst.ok_or_else(|| AuthFailure::public("no listener accepts such credentials"))?;
         self.logins.record(
             &client.listener,
             mechanism.name(),
@@ -92,7 +157,7 @@ impl Authenticator {
         );
         self.log_failure(&client, "HTTP", &failure);
         self.delay_failure().await;
-        Err(if failure.is_transient { HttpLoginError::Transient } else { HttpLoginError::Invalid })
+        Err(failure)
     }
 
     /// Runs a whole exchange. Returns `None` if the client's listener does not enable `mechanism`.
@@ -148,17 +213,44 @@ impl Authenticator {
 
 /// Returns the mechanisms that can verify `header`, and its credentials as a PLAIN or OAUTHBEARER message.
 fn sasl_message(header: &[u8]) -> Option<(&'static [SaslMechanism], Vec<u8>)> {
-    const PASSWORDS: &[SaslMechanism] =
-        &[SaslMechanism::Plain, SaslMechanism::ScramSha512, SaslMechanism::ScramSha256];
-    const TOKENS: &[SaslMechanism] = &[SaslMechanism::OauthBearer];
     let (scheme, credentials) = str::from_utf8(header).ok()?.split_once(' ')?;
     let credentials = credentials.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
-        return Some((TOKENS, format!("n,,\x01auth=Bearer {credentials}\x01\x01").into_bytes()));
+        return Some((TOKENS, bearer_message(credentials)));
     }
     let decoded = String::from_utf8(BASE64_STANDARD.decode(credentials).ok()?).ok()?;
     let (user, password) = decoded.split_once(':')?;
     scheme.eq_ignore_ascii_case("basic").then(|| (PASSWORDS, client_message(user, password)))
+}
+
+fn bearer_message(token: &str) -> Vec<u8> {
+    format!("n,,\x01auth=Bearer {token}\x01\x01").into_bytes()
+}
+
+/// Returns a value that changes with the stored password of `client`, or `None` if it has none.
+fn password_digest(
+    client: &ConnectionInfo,
+    image: &MetadataImage,
+    config: &SaslConfig,
+) -> Option<Vec<u8>> {
+    let credential = client.exchange()?.lock().credential()?.clone();
+    let stored = match &credential {
+        Credential::Scram { user, mechanism } => {
+            image.scram.get(user, *mechanism)?.stored_key.as_slice()
+        }
+        Credential::Configured { listener, user } => {
+            let listener = config.listener(listener)?;
+            let own = listener.node_identity.as_ref().filter(|own| *own.user == **user);
+            let plain = listener.mechanisms.iter().find_map(|it| it.jaas.plain_password(user));
+            // A stored credential replaces the configured SCRAM password of this node.
+            let own = own.filter(|_| image.scram.for_user(user).next().is_none());
+            plain.or(own.map(|own| own.password.as_str()))?.as_bytes()
+        }
+        Credential::DelegationToken { .. } | Credential::Bearer | Credential::Kerberos => {
+            return None;
+        }
+    };
+    Some(digest(&SHA256, stored).as_ref().to_vec())
 }
 
 /// The users of one SCRAM mechanism. A password for a mechanism that the listener does not enable is not valid.

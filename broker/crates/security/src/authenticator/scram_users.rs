@@ -8,7 +8,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::hmac;
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::salt;
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::SaslIdentity;
@@ -47,6 +47,7 @@ impl ScramUsers for ListenerUsers {
     fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let login = |credential| Login {
             principal: Principal::user(name),
+            groups: Groups::default(),
             expires_at_ms: None,
             credential,
         };

@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::sync::{Arc, OnceLock};
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_config::kerberos::{KerberosConfig, Keytab};
 use parking_lot::Mutex;
 
@@ -125,6 +125,7 @@ impl Accepted {
         // As in Kafka, the session outlives the ticket.
         let login = Login {
             principal: self.principal.clone(),
+            groups: Groups::default(),
             expires_at_ms: None,
             credential: Credential::Kerberos,
         };

@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 
 use broker_common::java_text;
+use broker_common::principal::Groups;
 use broker_config::ClaimRules;
-use broker_config::oauth::StrimziRules;
+use broker_config::oauth::{GroupsClaim, StrimziRules};
 use serde_json::Value;
 
 use super::jwt::JsonObject;
 
-/// The subject and expiry of a valid token.
+/// The subject, groups and expiry of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
     pub name: String,
+    pub groups: Groups,
     pub expires_ms: i64,
 }
 
@@ -39,6 +41,10 @@ pub enum ClaimError {
         "its claim typ or token_type is not \"Bearer\"; if the provider omits it, set oauth.check.access.token.type=false"
     )]
     TokenType,
+    #[error(
+        "the provider omitted its claim {0:?}, because the user has too many groups; include only the groups of this application"
+    )]
+    OmittedGroups(String),
 }
 
 /// Validates the claims and returns the subject and expiry.
@@ -75,7 +81,8 @@ pub fn check(rules: &ClaimRules, claims: &JsonObject, now_ms: i64) -> Result<Bea
     if java_text::trim(name) != name {
         return Err(ClaimError::PaddedSubject(rules.sub_claim_name.clone()));
     }
-    Ok(Bearer { name: name.to_owned(), expires_ms: expires.saturating_mul(1000) })
+    let groups = groups(rules.groups.as_ref(), claims)?;
+    Ok(Bearer { name: name.to_owned(), groups, expires_ms: expires.saturating_mul(1000) })
 }
 
 /// Validates the claims as Strimzi does, which allows no clock skew and reads neither `iat` nor `nbf`.
@@ -99,19 +106,44 @@ pub(super) fn check_strimzi(
     if rules.checks_token_type && token_type != Some("Bearer") {
         return Err(ClaimError::TokenType);
     }
-    Ok(Bearer { name: strimzi_username(rules, claims)?, expires_ms })
+    let groups = groups(rules.groups.as_ref(), claims)?;
+    Ok(Bearer { name: strimzi_username(rules, claims)?, groups, expires_ms })
+}
+
+/// Returns the groups in `claim`. A claim that cannot be read is an error, because a group may have deny ACLs.
+pub(super) fn groups(
+    claim: Option<&GroupsClaim>,
+    claims: &JsonObject,
+) -> Result<Groups, ClaimError> {
+    let Some(GroupsClaim { path, delimiter }) = claim else { return Ok(Groups::default()) };
+    let name = path.join(".");
+    let names: Option<Vec<&str>> = match (nested(claims, path), delimiter) {
+        // Microsoft Entra ID replaces more than 200 groups with a reference (OIDC Core, section 5.6.2).
+        (None, _) if claims.get("_claim_names").is_some_and(|it| it.get(&name).is_some()) => {
+            return Err(ClaimError::OmittedGroups(name));
+        }
+        (None | Some(Value::Null), _) => Some(Vec::new()),
+        (Some(Value::Array(names)), _) => names.iter().map(Value::as_str).collect(),
+        (Some(Value::String(names)), Some(delimiter)) => {
+            Some(names.split(delimiter.as_str()).map(java_text::trim).collect())
+        }
+        (Some(value), _) => value.as_str().map(|name| vec![name]),
+    };
+    names.map(Groups::new).ok_or(ClaimError::Missing(name))
+}
+
+fn nested<'a>(claims: &'a JsonObject, path: &[String]) -> Option<&'a Value> {
+    let (first, rest) = path.split_first()?;
+    rest.iter().try_fold(claims.get(first)?, |object, name| object.get(name))
 }
 
 /// Returns the username, including its prefix, under Strimzi's rules.
 ///
 /// # Errors
 /// The token has none of the configured claims, or the claim has surrounding white space.
-pub fn strimzi_username(rules: &StrimziRules, claims: &JsonObject) -> Result<String, ClaimError> {
+fn strimzi_username(rules: &StrimziRules, claims: &JsonObject) -> Result<String, ClaimError> {
     for claim in &rules.usernames {
-        let value = claim.path.split_first().and_then(|(first, nested)| {
-            nested.iter().try_fold(claims.get(first)?, |object, name| object.get(name))
-        });
-        let name = match value {
+        let name = match nested(claims, &claim.path) {
             Some(Value::String(name)) if !name.is_empty() => name.clone(),
             Some(Value::Number(number)) => number.to_string(),
             _ => continue,
@@ -175,4 +207,33 @@ fn seconds(claims: &JsonObject, name: &str) -> Result<i64, ClaimError> {
     let number = found.and_then(|n| n.as_i64().or_else(|| n.as_f64().map(|n| n as i64)));
     let seconds = number.filter(|seconds| *seconds >= 0);
     seconds.ok_or_else(|| ClaimError::Missing(name.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn groups_are_read_completely_or_not_at_all() {
+        for (claims, delimiter, expected) in [
+            (json!({"g": ["b", "a,c", "b", ""]}), Some(","), Some("a,c|b")),
+            (json!({"g": "b, a"}), Some(","), Some("a|b")),
+            (json!({"g": "CN=a,O=b"}), None, Some("CN=a,O=b")),
+            (json!({}), None, Some("")),
+            (json!({"g": ["a", {"name": "b"}]}), None, None),
+            (json!({"g": {"a": true}}), None, None),
+            (json!({"_claim_names": {"g": "src1"}}), None, None),
+        ] {
+            let claim =
+                GroupsClaim { path: vec!["g".to_owned()], delimiter: delimiter.map(str::to_owned) };
+            let found = groups(Some(&claim), claims.as_object().unwrap()).ok();
+            assert_eq!(
+                found.map(|groups| groups.names().join("|")).as_deref(),
+                expected,
+                "{claims}"
+            );
+        }
+    }
 }

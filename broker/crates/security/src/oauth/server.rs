@@ -105,6 +105,7 @@ impl Mechanism for OauthServer {
         }
         let login = Login {
             principal: Principal::user(&bearer.name),
+            groups: bearer.groups,
             expires_at_ms: Some(bearer.expires_ms),
             credential: Credential::Bearer,
         };

@@ -5,6 +5,7 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeySize};
 use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use broker_common::principal::Groups;
 use serde_json::{Value, json};
 
 use super::jwks::Jwks;
@@ -28,6 +29,7 @@ fn rules() -> ClaimRules {
         clock_skew_seconds: 30,
         scope_claim_name: "scope".to_owned(),
         sub_claim_name: "sub".to_owned(),
+        groups: None,
     }
 }
 
@@ -73,7 +75,11 @@ fn validate_signed(
 
 #[test]
 fn verifies_tokens_with_each_key_type() {
-    let alice = Ok(Bearer { name: "alice".to_owned(), expires_ms: NOW_MS + 60_000 });
+    let alice = Ok(Bearer {
+        name: "alice".to_owned(),
+        groups: Groups::default(),
+        expires_ms: NOW_MS + 60_000,
+    });
     let rsa = Rsa::new();
     let mut keys = vec![rsa.jwk("rsa")];
     let mut tokens = Vec::new();

@@ -7,7 +7,7 @@ use broker_common::java_text;
 use broker_config::oauth::UnsecuredRules;
 use serde_json::Value;
 
-use super::claims::Bearer;
+use super::claims::{self, Bearer};
 use super::jwt::{JsonObject, Jwt};
 
 /// The reason why an unsigned token is rejected, and the required scope if that is missing.
@@ -51,7 +51,9 @@ pub fn check(
         let missing_scope = Some(format!("[{}]", rules.required_scope.join(", ")));
         return Err(UnsecuredTokenError { reason: "it lacks a scope", missing_scope });
     }
-    Ok(Bearer { name: name.to_owned(), expires_ms: expires })
+    let groups = claims::groups(rules.groups.as_ref(), &jwt.claims)
+        .map_err(|_| reject("its groups claim is not a list of names"))?;
+    Ok(Bearer { name: name.to_owned(), groups, expires_ms: expires })
 }
 
 fn scope<'a>(rules: &UnsecuredRules, claims: &'a JsonObject) -> BTreeSet<&'a str> {
@@ -73,6 +75,7 @@ fn time_ms(claims: &JsonObject, name: &str) -> Result<Option<i64>, &'static str>
 #[cfg(test)]
 mod tests {
     use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+    use broker_common::principal::Groups;
 
     use super::*;
 
@@ -92,7 +95,8 @@ mod tests {
         let rules = UnsecuredRules::new(option).unwrap();
         let none = r#"{"alg":"none"}"#;
         let both = r#""scope":["write","read"]"#;
-        let alice = Ok(Bearer { name: "alice".to_owned(), expires_ms: 100_500 });
+        let alice =
+            Ok(Bearer { name: "alice".to_owned(), groups: Groups::default(), expires_ms: 100_500 });
         let good = token(none, &format!(r#"{{"name":"alice","exp":100.5,"iat":99,{both}}}"#));
         assert_eq!(check(&rules, &good, 98_000), alice);
         assert_eq!(check(&rules, &good, 101_499), alice);

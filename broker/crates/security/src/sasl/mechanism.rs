@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 
 /// The server side of one SASL exchange. It is dropped after [`SaslStep::Done`] or an error.
 pub trait Mechanism: fmt::Debug + Send {
@@ -34,6 +34,7 @@ pub enum SaslStep {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
     pub principal: Principal,
+    pub groups: Groups,
     /// The expiry of the credential in Unix milliseconds, or `None` if it does not expire.
     pub expires_at_ms: Option<i64>,
     /// The credential that was used. Revoking it closes the connection.

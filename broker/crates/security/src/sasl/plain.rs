@@ -4,7 +4,7 @@ use std::fmt;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::LoginModules;
 use subtle::ConstantTimeEq as _;
@@ -36,7 +36,12 @@ impl PlainServer {
         if is_password(expected, password) {
             let credential =
                 Credential::Configured { listener: (&*self.listener).into(), user: user.into() };
-            return Ok(Login { principal: Principal::user(user), expires_at_ms: None, credential });
+            return Ok(Login {
+                principal: Principal::user(user),
+                groups: Groups::default(),
+                expires_at_ms: None,
+                credential,
+            });
         }
         let mut user_exists = expected.is_some();
         if let Some(users) = &self.scram_users

@@ -28,6 +28,8 @@ pub struct AclIndex {
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
     pub principal: &'a Principal,
+    /// The ACLs of these principals apply as if they were those of `principal`.
+    pub groups: &'a [Principal],
     pub address: IpAddr,
 }
 
@@ -149,14 +151,16 @@ impl AclIndex {
         }
     }
 
-    /// Returns the ACLs of this principal and of `User:*` for a resource type.
+    /// Returns the ACLs of the client, of its groups and of `User:*` for a resource type.
     fn acls_for(
         &self,
-        principal: &Principal,
+        client: Requester<'_>,
         kind: ResourceType,
     ) -> impl Iterator<Item = &PatternMap<Vec<ParsedAcl>>> + Clone {
-        let own = self.by_principal.get(principal).and_then(|kinds| kinds.get(kind));
-        own.into_iter().chain(self.any_user.get(kind))
+        std::iter::once(client.principal)
+            .chain(client.groups)
+            .filter_map(move |principal| self.by_principal.get(principal)?.get(kind))
+            .chain(self.any_user.get(kind))
     }
 
     /// Finds the ACL that decides an operation on a resource. DENY takes precedence over ALLOW.
@@ -168,7 +172,7 @@ impl AclIndex {
         name: &str,
     ) -> AclMatch<'_> {
         let mut allowing = None;
-        for acls in self.acls_for(client.principal, kind) {
+        for acls in self.acls_for(client, kind) {
             for rule in acls.matching(name).flatten().filter(|rule| rule.matches(client, operation))
             {
                 if rule.denies() {
@@ -195,7 +199,7 @@ impl AclIndex {
         operation: Operation,
         kind: ResourceType,
     ) -> bool {
-        let acls = self.acls_for(client.principal, kind);
+        let acls = self.acls_for(client, kind);
         let has = |rules: &Vec<ParsedAcl>, denies: bool| {
             let mut rules = rules.iter().filter(|rule| rule.denies() == denies);
             rules.any(|rule| rule.is_explicit_for(operation) && rule.host.contains(client.address))

@@ -96,7 +96,7 @@ proptest! {
         let address: IpAddr = address.parse().unwrap();
         for principal in ["User:alice", "User:carol", "Role:alice"] {
             let principal = &Principal::parse(principal).unwrap();
-            let client = Requester { principal, address };
+            let client = Requester { principal, groups: &[], address };
             for name in &names {
                 for operation in OPERATIONS {
                     let found = match index.find(client, operation, ResourceType::Topic, name) {
@@ -117,7 +117,7 @@ proptest! {
     fn allows_any_matches_naive_evaluation(acls in vec(acl(), 0..8)) {
         let index = AclIndex::default().updated(&AclsImage::default(), &acls.iter().cloned().collect());
         let principal = &Principal::parse("User:alice").unwrap();
-        let client = Requester { principal, address: "10.0.0.1".parse().unwrap() };
+        let client = Requester { principal, groups: &[], address: "10.0.0.1".parse().unwrap() };
         let operation = Operation::Write;
         let allowed = index.allows_any(client, operation, ResourceType::Topic);
         // `name~` matches the prefix `name` but no longer pattern.

@@ -100,7 +100,8 @@ async fn execute_authorized(
         | TierRequest::RestoreReadOnly { url, .. }
         | TierRequest::CheckOwner { url } => {
             let (principal, peer) = (context.connection.principal(), context.connection.peer);
-            let operator = Requester { principal, address: peer.ip() };
+            let groups = context.connection.groups();
+            let operator = Requester { principal, groups: &groups, address: peer.ip() };
             let report = broker_restore::restore(&node, &url, dry_run, mode, operator).await;
             encode_body(&report.map_err(invalid)?)
         }

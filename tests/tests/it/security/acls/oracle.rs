@@ -114,7 +114,8 @@ impl Script {
             code_name(RESOURCE_TYPES, kind.code())
         );
         let principal = Principal::parse(principal).unwrap();
-        let client = Requester { principal: &principal, address: host.parse().unwrap() };
+        let client =
+            Requester { principal: &principal, groups: &[], address: host.parse().unwrap() };
         let is_allowed = if numbers.below(4) == 0 {
             writeln!(self.input, "any {action}").unwrap();
             standard::allow_any(exceptions, index, client, operation, kind)

@@ -65,7 +65,7 @@ pub(super) struct Caller<'a> {
 
 impl<'a> Caller<'a> {
     pub(super) fn connect(bootstrap: &'a str, identity: &'a CallerIdentity) -> Self {
-        let client = Client::connect_from(identity.address, bootstrap);
+        let client = identity.connect(bootstrap);
         Self { bootstrap, identity, client, responses: Vec::new() }
     }
 
@@ -120,7 +120,7 @@ impl<'a> Caller<'a> {
     {
         let response = self.client.try_call(version, request);
         if response.is_none() {
-            self.client = Client::connect_from(self.identity.address, self.bootstrap);
+            self.client = self.identity.connect(self.bootstrap);
         }
         response.map_or("closed: the connection".to_owned(), |response| format!("{response:#?}"))
     }

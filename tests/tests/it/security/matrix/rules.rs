@@ -50,6 +50,19 @@ pub(super) struct CallerIdentity {
     pub(super) address: Ipv4Addr,
     pub(super) rights: Rights,
     pub(super) own: OwnResources,
+    /// The address of an OAuth listener, if the caller has its permissions as a member of the group `name`.
+    pub(super) oauth: Option<String>,
+}
+
+impl CallerIdentity {
+    pub(super) fn connect(&self, bootstrap: &str) -> Client {
+        let mut client =
+            Client::connect_from(self.address, self.oauth.as_deref().unwrap_or(bootstrap));
+        if self.oauth.is_some() {
+            crate::security::oauth::groups::log_in(&mut client, &["other", self.name.as_str()]);
+        }
+        client
+    }
 }
 
 impl Rights {
@@ -66,7 +79,7 @@ impl Rights {
 }
 
 /// Returns one identity for each combination of permissions to test.
-pub(super) fn all_identities(rows: &[ApiRow]) -> Vec<CallerIdentity> {
+pub(super) fn all_identities(rows: &[ApiRow], oauth: Option<&str>) -> Vec<CallerIdentity> {
     let permissions: BTreeSet<Action> =
         rows.iter().flat_map(|row| row.permissions.iter().copied()).collect();
     let mut rights = vec![Rights::None, Rights::All];
@@ -85,6 +98,7 @@ pub(super) fn all_identities(rows: &[ApiRow]) -> Vec<CallerIdentity> {
             name,
             address: Ipv4Addr::new(127, 0, 1, number),
             rights,
+            oauth: oauth.map(str::to_owned),
         }
     };
     (1..).zip(rights).map(identity).collect()
@@ -161,7 +175,7 @@ fn rules(identity: &CallerIdentity) -> Vec<create_acls::AclCreation> {
     let rule = |(operation, kind): &Action, permission, (pattern, name): (i8, &str)| {
         rule(&host, (kind.code(), name, pattern), operation.code(), permission)
     };
-    match &identity.rights {
+    let mut acls = match &identity.rights {
         Rights::None => Vec::new(),
         Rights::All => all_of(&host),
         Rights::Only(permission) => vec![rule(permission, ALLOW, (LITERAL, whole(permission.1)))],
@@ -177,7 +191,14 @@ fn rules(identity: &CallerIdentity) -> Vec<create_acls::AclCreation> {
             rules.push(rule(permission, DENY, (LITERAL, whole(permission.1))));
             rules
         }
+    };
+    if identity.oauth.is_some() {
+        for acl in &mut acls {
+            acl.principal = format!("Group:{}", identity.name).into();
+            acl.host = "*".into();
+        }
     }
+    acls
 }
 
 fn own<'a>(identity: &'a CallerIdentity, (_, kind): &Action) -> &'a str {

@@ -105,3 +105,30 @@ fn expired_keys_verify_no_token() {
     });
     broker.stop();
 }
+
+#[test]
+fn options_select_the_groups() {
+    let secured = Secured::new("SASL_PLAINTEXT");
+    let provider = Provider::start(&secured);
+    let options = r#"oauth.groups.claim="$.access.roles" oauth.groups.claim.delimiter="|""#;
+    let node = strimzi_node(&secured, &provider, options)
+        .with("authorizer.class.name", AUTHORIZER)
+        .with("super.users", "User:admin");
+    let broker = node.start();
+    let connect = |changes: Value| {
+        wait_until("the broker verifies the token", || {
+            let mut client = Client::connect(&node.bootstrap());
+            try_send_token(&mut client, &provider.sign(&claims(&changes)))?;
+            Some(client)
+        })
+    };
+    groups::create_orders(&mut connect(json!({"sub": "admin"})));
+    for (roles, expected) in [("other|developers", true), ("developers|interns", false)] {
+        assert_eq!(
+            groups::sees_orders(&mut connect(json!({"access": {"roles": roles}}))),
+            expected,
+            "{roles}"
+        );
+    }
+    broker.stop();
+}

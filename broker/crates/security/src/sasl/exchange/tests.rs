@@ -1,6 +1,6 @@
 //! Tests of the SASL state machine, with a two-step mechanism that accepts any name.
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 
 use super::*;
 
@@ -22,6 +22,7 @@ impl Mechanism for Trusting {
         }
         let login = Login {
             principal: Principal::user(name),
+            groups: Groups::default(),
             expires_at_ms: self.expires_at_ms,
             credential: Credential::Scram { user: name.as_str().into(), mechanism: 1 },
         };

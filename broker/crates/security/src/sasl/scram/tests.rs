@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 
 use super::super::mechanism::Credential;
 use super::*;
@@ -19,6 +19,7 @@ impl ScramUsers for SingleUser {
     fn user(&self, _: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let login = Login {
             principal: Principal::user(name),
+            groups: Groups::default(),
             expires_at_ms: None,
             credential: Credential::Scram { user: name.into(), mechanism: 1 },
         };
