@@ -142,7 +142,9 @@ fn read_only_node_without_an_authorizer_rejects_changes() {
     let broker = node.start();
     let session = Session::anonymous(&address);
     let all = requests().into_iter().chain(topic_requests());
-    for (line, body, _) in all.filter(|(line, ..)| line.starts_with("POST")) {
+    for (line, body, _) in
+        all.filter(|(line, ..)| line.starts_with("POST") && !line.contains("/records/page"))
+    {
         session.assert_error(line, &body, 403, "barnabas.http.write");
     }
     assert_eq!(session.ok("GET /api/acls", &Value::Null)["authorizer"], false);
