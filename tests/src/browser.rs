@@ -116,6 +116,17 @@ impl Browser {
         self.wait_for("Page.loadEventFired");
     }
 
+    /// Clicks the element that matches `selector`, and waits for the page that it leads to.
+    ///
+    /// # Panics
+    /// If the element does not appear, or no page loads.
+    pub fn follow(&mut self, selector: &str) {
+        self.run(&format!(
+            "const link = await having({selector:?}, ''); setTimeout(() => link.click());"
+        ));
+        self.wait_for("Page.loadEventFired");
+    }
+
     /// Sets the size of the viewport in CSS pixels.
     pub fn resize(&mut self, width: u32, height: u32) {
         let size =

@@ -30,6 +30,7 @@ mod load;
 mod log_config;
 pub mod oauth;
 mod peers;
+pub mod policy;
 pub mod properties;
 mod providers;
 pub mod quorum;
@@ -405,10 +406,16 @@ pub struct HttpConfig {
     pub serves_metrics: bool,
     /// Additional host names by which browsers reach this node.
     pub names: Vec<String>,
+    /// The name that the web console shows for the cluster.
+    pub cluster_name: Option<String>,
+    /// The proxies whose `X-Forwarded-For` header names the client.
+    pub trusted_proxies: Vec<controller::acl::HostPattern>,
     /// Whether console users may make changes, even without authentication.
     pub allows_changes: bool,
     /// The URL of a schema registry. It may contain a password.
     pub registry: Option<secret::Secret>,
+    /// `None` if the console has no single sign-on.
+    pub oidc: Option<oauth::OidcConfig>,
 }
 
 /// A loaded configuration and the messages to log once logging is initialized.
@@ -454,6 +461,7 @@ impl BrokerConfig {
         warnings.extend(zookeeper::check(&config)?);
         warnings.extend(initial_topics::warnings(&config));
         warnings.extend(advice::advice(&config));
+        warnings.extend(advice::console_without_login(&config));
         warnings.extend(advice::unmatched_prefixes(&config));
         Ok(LoadedConfig { config, notes, warnings })
     }

@@ -3,6 +3,8 @@
 //! All values are parsed when the reader is created, so reading cannot fail. A name or type that does not match the
 //! table is a bug, and fails a debug assertion in any test that loads a configuration.
 
+mod proxies;
+
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -542,8 +544,11 @@ impl<'a> Reader<'a> {
             in_image: self.layers.in_image,
             serves_metrics: self.flag("barnabas.http.metrics.enable"),
             names: self.list("barnabas.http.names").unwrap_or_default(),
+            cluster_name: self.text("barnabas.cluster.name").filter(|name| !name.is_empty()),
+            trusted_proxies: self.trusted_proxies()?,
             allows_changes: self.flag("barnabas.http.write"),
             registry: self.registry()?,
+            oidc: crate::oauth::OidcConfig::read(self.layers)?,
         })
     }
 

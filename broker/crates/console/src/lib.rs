@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `probes.rs` | the unauthenticated `/metrics`, `/healthz` and `/readyz` endpoints |
 //! | `guard.rs` | host and origin checks for the web console and its API |
-//! | `auth.rs`, `user.rs`, `sessions.rs` | authentication of console users against a Kafka listener |
+//! | `visitor.rs`, `user.rs`, `sessions.rs`, `per_user.rs` | authentication and sessions of console users |
+//! | `auth.rs`, `assume.rs` | the Kafka connections of anonymous and of authenticated users |
+//! | `oidc.rs` | single sign-on |
 //! | `limits.rs` | limits on request bodies and on each user's requests in progress |
 //! | `schemas.rs` | conversion of schema-encoded records to JSON |
 //! | `record_memory.rs` | the memory limits for requests that read records |
@@ -16,17 +18,21 @@
 
 mod api;
 mod assets;
+mod assume;
 mod auth;
 mod error;
 mod guard;
 mod limits;
 mod listeners;
+mod oidc;
+mod per_user;
 mod probes;
 mod record_memory;
 mod sampler;
 mod schemas;
 mod sessions;
 mod user;
+mod visitor;
 
 use std::sync::Arc;
 
@@ -73,8 +79,11 @@ pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, state: Ht
 
 fn router(state: HttpState) -> Router {
     let is_broker = state.broker.config().roles.is_broker();
-    let console =
-        if is_broker { assets::routes().nest("/api", api::routes(&state)) } else { Router::new() };
+    let console = if is_broker {
+        assets::routes().merge(oidc::routes(&state.broker)).nest("/api", api::routes(&state))
+    } else {
+        Router::new()
+    };
     let guarded = console.layer(from_fn_with_state(state.clone(), guard::guard));
     Router::new()
         .route("/metrics", get(probes::metrics))

@@ -14,9 +14,11 @@ use std::{env, io, panic, thread};
 use broker_config::jvm::SystemProperties;
 use broker_config::oauth::ProviderEndpoint;
 use broker_config::tls::StoreConfig;
-use reqwest::header::{ACCEPT, AUTHORIZATION, LOCATION};
+use reqwest::header::{ACCEPT, AUTHORIZATION, HeaderMap, LOCATION};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Method, NoProxy, Proxy, RequestBuilder, Response, Url};
+use reqwest::{
+    Client, ClientBuilder, Method, NoProxy, Proxy, RequestBuilder, Response, StatusCode, Url,
+};
 use rustls::ClientConfig;
 
 use super::tls::{TlsSetupError, https_config};
@@ -98,7 +100,7 @@ impl HttpClient {
     /// # Errors
     /// The request fails or times out, the status is not 2xx, or the body exceeds the limit.
     pub fn get(&self, url: &str, authorization: Option<&str>) -> Result<Vec<u8>, HttpError> {
-        self.send(self.request(Method::GET, url, authorization)?)
+        Ok(self.send(self.request(Method::GET, url, authorization)?, &[])?.1)
     }
 
     /// Posts a URL-encoded form, and returns the body of the response.
@@ -111,7 +113,20 @@ impl HttpClient {
         authorization: Option<&str>,
         form: &[(&str, String)],
     ) -> Result<Vec<u8>, HttpError> {
-        self.send(self.request(Method::POST, url, authorization)?.form(form))
+        Ok(self.send(self.request(Method::POST, url, authorization)?.form(form), &[])?.1)
+    }
+
+    /// Posts a token request. It also returns error responses, whose body has the reason (RFC 6749, section 5.2).
+    pub(crate) fn post_grant(
+        &self,
+        url: &str,
+        headers: HeaderMap,
+        body: Vec<u8>,
+    ) -> Result<(StatusCode, Vec<u8>), HttpError> {
+        self.send(
+            self.request(Method::POST, url, None)?.headers(headers).body(body),
+            &[400, 401, 403],
+        )
     }
 
     fn request(
@@ -143,11 +158,15 @@ impl HttpClient {
     }
 
     /// Uses a new thread, because the calling thread may already be running a runtime.
-    fn send(&self, request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
-        let run = || -> Result<Vec<u8>, HttpError> {
+    fn send(
+        &self,
+        request: RequestBuilder,
+        accepted_errors: &[u16],
+    ) -> Result<(StatusCode, Vec<u8>), HttpError> {
+        let run = || -> Result<(StatusCode, Vec<u8>), HttpError> {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let body = runtime.block_on(async {
-                tokio::time::timeout(self.timeout, self.exchange(request)).await
+                tokio::time::timeout(self.timeout, self.exchange(request, accepted_errors)).await
             });
             // Dropping the runtime would wait for a DNS lookup that has exceeded the timeout.
             runtime.shutdown_background();
@@ -160,10 +179,15 @@ impl HttpClient {
         })
     }
 
-    async fn exchange(&self, request: RequestBuilder) -> Result<Vec<u8>, HttpError> {
+    async fn exchange(
+        &self,
+        request: RequestBuilder,
+        accepted_errors: &[u16],
+    ) -> Result<(StatusCode, Vec<u8>), HttpError> {
         let mut response = follow_redirects(request).await?;
-        if !response.status().is_success() {
-            return Err(HttpError::Status(response.status().as_u16()));
+        let status = response.status();
+        if !status.is_success() && !accepted_errors.contains(&status.as_u16()) {
+            return Err(HttpError::Status(status.as_u16()));
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
@@ -172,7 +196,7 @@ impl HttpClient {
             }
             body.extend_from_slice(&chunk);
         }
-        Ok(body)
+        Ok((status, body))
     }
 }
 

@@ -14,14 +14,21 @@ use super::finding::{Check, Finding, Level, Report};
 use crate::names::abbreviate;
 
 const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
+const SSO: &str = "single sign-on depends on the node that the load balancer chooses";
 const DURABILITY: &str = "the durability of a partition changes with its leader";
 const NEW_TOPICS: &str = "a new topic depends on the node that creates it";
 
 /// The compared keys, each with the severity and the effect of a difference.
-const KEYS: [(&str, Level, &str); 13] = [
+const KEYS: [(&str, Level, &str); 19] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
+    ("barnabas.oauth.groups.claim", Level::Problem, ACCESS),
+    ("barnabas.console.oidc.issuer.url", Level::Problem, SSO),
+    ("barnabas.console.oidc.client.id", Level::Problem, SSO),
+    ("barnabas.console.oidc.redirect.url", Level::Problem, SSO),
+    ("barnabas.console.oidc.username.claim", Level::Problem, SSO),
+    ("barnabas.console.oidc.username.prefix", Level::Problem, SSO),
     ("min.insync.replicas", Level::Problem, DURABILITY),
     ("unclean.leader.election.enable", Level::Problem, DURABILITY),
     ("default.replication.factor", Level::Problem, NEW_TOPICS),

@@ -29,10 +29,34 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.clock.confirm.ms").default("3600000").min(0).cluster_wide().implemented(
         "The time for which a majority of the brokers' clocks must show a new time, after a jump or a long \
          downtime, before data expires by that time. With 0, each broker trusts its own clock, as in Kafka."),
+    string("barnabas.console.oidc.client.id").implemented(
+        "The client ID of the web console at the OIDC provider."),
+    password("barnabas.console.oidc.client.secret").implemented(
+        "The client secret of the web console. Leave it unset for a public client."),
+    string("barnabas.console.oidc.issuer.url").implemented(
+        "The issuer of an OIDC provider, exactly as in its tokens. It enables single sign-on in the web \
+         console."),
+    string("barnabas.console.oidc.redirect.url").implemented(
+        "The URL under which browsers reach the web console, followed by /oidc/callback. Register it \
+         with the provider."),
+    list("barnabas.console.oidc.scopes").default("profile,email").implemented(
+        "The scopes that the web console requests in addition to openid. Some providers issue a refresh \
+         token only for offline_access."),
+    string("barnabas.console.oidc.truststore.location").implemented(
+        "A PEM file with the CAs that verify the OIDC provider, instead of the default CAs."),
+    string("barnabas.console.oidc.username.claim").implemented(
+        "The claim of the ID token that names the user. Users must not be able to change it. If it is \
+         unset, sasl.oauthbearer.sub.claim.name applies."),
+    string("barnabas.console.oidc.username.prefix").implemented(
+        "The text that precedes the names of users of the OIDC provider, to distinguish them from other \
+         users."),
     string("barnabas.create.topics").implemented(
         "Topics that this broker creates at startup if they do not exist, as a comma-separated list of \
          name:partitions:replicas or name:partitions:replicas:cleanup.policy. The broker is not ready \
          until they exist. KAFKA_CREATE_TOPICS also sets it."),
+    boolean("barnabas.default.deletion.protection").default("false").cluster_wide().implemented(
+        "The default of the topic config barnabas.deletion.protection. It can be set only as a dynamic config \
+         for all brokers."),
     long("barnabas.deliver.index.bytes").default("33554432").min(1).cluster_wide().implemented(
         "The memory for the index of the soonest pending records, for all schedule partitions that a broker \
          leads. Records that do not fit are found later by reading the log again."),
@@ -57,6 +81,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Additional hostnames under which browsers reach the web console, such as that of a \
          reverse proxy. IP addresses, localhost and the hosts of advertised.listeners are always \
          allowed."),
+    list("barnabas.http.trusted.proxies").default("").implemented(
+        "The IP addresses or CIDR ranges of the reverse proxies in front of the web console. Their \
+         X-Forwarded-For header determines the address of a console user for ACLs and the log."),
+    string("barnabas.cluster.name").implemented(
+        "The name of the cluster in the web console. The login page also shows it."),
     password("barnabas.http.registry.url").implemented(
         "The schema registry that the web console uses to decode Avro, Protobuf and JSON Schema \
          records, as http://host:port or https://user:password@host."),
@@ -85,6 +114,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.mirror.config.dir").default("/etc/barnabas/mirrors").implemented(
         "The directory with one NAME.properties file per mirror, which holds bootstrap.servers and the \
          client configs for the source cluster. Every broker needs the file. Changes to it need no restart."),
+    string("barnabas.oauth.groups.claim").implemented(
+        "The claim of OAuth and OIDC tokens that lists the groups of a user, as a name or a path like \
+         $.realm_access.roles. The ACLs of Group:NAME apply to all members."),
     long("barnabas.reassignment.max.bytes.per.second").default("104857600").min(1).cluster_wide().implemented(
         "The maximum bytes per second at which a broker sends, and separately receives, existing records \
          for replicas that reassignments are adding. Newly produced records do not count. Kafka's \

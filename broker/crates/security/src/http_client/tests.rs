@@ -107,7 +107,11 @@ fn the_environment_selects_the_proxy() {
         let builder =
             Client::builder().tls_certs_only([]).resolve(host, ([127, 0, 0, 1], 0).into());
         let request = with_proxy(builder, variable).build().unwrap().get(url);
-        assert_eq!(client(TIMEOUT).send(request).unwrap(), expected.as_bytes(), "{variables}");
+        assert_eq!(
+            client(TIMEOUT).send(request, &[]).unwrap().1,
+            expected.as_bytes(),
+            "{variables}"
+        );
     }
 }
 
@@ -149,5 +153,5 @@ fn uses_the_proxy_in_jvm_options() {
     let variable = |name: &str| (name == "KAFKA_OPTS").then(|| options.clone());
     let builder = with_proxy(Client::builder().tls_certs_only([]), variable);
     let request = builder.build().unwrap().get("http://provider.invalid/");
-    assert_eq!(client(TIMEOUT).send(request).unwrap(), b"body");
+    assert_eq!(client(TIMEOUT).send(request, &[]).unwrap().1, b"body");
 }

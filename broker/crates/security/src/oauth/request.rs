@@ -7,7 +7,7 @@ use crate::http_client::{HttpClient, HttpError};
 use crate::tls::TlsSetupError;
 
 /// The size limit of a JWKS or a token response, which typically has a few kilobytes.
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
+pub(super) const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The reason why a request returned no body.
 #[derive(Debug, thiserror::Error)]

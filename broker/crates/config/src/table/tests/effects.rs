@@ -175,6 +175,12 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("barnabas.http.names", "broker/crates/http/src/guard.rs", "rejects_unknown_host_names"),
     ("barnabas.http.registry.url",
      "tests/tests/it/web_console/records.rs", "browses_records_groups_and_errors"),
+    ("barnabas.console.oidc.client.id barnabas.console.oidc.client.secret barnabas.console.oidc.issuer.url \
+      barnabas.console.oidc.redirect.url barnabas.console.oidc.scopes barnabas.console.oidc.truststore.location \
+      barnabas.console.oidc.username.claim barnabas.console.oidc.username.prefix barnabas.oauth.groups.claim",
+     "tests/tests/it/security/oauth/sso.rs", "a_session_follows_the_provider_on_every_node"),
+    ("barnabas.http.trusted.proxies", "tests/tests/it/web_console/login.rs", "a_session_works_through_a_round_robin_proxy"),
+    ("barnabas.cluster.name", "tests/tests/it/web_console/login.rs", "a_session_works_through_a_round_robin_proxy"),
     ("barnabas.http.write",
      "tests/tests/it/web_console/access.rs", "rejects_foreign_hosts_cross_site_requests_and_writes"),
     ("connections.max.idle.ms",
@@ -385,6 +391,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/schedule/delivery.rs", "backlog_larger_than_the_index_is_delivered_by_time_and_offset"),
     ("barnabas.deliver.max.records.per.second",
      "tests/tests/it/schedule/delivery.rs", "rate_limit_spreads_records_that_are_due_at_once"),
+    ("barnabas.deletion.protection",
+     "tests/tests/it/topic_policies.rs", "only_an_explicit_change_removes_deletion_protection"),
     ("barnabas.clock.confirm.ms",
      "tests/tests/it/clock_errors.rs", "nothing_expires_until_a_jump_is_confirmed"),
     ("barnabas.create.topics",

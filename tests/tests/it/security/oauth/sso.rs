@@ -1,0 +1,220 @@
+//! Single sign-on for the web console, on clusters without an OAuth listener.
+
+mod ecosystem;
+
+use broker_common::scram::ScramMechanism;
+use serde_json::{Value, json};
+use tests::cluster::NODES;
+use tests::ports::free_port;
+
+use super::groups::create_orders;
+use super::*;
+
+/// Serves HTTPS with one request per connection, and returns the URL.
+fn serve(secured: &Secured, respond: Arc<dyn Fn(&str) -> String + Send + Sync>) -> String {
+    let config = server_tls(&std::fs::read(secured.authority().issue("web").pem()).unwrap());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            let tls = rustls::ServerConnection::new(config.clone()).unwrap();
+            let (mut stream, respond) = (rustls::StreamOwned::new(tls, socket), respond.clone());
+            std::thread::spawn(move || {
+                let Some(request) = read_request(&mut stream) else { return };
+                let _sent = stream.write_all(respond(&request).as_bytes());
+                stream.conn.send_close_notify();
+                let _sent = stream.flush();
+            });
+        }
+    });
+    url
+}
+
+fn parameter<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.split(['?', '&', '\n']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// An OIDC provider whose authorization code is the PKCE challenge. Its tokens are valid only because of the allowed
+/// clock skew, so each use of a session refreshes them.
+struct Issuer {
+    keys_url: String,
+    signer: Provider,
+    /// Claims that replace the valid ones.
+    changes: Value,
+    /// The only valid refresh token.
+    serial: u32,
+    is_down: bool,
+}
+
+impl Issuer {
+    fn respond(&mut self, request: &str) -> (u16, Value) {
+        let url = format!("https://{}", header(request, "host").unwrap());
+        if self.is_down {
+            return (503, Value::Null);
+        }
+        if request.starts_with("GET /.well-known/openid-configuration ") {
+            return (
+                200,
+                json!({
+                    "issuer": url, "authorization_endpoint": url, "token_endpoint": url, "jwks_uri": self.keys_url,
+                }),
+            );
+        }
+        let (name, expected) = match parameter(request, "code_verifier") {
+            Some(verifier) => {
+                ("code", BASE64.encode(ScramMechanism::Sha256.digest(verifier.as_bytes())))
+            }
+            None => ("refresh_token", self.serial.to_string()),
+        };
+        let basic = format!("Basic {}", BASE64.encode("console:hunter2"));
+        if parameter(request, name) != Some(&*expected)
+            || header(request, "authorization") != Some(&*basic)
+        {
+            return (400, json!({"error": "invalid_grant"}));
+        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        let mut claims = json!({
+            "iss": url, "aud": "console", "iat": now, "exp": now, "email": "a@b", "groups": ["developers"],
+        });
+        claims.as_object_mut().unwrap().extend(self.changes.as_object().unwrap().clone());
+        self.serial += 1;
+        (
+            200,
+            json!({
+                "token_type": "Bearer", "access_token": "opaque", "refresh_token": self.serial.to_string(),
+                "id_token": self.signer.sign(&claims.to_string()),
+            }),
+        )
+    }
+}
+
+fn start_issuer() -> (Secured, Arc<Mutex<Issuer>>) {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let signer = Provider::start(&secured);
+    let issuer = Issuer {
+        keys_url: signer.url.clone(),
+        signer,
+        changes: json!({}),
+        serial: 0,
+        is_down: false,
+    };
+    let issuer = Arc::new(Mutex::new(issuer));
+    let shared = issuer.clone();
+    let respond = move |request: &str| {
+        let (status, body) = shared.lock().unwrap().respond(request);
+        format!(
+            "HTTP/1.1 {status} Status\r\nContent-Length: {}\r\n\r\n{body}",
+            body.to_string().len()
+        )
+    };
+    let url = serve(&secured, Arc::new(respond));
+    let ca = secured.authority().pem().display().to_string();
+    let secured = with_client(secured, &url, "https://localhost/kafka/")
+        .with("sasl.oauthbearer.clock.skew.seconds", "600")
+        .with("barnabas.console.oidc.scopes", "groups")
+        .with("barnabas.console.oidc.username.claim", "email")
+        .with("barnabas.console.oidc.username.prefix", "sso-")
+        .with("barnabas.console.oidc.truststore.location", &ca);
+    (secured, issuer)
+}
+
+fn with_client(secured: Secured, issuer: &str, console: &str) -> Secured {
+    secured
+        .with("barnabas.oauth.groups.claim", "groups")
+        .with("barnabas.console.oidc.issuer.url", issuer)
+        .with("barnabas.console.oidc.client.id", "console")
+        .with("barnabas.console.oidc.client.secret", "hunter2")
+        .with("barnabas.console.oidc.redirect.url", &format!("{console}oidc/callback"))
+}
+
+fn start_cluster(secured: &Secured, consoles: &[String; 3]) -> tests::cluster::Cluster {
+    let mut cluster = secured.cluster();
+    for (id, address) in NODES.into_iter().zip(consoles) {
+        cluster.configure(id, "barnabas.http.listeners", &format!("http://{address}"));
+    }
+    cluster.start_all();
+    let bootstrap = cluster.broker(1).bootstrap();
+    create_orders(&mut Client::connect_as(&secured.admin(), &bootstrap));
+    cluster
+}
+
+fn get(address: &str, path: &str, cookie: &str) -> String {
+    http_request(address, &format!("GET {path}"), &format!("Host: localhost\r\nCookie: {cookie}"))
+}
+
+fn cookie_of(response: &str) -> &str {
+    header(response, "set-cookie").expect(response).split(';').next().unwrap()
+}
+
+/// Starts a login, and returns the path to which the provider would redirect, and the browser's cookie.
+fn begin(address: &str) -> (String, String) {
+    let response = get(address, "/oidc/login", "");
+    let location = header(&response, "location").expect(&response);
+    let [code, state, scope, redirect] = ["code_challenge", "state", "scope", "redirect_uri"]
+        .map(|name| parameter(location, name).unwrap());
+    assert_eq!(scope, "openid+groups");
+    assert_eq!(redirect, "https%3A%2F%2Flocalhost%2Fkafka%2Foidc%2Fcallback");
+    (format!("/oidc/callback?code={code}&state={state}"), cookie_of(&response).to_owned())
+}
+
+#[test]
+fn a_session_follows_the_provider_on_every_node() {
+    let (secured, issuer) = start_issuer();
+    let consoles = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
+    let _cluster = start_cluster(&secured, &consoles);
+    let [first, holder, third] = &consoles;
+    let (callback, login) = begin(first);
+    let response = get(holder, &callback, &login);
+    let session = cookie_of(&response);
+    let expect = |address: &str, status: u16| {
+        wait_until(&format!("the topic has the status {status}"), || {
+            let response = get(address, "/api/topics/orders", session);
+            response.starts_with(&format!("HTTP/1.1 {status}")).then_some(())
+        });
+    };
+    expect(third, 200);
+    assert!(get(holder, "/api/session", session).contains(r#""user":"sso-a@b""#));
+    issuer.lock().unwrap().is_down = true;
+    expect(holder, 503);
+    issuer.lock().unwrap().signer.add_key("second");
+    issuer.lock().unwrap().is_down = false;
+    expect(holder, 200);
+    issuer.lock().unwrap().changes = json!({"groups": ["developers", "interns"]});
+    expect(holder, 403);
+    // The provider revokes the refresh token.
+    issuer.lock().unwrap().serial += 1;
+    expect(first, 401);
+}
+
+#[test]
+fn a_failed_login_states_the_reason() {
+    let (secured, issuer) = start_issuer();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = secured.node().with("barnabas.http.listeners", &format!("http://{address}"));
+    let mut broker = node.start();
+    let assert_fails = |path: &str, cookie: &str, reason: &str| {
+        let response = get(&address, path, cookie);
+        assert!(response.contains(reason) && !response.contains("eyJh"), "{reason}: {response}");
+        assert_eq!(header(&response, "set-cookie"), None);
+    };
+    let (callback, login) = begin(&address);
+    assert_fails(&callback, "", "another browser");
+    assert_fails(&callback, &begin(&address).1, "another browser");
+    assert_fails(&callback.replace("code=", "code=x"), &login, "invalid_grant");
+    assert_fails(&callback.replace("code=", "error=%3Cdenied"), &login, "&lt;denied");
+    for (changes, reason) in [
+        (json!({"aud": "other"}), "its audience is"),
+        (json!({"iss": "other"}), "its issuer is"),
+        (json!({"azp": "other"}), "another client"),
+        (json!({"exp": 1}), "it expired"),
+        (json!({"email_verified": false}), "is not verified"),
+    ] {
+        issuer.lock().unwrap().changes = changes;
+        assert_fails(&callback, &login, reason);
+    }
+    issuer.lock().unwrap().signer = Provider::start(&secured);
+    assert_fails(&callback, &login, "signature");
+    assert!(get(&address, "/metrics", "").contains("\"OIDC\""));
+    let log = broker.process().output();
+    assert!(!log.contains("eyJh") && !log.contains("hunter2"), "{log}");
+}
