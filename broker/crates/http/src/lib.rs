@@ -1,6 +1,7 @@
 //! The HTTP server that the web console and the schema registry share: listeners, TLS and limits.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+pub mod access;
 mod connections;
 pub mod guard;
 mod tls;
