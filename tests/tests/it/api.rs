@@ -12,6 +12,7 @@ mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 mod api_versions;
 mod balancer;
+mod console;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod cordoned_log_dirs;

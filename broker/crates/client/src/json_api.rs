@@ -1,7 +1,8 @@
-//! The shared format of the Balancer, Mirror, Registry, Schedule and Tier APIs, for both the client and the broker. A request is a
-//! JSON body, and a response is a JSON body or an error.
+//! The shared format of the Balancer, Console, Mirror, Registry, Schedule and Tier APIs, for both the client and the broker.
+//! A request is a JSON body, and a response is a JSON body or an error.
 
 pub mod balancer;
+pub mod console;
 pub mod mirror;
 pub mod registry;
 pub mod schedule;
@@ -63,7 +64,7 @@ macro_rules! json_responses {
     )*};
 }
 
-json_responses!(balancer, mirror, registry, schedule, tier);
+json_responses!(balancer, console, mirror, registry, schedule, tier);
 
 /// Sends a request once and returns the body of its response.
 ///

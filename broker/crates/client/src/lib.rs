@@ -31,10 +31,12 @@ use broker_security::tls::{ClientTls, NodeTls};
 use broker_transport::budget::MemoryBudget;
 use broker_transport::buffers::BufferPool;
 use bytes::{Bytes, BytesMut};
+use controller::BoxFuture;
 use protocol_codec::header::ResponseHeader;
 use protocol_codec::messages::{Message, Request};
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use protocol_codec::{ApiKey, frame};
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// A disconnected peer counts as lost when it refuses a new connection, or when none succeeds for this long. This
@@ -77,6 +79,8 @@ pub struct ClientConfig {
     pub security: Security,
     /// The first request on each new connection.
     pub handshake: Option<Arc<dyn Handshake>>,
+    /// Opens the connections to the broker in this process, which skip `security` and `handshake`.
+    pub local: Option<Arc<dyn LocalBroker>>,
     /// Counts the traffic, if set.
     pub traffic: Option<Arc<TrafficCounters>>,
 }
@@ -147,6 +151,12 @@ pub trait Handshake: fmt::Debug + Send + Sync {
     /// # Errors
     /// A short reason why this is not the expected peer.
     fn validate(&self, response: Bytes) -> Result<(), HandshakeError>;
+}
+
+/// A broker in the process of the client.
+pub trait LocalBroker: fmt::Debug + Send + Sync {
+    /// Opens an authenticated connection, or returns `None` if `address` belongs to another broker.
+    fn connect(&self, address: &Address) -> Option<BoxFuture<std::io::Result<TcpStream>>>;
 }
 
 /// The state of the connection to a peer.
@@ -427,6 +437,7 @@ impl Default for ClientConfig {
             security: Security::default(),
             resends_max: 0,
             handshake: None,
+            local: None,
             traffic: None,
         }
     }

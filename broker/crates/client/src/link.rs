@@ -175,6 +175,10 @@ async fn attempt_after(
     config: &ClientConfig,
 ) -> Result<Connection, ConnectError> {
     sleep(jitter(backoff, BACKOFF_MIN)).await;
+    if let Some(opening) = config.local.as_ref().and_then(|local| local.connect(address)) {
+        let socket = opening.await.map_err(ConnectError::Refused)?;
+        return Ok(Connection::new(Transport::Plain(socket), address, config));
+    }
     let socket = with_timeout(limit, connect_tcp(address, config)).await?;
     let prepare = |socket: &TcpStream| -> io::Result<()> {
         socket.set_nodelay(true)?;

@@ -71,6 +71,8 @@ const COPIED_FRAME_BYTES_MAX: usize = 4 << 10;
 pub enum CloseReason {
     #[error("the client closed it")]
     ByClient,
+    #[error("it continues with the identity of a console user")]
+    Assumed,
     #[error("the broker is shutting down")]
     Shutdown,
     #[error("idle for too long (connections.max.idle.ms)")]
@@ -102,13 +104,14 @@ pub enum CloseReason {
 }
 
 /// Serves one connection until it closes. `auth_deadline` is the time that the client has left to authenticate.
+/// Returns the transport if the connection has assumed another identity instead.
 pub async fn serve(
     transport: Transport,
     broker: &Broker,
     info: Arc<ConnectionInfo>,
     permit: &ConnectionPermit,
     auth_deadline: AuthDeadline,
-) {
+) -> Option<Transport> {
     let net = broker.net();
     let settings = net.settings();
     let (idle, needs_auth) = (settings.idle_max, info.is_unauthenticated());
@@ -144,6 +147,9 @@ pub async fn serve(
     let task = connection.watched.task();
     let reason = task.run(pin!(connection.run())).await.unwrap_or(CloseReason::HungDisk);
     connection.backlog.close(broker, &info);
+    if let CloseReason::Assumed = reason {
+        return Some(connection.transport);
+    }
     close_log::log_close(&info, &reason);
     if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
         connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
@@ -155,6 +161,7 @@ pub async fn serve(
         tokio::time::sleep(REDIRECT_CLOSE_DELAY).await;
     }
     connection.transport.send_close_notify();
+    None
 }
 
 /// Has the watchdog shut the socket down if the connection's task gets stuck, so that the client retries without
@@ -247,6 +254,9 @@ impl Connection<'_> {
             let throttle =
                 self.pending.take_finished(&mut self.output, &self.net.response_budget)?;
             self.mute(throttle);
+            if self.info.successor.get().is_some() && self.pending.is_empty() {
+                return Err(CloseReason::Assumed);
+            }
             if self.auth_deadline.is_some() && !self.info.is_unauthenticated() {
                 self.auth_deadline = None;
                 self.permit.mark_authenticated();

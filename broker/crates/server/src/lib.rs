@@ -16,6 +16,7 @@ mod consumer_read;
 mod controller_authorizer;
 mod coordinator_log;
 mod dispatch;
+pub mod fault_rules;
 mod group_tasks;
 mod handlers;
 mod isolation;

@@ -5,8 +5,8 @@
 //! [`broker_transport`] limits buffer memory and slow transfers.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -17,6 +17,7 @@ use broker_transport::processing::ProcessingBudget;
 use tokio::sync::watch;
 
 pub(crate) mod accept;
+pub(crate) mod console;
 pub(crate) mod listener;
 pub(crate) mod open_connections;
 mod socket_buffers;
@@ -25,6 +26,7 @@ mod tests;
 
 use self::open_connections::OpenConnections;
 use self::socket_buffers::SocketBuffers;
+use crate::fault_rules::FaultRules;
 
 /// The connection configs. A change applies only to new connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,10 +61,13 @@ pub struct NetContext {
     pub(crate) socket_buffers: SocketBuffers,
     pub open_connections: Arc<OpenConnections>,
     pub rejections: RejectionLog,
+    pub console: console::ConsoleLink,
     /// The number of started requests that are waiting to complete.
     pub waiting: AtomicUsize,
     /// Each client connection holds a receiver, so `closed()` completes when no client is connected.
     pub clients: watch::Sender<()>,
+    /// Set only by `barnabas dev`.
+    pub fault_rules: OnceLock<FaultRules>,
     settings: ArcSwap<NetSettings>,
     connections: AtomicU64,
     pub(crate) draining: Arc<AtomicBool>,
@@ -134,8 +139,10 @@ impl NetContext {
             budget,
             open_connections,
             rejections: RejectionLog::default(),
+            console: console::ConsoleLink::default(),
             waiting: AtomicUsize::new(0),
             clients: watch::Sender::new(()),
+            fault_rules: OnceLock::new(),
             settings: ArcSwap::from_pointee(settings),
             connections: AtomicU64::new(0),
             draining: Arc::default(),

@@ -1,17 +1,20 @@
 //! Accepts connections, applies the connection limits and starts one task per connection.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use broker_client::json_api::console::Identity;
 use broker_common::rlimit::{self, FdHeadroom};
 use broker_common::task::spawn;
 use broker_config::SecurityProtocol;
 use broker_quota::{RateDecision, cpu_time};
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
 use broker_transport::auth_deadline::AuthDeadline;
+use broker_transport::stream::Transport;
 use storage::catch_panic;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -30,6 +33,9 @@ pub(crate) fn spawn_acceptors(
     listener: Listener,
     broker: &Arc<Broker>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
+    if listener.acceptor.info.kind == ListenerKind::Broker {
+        broker.net().console.is_accepting.store(true, Ordering::Release);
+    }
     let accept = |socket| spawn(accept(socket, listener.acceptor.clone(), broker.clone()));
     listener.sockets.into_iter().map(accept).collect()
 }
@@ -135,7 +141,61 @@ async fn run(
         let establishing = Box::pin(acceptor.establish(stream, &info, &mut auth_deadline));
         let Some(transport) = establishing.await else { return };
         drop(acceptor);
-        connection::serve(transport, &broker, info.clone(), &permit, auth_deadline).await;
+        let kept =
+            connection::serve(transport, &broker, info.clone(), &permit, auth_deadline).await;
+        if let Some((transport, person)) = kept.zip(info.successor.get()) {
+            spawn(run_assumed(transport, broker.clone(), person.clone(), permit));
+        }
     });
     cpu_time::measured(broker.client_quotas(), &info, serving).await;
+}
+
+/// Serves a console user. Only the transport remains of the broker's connection, so none of its privileges can.
+async fn run_assumed(
+    transport: Transport,
+    broker: Arc<Broker>,
+    info: Arc<ConnectionInfo>,
+    permit: ConnectionPermit,
+) {
+    let serving = Box::pin(async {
+        connection::serve(transport, &broker, info.clone(), &permit, AuthDeadline::default()).await;
+    });
+    cpu_time::measured(broker.client_quotas(), &info, serving).await;
+}
+
+/// Opens a connection to this broker whose requests are those of a console user at `address`.
+///
+/// It bypasses the listeners, because a single node has no credentials of its own and may not trust its own certificate.
+///
+/// # Errors
+/// The broker does not serve clients, a connection limit is reached, or no socket can be opened.
+pub async fn connect_as(
+    broker: Arc<Broker>,
+    identity: Identity,
+    address: IpAddr,
+) -> io::Result<TcpStream> {
+    let net = broker.net();
+    if !net.console.is_accepting.load(Ordering::Acquire) || net.is_draining() {
+        return Err(io::Error::other("this node is not serving clients"));
+    }
+    let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let client = TcpStream::connect(socket.local_addr()?).await?;
+    let (server, peer) = socket.accept().await?;
+    if peer != client.local_addr()? {
+        return Err(io::Error::other("another process has connected to the console's socket"));
+    }
+    client.set_nodelay(true)?;
+    prepare(&server, &net.settings())?;
+    let (id, listener) = (net.next_connection_id(), broker.config().listeners.inter_broker.clone());
+    let info = ConnectionInfo::assumed(
+        id,
+        &listener,
+        (address, 0).into(),
+        &identity.user,
+        &identity.groups,
+    );
+    let permit = net.open_connections.admit(address, &info.listener, usize::MAX);
+    let permit = permit.map_err(|reason| io::Error::other(reason.to_string()))?;
+    spawn(run_assumed(Transport::Plain(server), broker.clone(), Arc::new(info), permit));
+    Ok(client)
 }

@@ -13,6 +13,7 @@ pub(super) fn log_close(info: &ConnectionInfo, reason: &CloseReason) {
     let peer = info.peer;
     match reason {
         CloseReason::ByClient
+        | CloseReason::Assumed
         | CloseReason::Shutdown
         | CloseReason::Idle
         | CloseReason::HungDisk => {
