@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod javascript;
+mod login;
 mod outage;
 mod overview;
 mod record_search;

@@ -7,6 +7,7 @@ use broker_common::internal_topics::replication_warnings;
 use super::BrokerConfig;
 use super::listeners::{HTTPS, is_loopback};
 use super::settings::broker_key;
+use super::tls::ClientAuth;
 
 /// Returns a warning for each config whose prefix names no listener. Such a mistake can leave a protection disabled.
 pub(super) fn unmatched_prefixes(config: &BrokerConfig) -> Vec<String> {
@@ -26,6 +27,25 @@ pub(super) fn unmatched_prefixes(config: &BrokerConfig) -> Vec<String> {
             })
         })
         .collect()
+}
+
+/// Returns a warning if the web console needs client certificates, but its HTTPS listener does not ask for them.
+pub(super) fn console_without_login(config: &BrokerConfig) -> Option<String> {
+    let client_auth = |name: &str| config.tls(name).ok().map(|tls| tls.client_auth);
+    let names = || config.listeners.bound.iter().map(|endpoint| endpoint.name.as_str());
+    let protocol = |name: &str| config.listeners.protocol(name);
+    let is_closed = config.http.listeners.iter().any(|endpoint| endpoint.name == HTTPS)
+        && config.http.oidc.is_none()
+        && !names().any(|name| protocol(name).has_sasl())
+        && names().any(|name| {
+            protocol(name).has_tls() && client_auth(name) == Some(ClientAuth::Required)
+        })
+        && !matches!(client_auth(HTTPS), Some(ClientAuth::Requested | ClientAuth::Required));
+    is_closed.then(|| {
+        "Nobody can log in to the web console, because it does not ask for client certificates; set \
+         listener.name.https.ssl.client.auth=requested"
+            .to_owned()
+    })
 }
 
 pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {

@@ -35,6 +35,7 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "links.js",
     SCRIPT "table.js",
     SCRIPT "main.js",
+    SCRIPT "login.js",
     SCRIPT "api.js",
     SCRIPT "dom.js",
     SCRIPT "format.js",

@@ -1,91 +1,148 @@
-//! Web console sessions. Each session has its own Kafka connections, authenticated as its user.
+//! Web console sessions. The node that has authenticated a user holds the session, and the other nodes ask it.
+//!
+//! The ID of a session is `NODE.SECRET`.
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use broker_client::cluster::Cluster;
+use axum::http::StatusCode;
+use broker_client::json_api::console::{ConsoleAction, Identity};
+use broker_client::json_api::decode_response;
 use broker_common::salt;
+use broker_replication::inter_broker::client_on;
+use broker_replication::node::Link;
+use broker_server::SessionStore;
+use broker_server::broker::Broker;
+use controller::BoxFuture;
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
+use protocol_codec::messages::console::Response;
+use tokio::time::timeout;
 
-const SESSIONS_MAX: usize = 200;
+use super::assume;
+use super::error::ApiError;
+use super::per_user::PerUser;
 
 /// A session expires after this time without requests.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
-type BySecret = HashMap<String, (Instant, ConsoleSession)>;
+/// How long a node uses the answer of a session's holder, and so how long it may accept a session that has ended.
+const CACHE_TIME: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Debug)]
-pub(super) struct ConsoleSession {
-    pub(super) user: String,
-    pub(super) cluster: Cluster,
-    /// The cluster had a single broker at login, so the session does not verify certificates.
-    pub(super) was_single_broker: bool,
-    /// When the login's credentials expire. `None` if they do not.
-    pub(super) expires_at: Option<Instant>,
+/// How long a request waits for a [`Credential`]. Other nodes wait twice as long for the holder.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
+
+const SECRET_BYTES_MAX: usize = 64;
+
+/// The basis of a session, such as a password or a token.
+pub(super) trait Credential: fmt::Debug + Send + Sync {
+    /// Returns the current identity. An error with status 401 ends the session, and other errors are transient. Calls
+    /// can overlap and can be cancelled.
+    fn identity(self: Arc<Self>) -> BoxFuture<Result<Identity, ApiError>>;
 }
 
-/// The sessions, keyed by the secret in their cookie.
-#[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<BySecret>);
+#[derive(Debug)]
+pub(super) struct Sessions {
+    broker: Arc<Broker>,
+    /// The sessions of this node, by secret.
+    held: PerUser<String, Arc<dyn Credential>>,
+    /// The sessions of other nodes by ID, with the time at which they were valid.
+    cached: Mutex<HashMap<String, (Instant, Identity)>>,
+}
 
 impl Sessions {
-    /// Keeps a session and returns its secret. At the limit, the user with the most sessions loses one.
-    pub(super) fn insert(&self, session: ConsoleSession, now: Instant) -> String {
-        let mut sessions = self.0.lock();
-        remove_expired(&mut sessions, now);
-        if sessions.len() >= SESSIONS_MAX {
-            let all =
-                sessions.iter().map(|(secret, (used, entry))| (&**secret, &*entry.user, *used));
-            let oldest = oldest_of_largest_user(all).unwrap_or_default().to_owned();
-            sessions.remove(&oldest);
-        }
+    /// Creates the sessions of a node, and makes them available to the other nodes.
+    pub(super) fn new(broker: Arc<Broker>) -> Arc<Self> {
+        let sessions =
+            Arc::new(Self { broker, held: PerUser::new(IDLE_TIMEOUT), cached: Mutex::default() });
+        let store: Weak<dyn SessionStore> = Arc::<Self>::downgrade(&sessions);
+        sessions.broker.net().console.sessions.get_or_init(|| store);
+        sessions
+    }
+
+    /// Starts a session and returns its ID.
+    pub(super) fn start(&self, user: &str, credential: Arc<dyn Credential>) -> String {
         let secret = salt::random();
-        sessions.insert(secret.clone(), (now, session));
-        secret
+        self.held.insert(secret.clone(), user, credential, Instant::now());
+        format!("{}.{secret}", self.broker.node_id())
     }
 
-    pub(super) fn find(&self, secret: &str, now: Instant) -> Option<ConsoleSession> {
-        let mut sessions = self.0.lock();
-        remove_expired(&mut sessions, now);
-        let (used, session) = sessions.get_mut(secret)?;
-        *used = now;
-        Some(session.clone())
+    /// Returns `None` if the session has ended or its holder is unreachable, because a new login helps in both cases.
+    pub(super) async fn find(self: &Arc<Self>, id: &str) -> Result<Option<Identity>, ApiError> {
+        let Some((holder, secret)) = parse(id) else { return Ok(None) };
+        if holder == self.broker.node_id() {
+            return self.clone().resolve(secret).await.map_err(unavailable);
+        }
+        let now = Instant::now();
+        self.cached.lock().retain(|_, (at, _)| now.saturating_duration_since(*at) < CACHE_TIME);
+        let cached = self.cached.lock().get(id).cloned();
+        if let Some((_, identity)) = cached {
+            return Ok(Some(identity));
+        }
+        let Some(response) = self.ask(holder, ConsoleAction::Resolve { secret }).await else {
+            return Ok(None);
+        };
+        let identity: Option<Identity> =
+            decode_response(&response).map_err(|error| unavailable(error.to_string()))?;
+        if let Some(identity) = &identity {
+            self.cached.lock().insert(id.to_owned(), (now, identity.clone()));
+        }
+        Ok(identity)
     }
 
-    pub(super) fn end(&self, secret: &str) {
-        self.0.lock().remove(secret);
+    /// Ends a session of any node.
+    pub(super) async fn log_out(&self, id: &str) -> Result<(), ApiError> {
+        let Some((holder, secret)) = parse(id) else { return Ok(()) };
+        if holder == self.broker.node_id() {
+            self.end(&secret);
+            return Ok(());
+        }
+        let response = self.ask(holder, ConsoleAction::End { secret }).await;
+        self.cached.lock().remove(id);
+        match response {
+            Some(response) if response.error_code == 0 => Ok(()),
+            _ => Err(unavailable(format!(
+                "node {holder} holds the session and did not confirm its end; the cookie was deleted"
+            ))),
+        }
+    }
+
+    async fn ask(&self, holder: BrokerId, action: ConsoleAction) -> Option<Response> {
+        let client = client_on(self.broker.node(), holder, Link::Console)?;
+        let request = assume::request(&self.broker, action);
+        timeout(2 * VERIFY_TIMEOUT, client.call(0, &request)).await.ok()?.ok()
     }
 }
 
-/// Takes the secret, user and last use of each session. Returns the secret of the least recently used session of the
-/// user with the most sessions, so that repeated logins of one user cannot log out the others.
-fn oldest_of_largest_user<'a>(
-    sessions: impl Iterator<Item = (&'a str, &'a str, Instant)> + Clone,
-) -> Option<&'a str> {
-    let all = sessions.clone();
-    let count = |user: &str| all.clone().filter(|(_, other, _)| *other == user).count();
-    let oldest = sessions.max_by_key(|(_, user, used)| (count(user), Reverse(*used)));
-    oldest.map(|(secret, _, _)| secret)
-}
-
-/// Drops expired sessions, which closes connections that would otherwise reconnect forever.
-fn remove_expired(sessions: &mut BySecret, now: Instant) {
-    sessions.retain(|_, (used, session)| {
-        let is_over = session.expires_at.is_some_and(|end| end <= now);
-        !is_over && now.saturating_duration_since(*used) < IDLE_TIMEOUT
-    });
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn evicts_oldest_session_of_user_with_most_sessions() {
-        let start = Instant::now();
-        let sessions = [("1", "alice", 0), ("2", "bob", 2), ("3", "bob", 1)]
-            .map(|(secret, user, seconds)| (secret, user, start + Duration::from_secs(seconds)));
-        assert_eq!(oldest_of_largest_user(sessions.into_iter()), Some("3"));
+impl SessionStore for Sessions {
+    fn resolve(self: Arc<Self>, secret: String) -> BoxFuture<Result<Option<Identity>, String>> {
+        Box::pin(async move {
+            let Some(credential) = self.held.get(&secret, Instant::now()) else { return Ok(None) };
+            match timeout(VERIFY_TIMEOUT, credential.identity()).await {
+                Ok(Ok(identity)) => Ok(Some(identity)),
+                Ok(Err(error)) if error.status() == StatusCode::UNAUTHORIZED => {
+                    self.end(&secret);
+                    Ok(None)
+                }
+                Ok(Err(error)) => Err(error.message().to_owned()),
+                Err(_) => Err("the identity provider has not renewed the session yet".to_owned()),
+            }
+        })
     }
+
+    fn end(&self, secret: &str) {
+        self.held.remove(&secret.to_owned());
+    }
+}
+
+fn parse(id: &str) -> Option<(BrokerId, String)> {
+    let (holder, secret) =
+        id.split_once('.').filter(|(_, secret)| secret.len() <= SECRET_BYTES_MAX)?;
+    Some((BrokerId(holder.parse().ok()?), secret.to_owned()))
+}
+
+fn unavailable(reason: String) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason)
 }

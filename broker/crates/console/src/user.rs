@@ -6,28 +6,33 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::{FromRef, FromRequestParts};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
 use broker_client::ClientConfig;
 use broker_client::cluster::Cluster;
+use broker_client::json_api::console::Identity;
 use broker_common::logging::repeats;
 use broker_common::logging::repeats::Client;
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
-use broker_config::{BrokerConfig, OauthConfig, SaslIdentity};
 use broker_http::ConnectionAddrs;
-use broker_security::oauth::claims::strimzi_username;
-use broker_security::oauth::jwt::Jwt;
+use broker_http::access::{KafkaListeners, Methods};
+use broker_security::authenticator::http::FormLogin;
+use broker_security::context::ConnectionInfo;
 use broker_server::broker::{Broker, CONSOLE_CLIENT_ID};
 use broker_transport::budget::MemoryBudget;
+use controller::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::sync::Semaphore;
+use tokio::sync::OnceCell;
 use tokio::time::sleep_until;
 
-use super::auth::{self, AuthMode, ConsoleConnectError};
+use super::assume;
+use super::auth::{self, ConsoleConnectError};
 use super::error::ApiError;
-use super::sessions::{ConsoleSession, Sessions};
+use super::per_user::PerUser;
+use super::sessions::{Credential, Sessions};
+use super::visitor::Visitor;
 
 /// The memory budget for Kafka responses, shared by all console users.
 const RESPONSE_MEMORY_BYTES: u64 = 64 << 20;
@@ -35,11 +40,8 @@ const RESPONSE_MEMORY_BYTES: u64 = 64 << 20;
 /// Every failed login takes this long, so that timing does not reveal which users exist.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 
-/// Each login hashes a password and opens a Kafka connection for an unauthenticated client. Further logins wait.
-const CONCURRENT_LOGINS_MAX: usize = 4;
-
-/// The name of a failed login is shortened, so that truncation of the log line does not remove the reason.
-const LOGGED_USER_CHARS_MAX: usize = 100;
+/// The connections of a user may be closed after this time without requests.
+const CLIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The sessions and cluster clients of all console users.
 #[derive(Debug)]
@@ -48,8 +50,10 @@ pub(super) struct ConsoleUsers {
     client: ClientConfig,
     /// Clients for anonymous access, keyed by the local address and whether the cluster had a single broker.
     anonymous: Mutex<HashMap<(IpAddr, bool), Cluster>>,
-    sessions: Sessions,
-    logins: Semaphore,
+    /// Clients of authenticated users, by identity and client address.
+    clients: PerUser<(Identity, IpAddr), Cluster>,
+    sessions: Arc<Sessions>,
+    listeners: OnceCell<KafkaListeners>,
 }
 
 /// An authenticated or anonymous console user.
@@ -58,6 +62,9 @@ pub(super) struct ConsoleUser {
     pub(super) cluster: Cluster,
     /// `None` if the console requires no login.
     pub(super) user: Option<String>,
+    pub(super) groups: Vec<String>,
+    /// The address that ACLs see.
+    pub(super) address: IpAddr,
 }
 
 /// The cluster client of a console user with write access.
@@ -68,8 +75,11 @@ pub(super) struct Editor(pub(super) Cluster);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct LoginStatus {
     login: LoginRequirement,
-    /// The login takes an OAuth token instead of a user name and password.
+    password_auth: bool,
     token_auth: bool,
+    oidc_auth: bool,
+    /// Whether a client certificate identifies the user, who then has no session to end.
+    certificate_auth: bool,
     user: Option<String>,
     /// Whether the console allows changes. ACLs may still deny them.
     writable: bool,
@@ -81,7 +91,7 @@ enum LoginRequirement {
     /// No login is required.
     None,
     Required,
-    /// No listener accepts a password or token.
+    /// The client has no way to log in.
     Unavailable,
 }
 
@@ -95,24 +105,41 @@ impl ConsoleUsers {
             budget: MemoryBudget::new(RESPONSE_MEMORY_BYTES),
             ..ClientConfig::default()
         };
-        let logins = Semaphore::new(CONCURRENT_LOGINS_MAX);
-        Self { broker, client, anonymous: Mutex::default(), sessions: Sessions::default(), logins }
+        Self {
+            client,
+            anonymous: Mutex::default(),
+            clients: PerUser::new(CLIENT_IDLE_TIMEOUT),
+            sessions: Sessions::new(broker.clone()),
+            listeners: OnceCell::new(),
+            broker,
+        }
     }
 
-    pub(super) fn login_status(&self, headers: &HeaderMap, addrs: ConnectionAddrs) -> LoginStatus {
-        let user = self.session(headers, addrs).map(|session| session.user);
-        let mode = AuthMode::of(&self.broker.config());
-        let login = match mode {
-            AuthMode::Open(_) => LoginRequirement::None,
-            AuthMode::Login(_) | AuthMode::Token(_) => LoginRequirement::Required,
-            AuthMode::Closed => LoginRequirement::Unavailable,
+    pub(super) async fn login_status(&self, visitor: &Visitor) -> LoginStatus {
+        // While a session cannot be verified, the user must be able to log in by another method.
+        let session = self.session(visitor).await.unwrap_or_default();
+        let certified = self.certified(visitor).await;
+        let certificate_auth = session.is_none() && certified.is_some();
+        let user = session.or(certified).map(|identity| identity.user);
+        let (password_auth, token_auth) = self.accepted(self.methods(visitor).await);
+        let config = self.broker.config();
+        let oidc_auth = config.http.oidc.is_some();
+        let login = if auth::open_listener(&config).is_some() {
+            LoginRequirement::None
+        } else if password_auth || token_auth || oidc_auth || user.is_some() {
+            LoginRequirement::Required
+        } else {
+            LoginRequirement::Unavailable
         };
-        let token_auth = matches!(mode, AuthMode::Token(_));
+        let writable = user.is_some() || self.allows_anonymous_writes();
         LoginStatus {
             login,
+            password_auth,
             token_auth,
-            writable: user.is_some() || self.allows_anonymous_writes(),
+            oidc_auth,
+            certificate_auth,
             user,
+            writable,
         }
     }
 
@@ -121,35 +148,67 @@ impl ConsoleUsers {
         self.broker.config().http.allows_changes
     }
 
-    fn session(&self, headers: &HeaderMap, addrs: ConnectionAddrs) -> Option<ConsoleSession> {
-        let session = self.sessions.find(secret(headers, addrs)?, Instant::now())?;
-        // Brokers that joined later must present a verified certificate before they receive the password.
-        (!session.was_single_broker || auth::is_single_broker(&self.broker)).then_some(session)
+    async fn methods<'a>(&self, visitor: &'a Visitor) -> &'a Methods {
+        let config = Arc::clone(&self.broker.config());
+        let listeners = self
+            .listeners
+            .get_or_init(|| KafkaListeners::new(&config, self.broker.tls().clone()))
+            .await;
+        listeners.methods(&config, visitor.addrs, &visitor.peer)
     }
 
-    /// Authenticates a request by its session cookie, or admits it anonymously if the node requires no login.
-    pub(super) async fn admit(
-        &self,
-        headers: &HeaderMap,
-        addrs: ConnectionAddrs,
-    ) -> Result<ConsoleUser, ApiError> {
-        if let Some(session) = self.session(headers, addrs) {
-            return Ok(ConsoleUser { cluster: session.cluster, user: Some(session.user) });
+    /// Returns whether the client may send a password, and whether it may send a token.
+    fn accepted(&self, methods: &Methods) -> (bool, bool) {
+        let has = |wanted: SaslMechanism| {
+            methods
+                .sasl
+                .iter()
+                .any(|it| self.broker.authenticator().mechanisms(&it.name).contains(&wanted.name()))
+        };
+        let has_scram = has(SaslMechanism::ScramSha256) || has(SaslMechanism::ScramSha512);
+        (has_scram || has(SaslMechanism::Plain), has(SaslMechanism::OauthBearer))
+    }
+
+    async fn session(&self, visitor: &Visitor) -> Result<Option<Identity>, ApiError> {
+        let Some(id) = visitor.cookie(&self.cookie_name()) else { return Ok(None) };
+        self.sessions.find(id).await
+    }
+
+    async fn certified(&self, visitor: &Visitor) -> Option<Identity> {
+        if visitor.peer.certificates.is_empty() || visitor.is_forwarded() {
+            return None;
         }
-        let mode = AuthMode::of(&self.broker.config());
-        let listener = match mode {
-            AuthMode::Open(listener) => {
-                auth::reachable(&self.broker.config(), listener, addrs.local.ip())
-            }
-            AuthMode::Login(_) | AuthMode::Token(_) => {
-                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "login required"));
-            }
-            AuthMode::Closed => {
-                let message = "this node's Kafka listeners require client certificates, which the web \
-                     console cannot present; add a SASL_SSL listener with SCRAM-SHA-512";
-                return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+        let client = self.methods(visitor).await.implicit.as_ref()?;
+        (*client.principal() != Principal::anonymous()).then(|| identity_of(client))
+    }
+
+    /// Authenticates a request by its cookie or certificate, or admits it anonymously if the node requires no login.
+    pub(super) async fn admit(&self, visitor: &Visitor) -> Result<ConsoleUser, ApiError> {
+        let session = self.session(visitor).await?;
+        let Some(identity) = session.or(self.certified(visitor).await) else {
+            return self.admit_anonymous(visitor.addrs).await;
+        };
+        let address = visitor.address();
+        let key = (identity.clone(), address);
+        let cluster = match self.clients.get(&key, Instant::now()) {
+            Some(cluster) => cluster,
+            None => {
+                let connected =
+                    assume::connect(&self.broker, identity.clone(), address, self.client.clone())
+                        .await;
+                let cluster = connected.ok_or_else(|| {
+                    unavailable_error(&ConsoleConnectError::NotServing, address)
+                })??;
+                self.clients.insert(key, &identity.user, cluster.clone(), Instant::now());
+                cluster
             }
         };
+        Ok(ConsoleUser { cluster, user: Some(identity.user), groups: identity.groups, address })
+    }
+
+    async fn admit_anonymous(&self, addrs: ConnectionAddrs) -> Result<ConsoleUser, ApiError> {
+        let listener = auth::open_listener(&self.broker.config()).ok_or_else(login_required)?;
+        let listener = auth::reachable(&self.broker.config(), listener, addrs.local.ip());
         // All of 127.0.0.0/8 reaches this node, and each address must not get its own connections.
         let local = addrs.local.ip();
         let local_ip = if local.is_loopback() { Ipv4Addr::LOCALHOST.into() } else { local };
@@ -159,134 +218,133 @@ impl ConsoleUsers {
             Some(cluster) => cluster,
             None => {
                 let client = self.client.clone();
-                let connected = auth::connect(&self.broker, &listener, local_ip, None, client);
+                let connected = auth::connect(&self.broker, &listener, local_ip, client);
                 let cluster =
                     connected.await.map_err(|error| unavailable_error(&error, local_ip))?;
                 self.anonymous.lock().entry(key).or_insert(cluster).clone()
             }
         };
-        Ok(ConsoleUser { cluster, user: None })
+        Ok(ConsoleUser { cluster, user: None, groups: Vec::new(), address: local_ip })
     }
 
-    /// Authenticates a user at the Kafka listener and returns the session cookie. For OAuth, `password` is the token,
-    /// which also determines the user name.
+    /// Verifies a password, or a token if `user` is empty or no listener accepts passwords. Returns the session cookie.
     pub(super) async fn log_in(
         &self,
-        addrs: ConnectionAddrs,
-        user: String,
-        password: String,
+        visitor: &Visitor,
+        user: &str,
+        secret: &str,
     ) -> Result<String, ApiError> {
-        let permit = self.logins.acquire().await;
         let reject_at = tokio::time::Instant::now() + FAILED_LOGIN_DELAY;
-        let config = self.broker.config().clone();
-        let (listener, mechanism) = match AuthMode::of(&config) {
-            AuthMode::Login(listener) => {
-                let image = self.broker.image();
-                let mechanism = auth::mechanism(&config, &image, &listener.name, &user);
-                (listener, mechanism)
-            }
-            AuthMode::Token(listener) => (listener, Some(SaslMechanism::OauthBearer)),
-            AuthMode::Open(_) | AuthMode::Closed => {
-                return Err(ApiError::new(
-                    StatusCode::BAD_REQUEST,
-                    "this node does not require a login",
+        let methods = self.methods(visitor).await;
+        let user = match self.accepted(methods) {
+            (false, false) => {
+                return Err(ApiError::bad_request(
+                    "no Kafka listener at this address accepts a password or a token",
                 ));
             }
+            (has_passwords, true) if user.is_empty() || !has_passwords => None,
+            _ => Some(user),
         };
-        let Some(mechanism) = mechanism else {
-            return Err(ApiError::new(
-                StatusCode::BAD_REQUEST,
-                "this node does not accept passwords",
-            ));
-        };
-        let is_token = mechanism == SaslMechanism::OauthBearer;
-        let jwt = is_token.then(|| Jwt::parse(&password).ok()).flatten();
-        let lifetime =
-            jwt.as_ref().and_then(|token| token.remaining_lifetime(self.broker.clock().wall_ms()));
-        let expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
-        let user =
-            jwt.and_then(|token| token_user(&config, &listener.name, &token)).unwrap_or(user);
-        let was_single_broker = auth::is_single_broker(&self.broker);
-        let identity = SaslIdentity {
-            mechanism,
-            user: user.clone(),
-            password,
-            is_delegation_token: false,
-            oauth: None,
-            kerberos: None,
-        };
-        let local_ip = addrs.local.ip();
-        let client = self.client.clone();
-        let connected =
-            auth::connect(&self.broker, &listener, local_ip, Some(identity), client).await;
-        drop(permit);
-        let host = addrs.peer.ip();
-        match connected {
-            Ok(cluster) => {
-                repeats::for_client(Client { principal: Principal::user(&user), host }, || {
-                    tracing::info!(peer = %host, "{user:?} logged in to the web console");
-                });
-                let secret = self.sessions.insert(
-                    ConsoleSession { user, cluster, was_single_broker, expires_at },
-                    Instant::now(),
-                );
-                let secure = if addrs.is_encrypted { "; Secure" } else { "" };
-                Ok(format!("{}={secret}; HttpOnly; SameSite=Strict{secure}", cookie_name(addrs)))
-            }
-            Err(error) => {
-                let user: String = user.chars().take(LOGGED_USER_CHARS_MAX).collect();
-                repeats::for_client(Client { principal: Principal::anonymous(), host }, || {
-                    tracing::warn!(peer = %host, "Web console login failed for {user:?}: {error}");
-                });
-                sleep_until(reject_at).await;
-                Err(login_error(&user, &error))
-            }
-        }
-    }
-
-    pub(super) fn log_out(&self, headers: &HeaderMap, addrs: ConnectionAddrs) {
-        if let Some(secret) = secret(headers, addrs) {
-            self.sessions.end(secret);
-        }
-    }
-}
-
-/// Returns the user that a token names. Limits are per user, so the client must not choose the name.
-fn token_user(config: &BrokerConfig, listener: &str, token: &Jwt<'_>) -> Option<String> {
-    let mut mechanisms =
-        config.sasl.listener(listener).into_iter().flat_map(|sasl| &sasl.mechanisms);
-    let claim = match mechanisms.find_map(|enabled| enabled.oauth.as_ref()) {
-        Some(OauthConfig::Signed { rules, .. }) => rules.sub_claim_name.as_str(),
-        Some(OauthConfig::Strimzi { rules, .. }) => {
-            return strimzi_username(rules, &token.claims).ok();
-        }
-        Some(OauthConfig::Unsecured(_)) | None => "sub",
-    };
-    token.claims.get(claim)?.as_str().map(str::to_owned)
-}
-
-/// Cookies are scoped to a host, not a port, so the name includes the port to keep nodes on one machine apart.
-fn cookie_name(addrs: ConnectionAddrs) -> String {
-    format!("barnabas-{}", addrs.local.port())
-}
-
-fn secret(headers: &HeaderMap, addrs: ConnectionAddrs) -> Option<&str> {
-    let name = cookie_name(addrs);
-    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
-    let mut pairs = cookies.flat_map(|cookies| cookies.split(';')).map(str::trim);
-    pairs.find_map(|pair| pair.strip_prefix(name.as_str())?.strip_prefix('='))
-}
-
-fn login_error(user: &str, error: &ConsoleConnectError) -> ApiError {
-    let (status, problem) = match error {
-        ConsoleConnectError::Cluster(error)
-            if !error.to_string().contains(broker_client::NOT_VERIFIED) =>
+        let (peer, now_ms) = ((visitor.address(), 0).into(), self.broker.clock().wall_ms());
+        let failure = match self
+            .broker
+            .authenticator()
+            .form_login(user, secret, &methods.sasl, peer, now_ms)
+            .await
         {
-            (StatusCode::UNAUTHORIZED, "authentication failed")
+            Ok(login) => {
+                let user = login.client.principal().name.clone();
+                let credential = KafkaCredential { broker: self.broker.clone(), login };
+                return Ok(self.session_cookie(
+                    visitor,
+                    &user,
+                    Arc::new(credential),
+                    visitor.is_secure(),
+                ));
+            }
+            Err(failure) => failure,
+        };
+        sleep_until(reject_at).await;
+        if failure.is_transient {
+            let message =
+                "authentication is temporarily unavailable; see this node's log for the reason";
+            return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message));
         }
-        _ => (StatusCode::SERVICE_UNAVAILABLE, "authentication is temporarily unavailable"),
-    };
-    ApiError::new(status, format!("{problem} for {user}; see this node's log for the reason"))
+        let message = match user {
+            Some(user) => {
+                format!("authentication failed for {user}: the username or the password is wrong")
+            }
+            None => format!("authentication failed: {}", failure.reason),
+        };
+        Err(ApiError::new(StatusCode::UNAUTHORIZED, message))
+    }
+
+    /// Starts a session in the OIDC callback. The returned cookie has the path that browsers infer for `api/login`.
+    pub(super) fn start_session(
+        &self,
+        visitor: &Visitor,
+        user: &str,
+        credential: Arc<dyn Credential>,
+    ) -> String {
+        let config = self.broker.config();
+        let url = config.http.oidc.as_ref().map_or("", |oidc| oidc.redirect_url.as_str());
+        let prefix =
+            url.splitn(4, '/').nth(3).unwrap_or_default().trim_end_matches("oidc/callback");
+        let cookie = self.session_cookie(visitor, user, credential, url.starts_with("https:"));
+        format!("{cookie}; Path=/{prefix}api")
+    }
+
+    fn session_cookie(
+        &self,
+        visitor: &Visitor,
+        user: &str,
+        credential: Arc<dyn Credential>,
+        is_secure: bool,
+    ) -> String {
+        let host = visitor.address();
+        repeats::for_client(Client { principal: Principal::user(user), host }, || {
+            tracing::info!(peer = %host, "{user:?} logged in to the web console");
+        });
+        let (name, id) = (self.cookie_name(), self.sessions.start(user, credential));
+        format!("{name}={id}; HttpOnly; SameSite=Strict{}", if is_secure { "; Secure" } else { "" })
+    }
+
+    pub(super) async fn log_out(&self, visitor: &Visitor) -> Result<(), ApiError> {
+        let Some(id) = visitor.cookie(&self.cookie_name()) else { return Ok(()) };
+        self.sessions.log_out(id).await
+    }
+
+    /// Cookies are scoped to a host, not a port, so the name includes the cluster ID to keep clusters apart.
+    pub(super) fn cookie_name(&self) -> String {
+        let mut id =
+            self.broker.identity().cluster_id().map(ToString::to_string).unwrap_or_default();
+        id.retain(|letter| letter.is_ascii_alphanumeric());
+        format!("barnabas-{id}")
+    }
+}
+
+/// A password or a token that a Kafka listener accepts. Neither is kept.
+#[derive(Debug)]
+struct KafkaCredential {
+    broker: Arc<Broker>,
+    login: FormLogin,
+}
+
+impl Credential for KafkaCredential {
+    fn identity(self: Arc<Self>) -> BoxFuture<Result<Identity, ApiError>> {
+        let is_current =
+            self.broker.authenticator().is_current(&self.login, self.broker.clock().wall_ms());
+        let identity = is_current.then(|| identity_of(&self.login.client));
+        Box::pin(std::future::ready(identity.ok_or_else(login_required)))
+    }
+}
+
+fn identity_of(client: &ConnectionInfo) -> Identity {
+    Identity { user: client.principal().name.to_string(), groups: client.groups().names() }
+}
+
+fn login_required() -> ApiError {
+    ApiError::new(StatusCode::UNAUTHORIZED, "login required")
 }
 
 fn unavailable_error(error: &ConsoleConnectError, local_ip: IpAddr) -> ApiError {

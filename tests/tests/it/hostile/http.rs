@@ -109,7 +109,7 @@ fn failed_logins_write_short_log_lines() {
     let login = |bytes| format!(r#"{{"user":"{}","password":"x"}}"#, "\x7f".repeat(bytes));
     console.post("/api/login", "", &login(2_000_000));
     assert_eq!(status(&console.post("/api/login", "", &login(60_000))), 401);
-    let _ = console.broker.process().wait_for_line("Web console login failed");
+    let _ = console.broker.process().wait_for_line("Failed authentication of");
     let longest = console.broker.process().output().lines().map(str::len).max().unwrap();
     assert!(longest < 5000, "a line has {longest} bytes");
     assert_eq!(console.announce("/api/login", "", 2_000_000).0, 413);

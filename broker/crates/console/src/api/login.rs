@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::header;
 use axum::response::IntoResponse;
-use broker_http::ConnectionAddrs;
 use broker_server::broker::Broker;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
 use crate::user::{ConsoleUsers, LoginStatus};
+use crate::visitor::Visitor;
 
 /// The response to the console's first request.
 #[derive(Debug, Serialize)]
 pub(super) struct SessionResponse {
     node_id: i32,
     cluster_id: Option<String>,
+    cluster_name: Option<String>,
     version: &'static str,
     #[serde(flatten)]
     status: LoginStatus,
@@ -35,31 +36,31 @@ pub(super) struct LoginRequest {
 pub(super) async fn session(
     State(broker): State<Arc<Broker>>,
     State(users): State<Arc<ConsoleUsers>>,
-    endpoints: ConnectionAddrs,
-    headers: HeaderMap,
+    visitor: Visitor,
 ) -> Json<SessionResponse> {
+    let status = users.login_status(&visitor).await;
     Json(SessionResponse {
         node_id: broker.node_id().0,
         cluster_id: broker.identity().cluster_id().map(ToString::to_string),
+        cluster_name: broker.config().http.cluster_name.clone(),
         version: env!("CARGO_PKG_VERSION"),
-        status: users.login_status(&headers, endpoints),
+        status,
     })
 }
 
 pub(super) async fn log_in(
     State(users): State<Arc<ConsoleUsers>>,
-    endpoints: ConnectionAddrs,
+    visitor: Visitor,
     Json(login): Json<LoginRequest>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let cookie = users.log_in(endpoints, login.user, login.password).await?;
+    let cookie = users.log_in(&visitor, &login.user, &login.password).await?;
     Ok(([(header::SET_COOKIE, cookie)], Json(())))
 }
 
 pub(super) async fn log_out(
     State(users): State<Arc<ConsoleUsers>>,
-    endpoints: ConnectionAddrs,
-    headers: HeaderMap,
-) -> Json<()> {
-    users.log_out(&headers, endpoints);
-    Json(())
+    visitor: Visitor,
+) -> impl IntoResponse {
+    let cookie = format!("{}=; Max-Age=0", users.cookie_name());
+    ([(header::SET_COOKIE, cookie)], users.log_out(&visitor).await.map(Json))
 }

@@ -6,6 +6,7 @@ import { byId, h, render } from "./dom.js";
 import { formatDuration, isLocalTime, setLocalTime, timeZoneName } from "./format.js";
 import { healthIndicator, monitorHealth } from "./health.js";
 import { icon } from "./icons.js";
+import { loginPanel, restoreLocation } from "./login.js";
 import { overviewView } from "./overview.js";
 import { openSearchDialog } from "./search.js";
 import { currentTheme, toggleTheme } from "./theme.js";
@@ -77,7 +78,7 @@ let staleTimer;
 
 /** @param {string} text */
 const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
-const hasAccess = () => session !== null && (session.login !== "required" || session.user !== null);
+const hasAccess = () => session !== null && (session.login === "none" || session.user !== null);
 const openSearch = () => hasAccess() && openSearchDialog(PAGES.map(({ name, link }) => [name, link]));
 
 /**
@@ -124,6 +125,7 @@ function renderHeader(session, activeName) {
       h("img", { src: "icon.svg", alt: "" }),
       h("span", {}, "Barnabas"),
     ),
+    session.cluster_name && h("strong", { class: "cluster-name", title: session.cluster_name }, session.cluster_name),
     hasAccess() && healthIndicator,
     h("nav", {}, hasAccess() ? PAGES.map(navLink) : []),
     h(
@@ -148,55 +150,9 @@ function renderHeader(session, activeName) {
           icon("lock"),
           h("span", {}, "read-only"),
         ),
-      session.user && button("logout", `Log out ${session.user}`, null, logOut),
-    ),
-  );
-}
-
-/** @param {Api.Session} session */
-function renderLoginForm(session) {
-  const errorMessage = h("p", { class: "error", role: "alert" });
-  /** @param {Event & {currentTarget: HTMLFormElement}} event */
-  const submit = async (event) => {
-    event.preventDefault();
-    errorMessage.textContent = "";
-    try {
-      await post("login", Object.fromEntries(new FormData(event.currentTarget)));
-      start();
-    } catch (error) {
-      errorMessage.textContent = error.message;
-    }
-  };
-  render(
-    main,
-    h(
-      "form",
-      { class: "panel login", onsubmit: submit },
-      h("h1", {}, "Log in"),
-      h("p", { class: "muted" }, "Use your Kafka credentials. The web console applies the same ACLs as the Kafka API."),
-      session.token_auth
-        ? h(
-            "label",
-            {},
-            "OAuth access token",
-            h("input", { name: "password", type: "password", autocomplete: "off", required: true, autofocus: true }),
-          )
-        : [
-            h(
-              "label",
-              {},
-              "Username",
-              h("input", { name: "user", autocomplete: "username", required: true, autofocus: true }),
-            ),
-            h(
-              "label",
-              {},
-              "Password",
-              h("input", { name: "password", type: "password", autocomplete: "current-password", required: true }),
-            ),
-          ],
-      errorMessage,
-      h("button", { class: "primary" }, "Log in"),
+      session.certificate_auth
+        ? h("div", { title: "Identified by a client certificate" }, icon("lock"), h("span", {}, session.user))
+        : session.user && button("logout", `Log out ${session.user}`, null, logOut),
     ),
   );
 }
@@ -214,7 +170,7 @@ async function renderRoute() {
   const [path, queryString] = location.hash.replace(/^#\/?/, "").split("?");
   const route = ROUTES.find((candidate) => candidate.path.test(path));
   renderHeader(session, route?.name ?? route?.parent);
-  if (!hasAccess()) return renderLoginForm(session);
+  if (!hasAccess()) return render(main, loginPanel(session, start));
   if (!route)
     return render(main, h("p", { class: "empty" }, "Page not found. ", h("a", { href: "#/" }, "Go to the overview")));
   const context = { main, session, signal: viewController.signal, query: new URLSearchParams(queryString), onError };
@@ -244,7 +200,7 @@ function onError(error) {
 /** @param {Api.Session} latest */
 async function useSession(latest) {
   session = latest;
-  document.title = `Barnabas ${session.node_id}`;
+  document.title = session.cluster_name ? `${session.cluster_name} · Barnabas` : "Barnabas";
   healthController.abort();
   healthController = new AbortController();
   if (hasAccess()) monitorHealth(healthController.signal, start);
@@ -263,7 +219,9 @@ async function start() {
 async function refreshSession() {
   const previous = session;
   const latest = await get("session");
-  if (previous === null || JSON.stringify(latest) === JSON.stringify(previous)) return;
+  // Behind a load balancer, each response can come from another node.
+  if (previous === null || JSON.stringify({ ...latest, node_id: previous.node_id }) === JSON.stringify(previous))
+    return;
   if (latest.version !== previous.version) return void location.reload();
   await useSession(latest);
 }
@@ -304,6 +262,7 @@ addEventListener("keydown", (event) => {
   if (field instanceof HTMLElement && !isGlobalSearch) field.focus();
   else openSearch();
 });
+restoreLocation();
 start();
 // The other views are loaded soon, so that they can also be opened while the node is unreachable.
 setTimeout(() => Promise.allSettled(ROUTES.map((route) => route.load())), PRELOAD_DELAY_MS);

@@ -171,6 +171,11 @@ impl SaslExchange {
         }
     }
 
+    /// Returns the client's identity, once it is authenticated.
+    pub fn login(&self) -> Option<&Login> {
+        self.session().map(|session| &session.login)
+    }
+
     /// Returns the client's credential, once it is authenticated.
     pub fn credential(&self) -> Option<&Credential> {
         self.session().map(|session| &session.login.credential)

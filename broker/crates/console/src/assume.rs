@@ -1,0 +1,78 @@
+//! Kafka connections that have the identity of a console user.
+//!
+//! A connection to another broker authenticates as this node, and carries no request until that broker has confirmed the
+//! change of identity. A broker without the Console API closes the connection.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
+use broker_client::json_api::JsonResponse as _;
+use broker_client::json_api::console::{ConsoleAction, ConsoleRequest, Identity};
+use broker_client::{ClientConfig, Handshake, HandshakeError, LocalBroker, decode, encode};
+use broker_common::address::Address;
+use broker_server::broker::Broker;
+use bytes::Bytes;
+use controller::BoxFuture;
+use protocol_codec::messages::console::Request;
+use protocol_codec::wire::EncodeError;
+use tokio::net::TcpStream;
+
+#[derive(Debug)]
+struct Person {
+    broker: Arc<Broker>,
+    /// The inter-broker address of this node.
+    own: Address,
+    identity: Identity,
+    address: IpAddr,
+}
+
+/// Connects to the cluster as `identity` at `address`. Returns `None` if this node is not registered yet.
+pub(super) async fn connect(
+    broker: &Arc<Broker>,
+    identity: Identity,
+    address: IpAddr,
+    config: ClientConfig,
+) -> Option<Result<Cluster, ClusterError>> {
+    let (image, listener) = (broker.image(), broker.config().listeners.inter_broker.clone());
+    let endpoint = image.brokers.get(broker.node_id())?.endpoint(&listener)?;
+    let own = Address { host: endpoint.host.clone(), port: endpoint.port };
+    let seed = Seed { address: own.clone(), security: broker.inter_broker_security().clone() };
+    let person = Arc::new(Person { broker: broker.clone(), own, identity, address });
+    let config = ClientConfig { handshake: Some(person.clone()), local: Some(person), ..config };
+    Some(Cluster::connect(&[seed], Route::Advertised, config).await)
+}
+
+/// Builds a request to another broker, which rejects it if this node is not registered.
+pub(super) fn request(broker: &Broker, action: ConsoleAction) -> Request {
+    let own = broker.image().brokers.get(broker.node_id()).map(|it| it.incarnation_id.to_string());
+    let body = ConsoleRequest { incarnation_id: own.unwrap_or_default(), action };
+    Request { body: serde_json::json!(body).to_string().into() }
+}
+
+impl Handshake for Person {
+    fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
+        let action =
+            ConsoleAction::Assume { identity: self.identity.clone(), address: self.address };
+        encode(0, 0, client_id, &request(&self.broker, action))
+    }
+
+    fn validate(&self, response: Bytes) -> Result<(), HandshakeError> {
+        decode::<Request>(0, response)?.checked_body()?;
+        Ok(())
+    }
+}
+
+impl LocalBroker for Person {
+    fn connect(&self, address: &Address) -> Option<BoxFuture<io::Result<TcpStream>>> {
+        if *address != self.own {
+            return None;
+        }
+        Some(Box::pin(broker_server::connect_as(
+            self.broker.clone(),
+            self.identity.clone(),
+            self.address,
+        )))
+    }
+}

@@ -1,0 +1,177 @@
+//! Logins by password and by certificate, and sessions behind a load balancer.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::thread;
+
+use serde_json::{Value, json};
+use tests::barnabas::Node;
+use tests::client::{Client, Transport};
+use tests::cluster::{NODES, wait_until};
+use tests::ports::free_port;
+use tests::secured::{Access, Secured, password};
+use tests::topics::create_topic_on;
+
+use super::http_request;
+
+/// Forwards each connection to the next of `nodes`, and returns the address of the proxy.
+fn round_robin(nodes: [String; 3]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for (client, node) in listener.incoming().zip(nodes.iter().cycle()) {
+            let (mut client, mut node) = (client.unwrap(), TcpStream::connect(node).unwrap());
+            let (mut from, mut to) = (client.try_clone().unwrap(), node.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut from, &mut to));
+            let _ = io::copy(&mut node, &mut client);
+            let _ = client.shutdown(Shutdown::Write);
+        }
+    });
+    address
+}
+
+/// A user whose requests have the headers that a TLS proxy adds.
+#[derive(Clone)]
+struct User<'a> {
+    console: &'a str,
+    host: &'a str,
+    cookie: String,
+}
+
+impl<'a> User<'a> {
+    fn log_in(console: &'a str, user: &str, password: &str) -> Self {
+        let anonymous = Self { console, host: "192.0.2.1", cookie: String::new() };
+        let response = anonymous.wait_for(
+            200,
+            "POST /api/login",
+            &json!({"user": user, "password": password}),
+        );
+        assert!(response.contains("; HttpOnly; SameSite=Strict; Secure"), "{response}");
+        let cookie = response.split_once("set-cookie: ").unwrap().1.split(';').next().unwrap();
+        Self { cookie: cookie.to_owned(), ..anonymous }
+    }
+
+    fn send(&self, line: &str, body: &Value) -> String {
+        let Self { console, host, cookie } = self;
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let headers = format!(
+            "Host: localhost\r\nCookie: {cookie}\r\nX-Forwarded-For: {host}\r\nX-Forwarded-Proto: https\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        http_request(console, line, &headers)
+    }
+
+    fn wait_for(&self, status: u16, line: &str, body: &Value) -> String {
+        let expected = format!("HTTP/1.1 {status}");
+        wait_until(&format!("{line} returns {status}"), || {
+            Some(self.send(line, body)).filter(|it| it.starts_with(&expected))
+        })
+    }
+
+    /// Waits until three consecutive responses, which come from all nodes, contain `text`.
+    fn wait_on_all_nodes(&self, text: &str, line: &str, body: &Value) {
+        wait_until(&format!("{line} returns {text}"), || {
+            NODES.iter().all(|_| self.send(line, body).contains(text)).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_session_works_through_a_round_robin_proxy() {
+    const PRODUCE: &str = "POST /api/topics/orders/records";
+    let secured = Secured::new("SASL_PLAINTEXT")
+        .with_authorizer()
+        .with("barnabas.cluster.name", "staging")
+        .with("barnabas.http.trusted.proxies", "127.0.0.0/8");
+    let mut cluster = secured.cluster();
+    let consoles = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
+    for (id, address) in NODES.into_iter().zip(&consoles) {
+        cluster.configure(id, "barnabas.http.listeners", &format!("http://{address}"));
+    }
+    cluster.start_all();
+    create_topic_on(
+        &mut Client::connect_as(&secured.admin(), &cluster.bootstrap_of(1)),
+        "orders",
+        &NODES,
+    );
+    let proxy = round_robin(consoles);
+    let [admin, alice] = ["admin", "alice"].map(|user| User::log_in(&proxy, user, &password(user)));
+    for text in [r#""user":"alice""#, r#""cluster_name":"staging""#] {
+        alice.wait_on_all_nodes(text, "GET /api/session", &Value::Null);
+    }
+
+    for (operation, host) in [("Describe", "*"), ("Read", alice.host), ("Write", alice.host)] {
+        let resources = json!([{"resource": "topic", "name": "orders"}]);
+        let acl = json!({"user": "alice", "resources": resources, "operations": [operation], "host": host});
+        admin.wait_for(200, "POST /api/acls", &acl);
+    }
+    alice.wait_on_all_nodes("200 OK", PRODUCE, &json!({"value": "confidential"}));
+    alice.wait_on_all_nodes("confidential", "GET /api/topics/orders/records", &Value::Null);
+    // Only the leader checks Read, and two of the nodes connect to it as a super user.
+    let elsewhere = User { host: "192.0.2.2", ..alice.clone() };
+    elsewhere.wait_on_all_nodes("403 Forbidden", "GET /api/topics/orders/records", &Value::Null);
+
+    // The logout reaches the node after the one that holds the session.
+    let bob = User::log_in(&proxy, "bob", &password("bob"));
+    bob.wait_for(200, "POST /api/logout", &Value::Null);
+    bob.wait_on_all_nodes("401 Unauthorized", "GET /api/topics", &Value::Null);
+}
+
+#[test]
+fn a_session_of_a_client_listener_ends_with_its_password() {
+    let console = format!("127.0.0.1:{}", free_port());
+    let node = Node::new();
+    let listeners = format!("IN://{},OUT://127.0.0.1:{}", node.bootstrap(), free_port());
+    let plain =
+        "org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"secret\";";
+    // This node has no credentials of its own.
+    let node = node
+        .with("listeners", &listeners)
+        .with("advertised.listeners", &listeners)
+        .with("listener.security.protocol.map", "IN:SASL_PLAINTEXT,OUT:SASL_PLAINTEXT")
+        .with("inter.broker.listener.name", "IN")
+        .with("listener.name.in.sasl.enabled.mechanisms", "PLAIN")
+        .with("listener.name.in.plain.sasl.jaas.config", plain)
+        .with("listener.name.out.sasl.enabled.mechanisms", "SCRAM-SHA-512")
+        .with("barnabas.http.listeners", &format!("http://{console}"));
+    let _broker = node.start();
+    let admin = User::log_in(&console, "admin", "secret");
+    admin.wait_for(200, "POST /api/users", &json!({"name": "dave", "password": "old"}));
+    for (password, change, body) in [
+        ("old", "POST /api/users/password", json!({"name": "dave", "password": "new"})),
+        ("new", "POST /api/users/delete", json!({"name": "dave"})),
+    ] {
+        let dave = User::log_in(&console, "dave", password);
+        dave.wait_for(200, "GET /api/topics", &Value::Null);
+        admin.wait_for(200, change, &body);
+        dave.wait_for(401, "GET /api/topics", &Value::Null);
+    }
+}
+
+#[test]
+fn a_certificate_has_the_principal_of_the_ssl_listener() {
+    let secured = Secured::new("SSL").with_authorizer();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = secured
+        .node()
+        .with("barnabas.http.listeners", &format!("https://{address}"))
+        .with("listener.name.https.ssl.client.auth", "requested");
+    let _broker = node.start();
+    let status = |access: Access, headers: &str| {
+        wait_until("the console is available", || {
+            let mut stream =
+                Transport::new(TcpStream::connect(&address).unwrap(), Some(&access)).unwrap();
+            let request = format!("GET /api/acls HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
+            stream.write_all(request.as_bytes()).unwrap();
+            let mut line = [0; "HTTP/1.1 200".len()];
+            stream.read_exact(&mut line).unwrap();
+            String::from_utf8_lossy(&line[9..]).parse::<u16>().ok().filter(|code| *code < 500)
+        })
+    };
+    let mut anonymous = secured.admin();
+    anonymous.certificate = None;
+    let clients = [secured.admin(), secured.access("alice"), anonymous];
+    assert_eq!(clients.map(|access| status(access, "")), [200, 403, 401]);
+    assert_eq!(status(secured.admin(), "X-Forwarded-For: 192.0.2.1\r\n"), 401);
+}
