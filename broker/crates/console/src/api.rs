@@ -42,9 +42,9 @@ use axum::response::Response;
 
 use self::routing::{get, post};
 use super::HttpState;
+use super::caller::Caller;
 use super::error::{ApiError, errors_as_json};
 use super::limits::small_body;
-use super::visitor::Visitor;
 
 /// Returns the routes below `/api`. A layer applies to the routes above it, and the last layer runs first.
 pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
@@ -120,12 +120,12 @@ fn admin_routes() -> Router<HttpState> {
 /// Middleware that authenticates a request before its body is read, and passes the console user to the handler.
 async fn authenticate(
     State(state): State<HttpState>,
-    visitor: Visitor,
+    caller: Caller,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let (mut head, body) = request.into_parts();
-    let console_user = state.users.admit(&visitor).await?;
+    let console_user = state.users.admit(&caller).await?;
     // Without logins, all clients are the same principal and only the connection limit applies.
     let user = console_user.user.as_deref();
     let _permit = user.map(|user| state.limits.requests.acquire(user, 1)).transpose()?;

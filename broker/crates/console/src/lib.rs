@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `probes.rs` | the unauthenticated `/metrics`, `/healthz` and `/readyz` endpoints |
 //! | `guard.rs` | host and origin checks for the web console and its API |
-//! | `visitor.rs`, `user.rs`, `sessions.rs`, `per_user.rs` | authentication and sessions of console users |
+//! | `caller.rs`, `user.rs`, `sessions.rs`, `per_user.rs` | authentication and sessions of console users |
 //! | `auth.rs`, `assume.rs` | the Kafka connections of anonymous and of authenticated users |
 //! | `oidc.rs` | single sign-on |
 //! | `limits.rs` | limits on request bodies and on each user's requests in progress |
@@ -20,6 +20,7 @@ mod api;
 mod assets;
 mod assume;
 mod auth;
+mod caller;
 mod error;
 mod guard;
 mod limits;
@@ -32,7 +33,6 @@ mod sampler;
 mod schemas;
 mod sessions;
 mod user;
-mod visitor;
 
 use std::sync::Arc;
 

@@ -21,10 +21,10 @@ use controller::BoxFuture;
 use serde::Deserialize;
 use tokio::sync::{Mutex, Semaphore};
 
+use super::caller::Caller;
 use super::error::ApiError;
 use super::sessions::Credential;
 use super::user::ConsoleUsers;
-use super::visitor::Visitor;
 
 /// The time that a person has to log in at the provider.
 const LOGIN_SECONDS: u32 = 900;
@@ -72,7 +72,7 @@ fn not_configured() -> Response {
         .into_response()
 }
 
-async fn login(Extension(sso): Extension<Option<Arc<SingleSignOn>>>, visitor: Visitor) -> Response {
+async fn login(Extension(sso): Extension<Option<Arc<SingleSignOn>>>, caller: Caller) -> Response {
     let Some(sso) = sso else { return not_configured() };
     let _permit = sso.logins.acquire().await;
     match blocking::allow(|| sso.party.begin()) {
@@ -80,25 +80,25 @@ async fn login(Extension(sso): Extension<Option<Arc<SingleSignOn>>>, visitor: Vi
             ([(header::SET_COOKIE, sso.cookie(&secret, LOGIN_SECONDS))], Redirect::to(&url))
                 .into_response()
         }
-        Err(error) => sso.failure(&visitor, &api_error(&error)),
+        Err(error) => sso.failure(&caller, &api_error(&error)),
     }
 }
 
 async fn callback(
     Extension(sso): Extension<Option<Arc<SingleSignOn>>>,
     State(users): State<Arc<ConsoleUsers>>,
-    visitor: Visitor,
+    caller: Caller,
     Query(query): Query<Callback>,
 ) -> Response {
     let Some(sso) = sso else { return not_configured() };
-    let grant = match sso.complete(&visitor, query).await {
+    let grant = match sso.complete(&caller, query).await {
         Ok(grant) => grant,
-        Err(error) => return sso.failure(&visitor, &error),
+        Err(error) => return sso.failure(&caller, &error),
     };
     sso.record(LoginOutcome::Success);
     let user = grant.user.name.clone();
     let session = Arc::new(OidcSession { sso: sso.clone(), grant: Arc::new(Mutex::new(grant)) });
-    let cookies = [users.start_session(&visitor, &user, session), sso.cookie("", 0)];
+    let cookies = [users.start_session(&caller, &user, session), sso.cookie("", 0)];
     (AppendHeaders(cookies.map(|cookie| (header::SET_COOKIE, cookie))), Redirect::to("../"))
         .into_response()
 }
@@ -120,8 +120,8 @@ impl SingleSignOn {
         })
     }
 
-    async fn complete(&self, visitor: &Visitor, query: Callback) -> Result<Grant, ApiError> {
-        let secret = visitor.cookie(self.cookie_name()).unwrap_or_default();
+    async fn complete(&self, caller: &Caller, query: Callback) -> Result<Grant, ApiError> {
+        let secret = caller.cookie(self.cookie_name()).unwrap_or_default();
         let Some(verifier) = oidc::verifier(secret, &query.state) else {
             let message =
                 "this login has expired, or was started in another browser or at another address";
@@ -165,9 +165,9 @@ impl SingleSignOn {
     }
 
     /// Logs and counts a failed login, and returns the page that explains it.
-    fn failure(&self, visitor: &Visitor, error: &ApiError) -> Response {
+    fn failure(&self, caller: &Caller, error: &ApiError) -> Response {
         self.record(LoginOutcome::Failure);
-        let (host, reason) = (visitor.address(), error.message());
+        let (host, reason) = (caller.address(), error.message());
         repeats::for_client(Client { principal: Principal::anonymous(), host }, || {
             tracing::warn!(peer = %host, "Single sign-on failed: {reason:?}");
         });

@@ -29,10 +29,10 @@ use tokio::time::sleep_until;
 
 use super::assume;
 use super::auth::{self, ConsoleConnectError};
+use super::caller::Caller;
 use super::error::ApiError;
 use super::per_user::PerUser;
 use super::sessions::{Credential, Sessions};
-use super::visitor::Visitor;
 
 /// The memory budget for Kafka responses, shared by all console users.
 const RESPONSE_MEMORY_BYTES: u64 = 64 << 20;
@@ -115,13 +115,13 @@ impl ConsoleUsers {
         }
     }
 
-    pub(super) async fn login_status(&self, visitor: &Visitor) -> LoginStatus {
+    pub(super) async fn login_status(&self, caller: &Caller) -> LoginStatus {
         // While a session cannot be verified, the user must be able to log in by another method.
-        let session = self.session(visitor).await.unwrap_or_default();
-        let certified = self.certified(visitor).await;
+        let session = self.session(caller).await.unwrap_or_default();
+        let certified = self.certified(caller).await;
         let certificate_auth = session.is_none() && certified.is_some();
         let user = session.or(certified).map(|identity| identity.user);
-        let (password_auth, token_auth) = self.accepted(self.methods(visitor).await);
+        let (password_auth, token_auth) = self.accepted(self.methods(caller).await);
         let config = self.broker.config();
         let oidc_auth = config.http.oidc.is_some();
         let login = if auth::open_listener(&config).is_some() {
@@ -148,13 +148,13 @@ impl ConsoleUsers {
         self.broker.config().http.allows_changes
     }
 
-    async fn methods<'a>(&self, visitor: &'a Visitor) -> &'a Methods {
+    async fn methods<'a>(&self, caller: &'a Caller) -> &'a Methods {
         let config = Arc::clone(&self.broker.config());
         let listeners = self
             .listeners
             .get_or_init(|| KafkaListeners::new(&config, self.broker.tls().clone()))
             .await;
-        listeners.methods(&config, visitor.addrs, &visitor.peer)
+        listeners.methods(&config, caller.addrs, &caller.peer)
     }
 
     /// Returns whether the client may send a password, and whether it may send a token.
@@ -169,26 +169,26 @@ impl ConsoleUsers {
         (has_scram || has(SaslMechanism::Plain), has(SaslMechanism::OauthBearer))
     }
 
-    async fn session(&self, visitor: &Visitor) -> Result<Option<Identity>, ApiError> {
-        let Some(id) = visitor.cookie(&self.cookie_name()) else { return Ok(None) };
+    async fn session(&self, caller: &Caller) -> Result<Option<Identity>, ApiError> {
+        let Some(id) = caller.cookie(&self.cookie_name()) else { return Ok(None) };
         self.sessions.find(id).await
     }
 
-    async fn certified(&self, visitor: &Visitor) -> Option<Identity> {
-        if visitor.peer.certificates.is_empty() || visitor.is_forwarded() {
+    async fn certified(&self, caller: &Caller) -> Option<Identity> {
+        if caller.peer.certificates.is_empty() || caller.is_forwarded() {
             return None;
         }
-        let client = self.methods(visitor).await.implicit.as_ref()?;
+        let client = self.methods(caller).await.implicit.as_ref()?;
         (*client.principal() != Principal::anonymous()).then(|| identity_of(client))
     }
 
     /// Authenticates a request by its cookie or certificate, or admits it anonymously if the node requires no login.
-    pub(super) async fn admit(&self, visitor: &Visitor) -> Result<ConsoleUser, ApiError> {
-        let session = self.session(visitor).await?;
-        let Some(identity) = session.or(self.certified(visitor).await) else {
-            return self.admit_anonymous(visitor.addrs).await;
+    pub(super) async fn admit(&self, caller: &Caller) -> Result<ConsoleUser, ApiError> {
+        let session = self.session(caller).await?;
+        let Some(identity) = session.or(self.certified(caller).await) else {
+            return self.admit_anonymous(caller.addrs).await;
         };
-        let address = visitor.address();
+        let address = caller.address();
         let key = (identity.clone(), address);
         let cluster = match self.clients.get(&key, Instant::now()) {
             Some(cluster) => cluster,
@@ -230,12 +230,12 @@ impl ConsoleUsers {
     /// Verifies a password, or a token if `user` is empty or no listener accepts passwords. Returns the session cookie.
     pub(super) async fn log_in(
         &self,
-        visitor: &Visitor,
+        caller: &Caller,
         user: &str,
         secret: &str,
     ) -> Result<String, ApiError> {
         let reject_at = tokio::time::Instant::now() + FAILED_LOGIN_DELAY;
-        let methods = self.methods(visitor).await;
+        let methods = self.methods(caller).await;
         let user = match self.accepted(methods) {
             (false, false) => {
                 return Err(ApiError::bad_request(
@@ -245,7 +245,7 @@ impl ConsoleUsers {
             (has_passwords, true) if user.is_empty() || !has_passwords => None,
             _ => Some(user),
         };
-        let (peer, now_ms) = ((visitor.address(), 0).into(), self.broker.clock().wall_ms());
+        let (peer, now_ms) = ((caller.address(), 0).into(), self.broker.clock().wall_ms());
         let failure = match self
             .broker
             .authenticator()
@@ -256,10 +256,10 @@ impl ConsoleUsers {
                 let user = login.client.principal().name.clone();
                 let credential = KafkaCredential { broker: self.broker.clone(), login };
                 return Ok(self.session_cookie(
-                    visitor,
+                    caller,
                     &user,
                     Arc::new(credential),
-                    visitor.is_secure(),
+                    caller.is_secure(),
                 ));
             }
             Err(failure) => failure,
@@ -282,7 +282,7 @@ impl ConsoleUsers {
     /// Starts a session in the OIDC callback. The returned cookie has the path that browsers infer for `api/login`.
     pub(super) fn start_session(
         &self,
-        visitor: &Visitor,
+        caller: &Caller,
         user: &str,
         credential: Arc<dyn Credential>,
     ) -> String {
@@ -290,18 +290,18 @@ impl ConsoleUsers {
         let url = config.http.oidc.as_ref().map_or("", |oidc| oidc.redirect_url.as_str());
         let prefix =
             url.splitn(4, '/').nth(3).unwrap_or_default().trim_end_matches("oidc/callback");
-        let cookie = self.session_cookie(visitor, user, credential, url.starts_with("https:"));
+        let cookie = self.session_cookie(caller, user, credential, url.starts_with("https:"));
         format!("{cookie}; Path=/{prefix}api")
     }
 
     fn session_cookie(
         &self,
-        visitor: &Visitor,
+        caller: &Caller,
         user: &str,
         credential: Arc<dyn Credential>,
         is_secure: bool,
     ) -> String {
-        let host = visitor.address();
+        let host = caller.address();
         repeats::for_client(Client { principal: Principal::user(user), host }, || {
             tracing::info!(peer = %host, "{user:?} logged in to the web console");
         });
@@ -309,8 +309,8 @@ impl ConsoleUsers {
         format!("{name}={id}; HttpOnly; SameSite=Strict{}", if is_secure { "; Secure" } else { "" })
     }
 
-    pub(super) async fn log_out(&self, visitor: &Visitor) -> Result<(), ApiError> {
-        let Some(id) = visitor.cookie(&self.cookie_name()) else { return Ok(()) };
+    pub(super) async fn log_out(&self, caller: &Caller) -> Result<(), ApiError> {
+        let Some(id) = caller.cookie(&self.cookie_name()) else { return Ok(()) };
         self.sessions.log_out(id).await
     }
 

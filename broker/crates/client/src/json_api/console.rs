@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::JsonRequest;
 
-/// A person whom a broker has authenticated.
+/// An authenticated console user.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identity {
     /// The name of the `User:` principal.
@@ -29,7 +29,7 @@ pub struct ConsoleRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ConsoleAction {
-    /// Makes all later requests of the connection those of this person at this address.
+    /// Makes all later requests of the connection those of this user at this address.
     Assume { identity: Identity, address: IpAddr },
     /// Returns the identity of a session, or `None` if the session has ended.
     Resolve { secret: String },

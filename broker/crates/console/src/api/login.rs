@@ -10,8 +10,8 @@ use broker_server::broker::Broker;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
+use crate::caller::Caller;
 use crate::user::{ConsoleUsers, LoginStatus};
-use crate::visitor::Visitor;
 
 /// The response to the console's first request.
 #[derive(Debug, Serialize)]
@@ -36,9 +36,9 @@ pub(super) struct LoginRequest {
 pub(super) async fn session(
     State(broker): State<Arc<Broker>>,
     State(users): State<Arc<ConsoleUsers>>,
-    visitor: Visitor,
+    caller: Caller,
 ) -> Json<SessionResponse> {
-    let status = users.login_status(&visitor).await;
+    let status = users.login_status(&caller).await;
     Json(SessionResponse {
         node_id: broker.node_id().0,
         cluster_id: broker.identity().cluster_id().map(ToString::to_string),
@@ -50,17 +50,17 @@ pub(super) async fn session(
 
 pub(super) async fn log_in(
     State(users): State<Arc<ConsoleUsers>>,
-    visitor: Visitor,
+    caller: Caller,
     Json(login): Json<LoginRequest>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let cookie = users.log_in(&visitor, &login.user, &login.password).await?;
+    let cookie = users.log_in(&caller, &login.user, &login.password).await?;
     Ok(([(header::SET_COOKIE, cookie)], Json(())))
 }
 
 pub(super) async fn log_out(
     State(users): State<Arc<ConsoleUsers>>,
-    visitor: Visitor,
+    caller: Caller,
 ) -> impl IntoResponse {
     let cookie = format!("{}=; Max-Age=0", users.cookie_name());
-    ([(header::SET_COOKIE, cookie)], users.log_out(&visitor).await.map(Json))
+    ([(header::SET_COOKIE, cookie)], users.log_out(&caller).await.map(Json))
 }

@@ -13,14 +13,14 @@ use controller::acl::HostPattern;
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
 /// A client that may not have authenticated.
-pub(super) struct Visitor {
+pub(super) struct Caller {
     pub(super) addrs: ConnectionAddrs,
     pub(super) peer: Arc<Peer>,
     headers: HeaderMap,
     address: IpAddr,
 }
 
-impl Visitor {
+impl Caller {
     /// Returns the address of the client, as far as trusted proxies report it.
     pub(super) fn address(&self) -> IpAddr {
         self.address
@@ -70,7 +70,7 @@ fn client_address(mut address: IpAddr, headers: &HeaderMap, proxies: &[HostPatte
     address
 }
 
-impl<S> FromRequestParts<S> for Visitor
+impl<S> FromRequestParts<S> for Caller
 where
     Arc<Broker>: FromRef<S>,
     S: Send + Sync,
