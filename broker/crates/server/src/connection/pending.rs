@@ -70,8 +70,8 @@ impl<'a> InFlightRequests<'a> {
         self.slots.len() == 1 && self.slots.front().is_some_and(waits)
     }
 
-    /// Cancels the in-flight requests after the client has disconnected. Requests that it sent later are still
-    /// processed.
+    /// Cancels the in-flight requests when their responses cannot be sent. Requests that a disconnected client sent
+    /// later are still processed.
     pub(crate) fn abandon(&mut self) {
         self.waiting.fetch_sub(self.running, Ordering::Relaxed);
         (self.running, self.exclusive) = (0, 0);
@@ -145,6 +145,10 @@ impl<'a> InFlightRequests<'a> {
         let mut throttle = Duration::ZERO;
         while let Some(Slot::Finished(_)) = self.slots.front() {
             let Some(Slot::Finished(result)) = self.slots.pop_front() else { break };
+            if result.is_err() {
+                // The client would take a later response for the missing one.
+                self.abandon();
+            }
             let completed = match result {
                 Err(Fault::Rejected(Some(last))) => {
                     last.write_to(output)?;
