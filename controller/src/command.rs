@@ -492,8 +492,8 @@ impl Command {
 impl ConfigOperations {
     /// Returns whether the change may help to delete, move or consume the records on a full disk.
     fn may_relieve_disks(&self) -> bool {
-        const DELETING: [&str; 5] =
-            ["retention", "cleanup.policy", "segment.", "delete.delay.ms", "clock.confirm.ms"];
+        const DELETING: [&str; 6] =
+            ["retention", ".policy", "segment.", "delete.delay.ms", "clock.confirm.ms", "deletion"];
         const MOVING: [&str; 6] =
             ["log.dirs", "barnabas.balance", "reassignment", "throttled", "remote.", ".tier."];
         const CONSUMING: [&str; 2] = ["min.insync.replicas", "auto.offset.reset"];

@@ -65,6 +65,22 @@ pub struct AclExceptions {
     pub everyone_if_no_acl_found: bool,
 }
 
+/// A change of a topic that a client requests, and that topic policies can reject.
+#[derive(Clone, Copy, Debug)]
+pub enum TopicChange<'a> {
+    Create {
+        partitions: usize,
+        replication_factor: usize,
+        configs: &'a ConfigMap,
+    },
+    /// The new partition count.
+    Partitions(usize),
+    /// The new replication factor of a partition.
+    ReplicationFactor(usize),
+    /// All configs that the topic has after the change.
+    Configs(&'a ConfigMap),
+}
+
 /// Validation rules and defaults from the config table. All methods are deterministic.
 pub trait ConfigRules: Send + Sync {
     /// Validates the complete `proposed` configs of `resource`, individually and against each other.
@@ -79,6 +95,19 @@ pub trait ConfigRules: Send + Sync {
         proposed: &ConfigMap,
         existing: &ConfigMap,
     ) -> Result<(), ApiError>;
+
+    /// Checks the values that `change` modifies against the topic policies in `configs`.
+    ///
+    /// # Errors
+    /// `POLICY_VIOLATION`, with the policy, the value and the limit.
+    fn check_policies(
+        &self,
+        _configs: &ConfigsImage,
+        _topic: &str,
+        _change: TopicChange<'_>,
+    ) -> Result<(), ApiError> {
+        Ok(())
+    }
 
     /// Returns whether the config is a comma-separated list that supports appending.
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool;

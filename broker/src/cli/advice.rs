@@ -8,7 +8,9 @@ use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
 /// Phrases of broker messages for which the usual advice for the error code would be wrong.
-const SELF_EXPLANATORY: [&str; 6] = [
+const SELF_EXPLANATORY: [&str; 8] = [
+    "violates policy",
+    "barnabas.policy.",
     "serves no applications",
     "belongs to mirror",
     "cutover of mirror",
@@ -138,7 +140,7 @@ fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::NotEnoughReplicas | ErrorCode::LeaderNotAvailable => {
             "run barnabas cluster status to see which replicas are offline"
         }
-        // Apart from restores, mirrors and the registry, Barnabas returns this code only for exceeded limits.
+        // Apart from policies, restores, mirrors and the registry, Barnabas returns this code only for exceeded limits.
         ErrorCode::PolicyViolation => {
             "request less at once; on Apache Kafka, an administrator's policy may also be the cause"
         }

@@ -9,6 +9,18 @@ use serde::{Deserialize, Serialize};
 /// The topic config that names the target of a schedule topic.
 pub const DELIVER_TO: &str = "barnabas.deliver.to";
 
+/// The topic config that makes DeleteTopics fail.
+pub const DELETION_PROTECTION: &str = "barnabas.deletion.protection";
+
+/// The cluster-wide default of [`DELETION_PROTECTION`].
+pub const DEFAULT_DELETION_PROTECTION: &str = "barnabas.default.deletion.protection";
+
+/// Returns whether a value of [`DELETION_PROTECTION`] or of its default protects. An invalid value does, because an
+/// earlier release stores the default without validating it.
+pub(crate) fn enables_protection(value: &str) -> bool {
+    !value.trim().eq_ignore_ascii_case("false")
+}
+
 /// The estimated memory of one config, apart from its strings.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
@@ -95,6 +107,13 @@ impl ConfigsImage {
     /// Returns the value of one config of a resource.
     pub fn value(&self, resource: &ConfigResource, name: &str) -> Option<&Arc<str>> {
         self.get(resource)?.get(name)
+    }
+
+    /// Returns whether a topic is protected from deletion, by its own config or by the cluster-wide default.
+    pub fn is_protected(&self, topic: &str) -> bool {
+        self.value(&ConfigResource::topic(topic), DELETION_PROTECTION)
+            .or_else(|| self.value(&ConfigResource::default_broker(), DEFAULT_DELETION_PROTECTION))
+            .is_some_and(|value| enables_protection(value))
     }
 
     /// Returns all resources that have configs, in order.

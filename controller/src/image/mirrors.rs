@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 pub use super::balancer::PartitionId;
 
-/// Returns whether a topic config concerns the replicas or the bucket of this cluster. Clients may change such a config
+/// Returns whether a topic config concerns only this cluster's copy of the topic. Clients may change such a config
 /// on a mirror topic, and a mirror never removes it.
 pub fn is_local_config(name: &str) -> bool {
     ["remote.", "local.retention.", "barnabas.tier."].iter().any(|it| name.starts_with(it))
+        || name == super::configs::DELETION_PROTECTION
         || name.ends_with(".throttled.replicas")
         || matches!(name, "min.insync.replicas" | "unclean.leader.election.enable")
 }

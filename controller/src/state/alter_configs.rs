@@ -12,10 +12,13 @@ use super::{
 use crate::command::{
     AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
 };
-use crate::config_rules::{ConfigMap, ConfigRules};
+use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::image::configs::{ConfigResource, ConfigResourceType};
+use crate::image::configs::{
+    ConfigResource, ConfigResourceType, DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION,
+    enables_protection,
+};
 use crate::image::record::MetadataRecord;
 
 /// The maximum length of a config value, as in Kafka.
@@ -42,6 +45,7 @@ pub(super) fn decide(
         let result = if occurrences.get(&change.resource) == Some(&1) {
             let before = out.len();
             alter(image, change, context, out)
+                .and_then(|proposed| check_policies(image, &change.resource, &proposed, context))
                 .and_then(|()| mirrors::check_config_records(image, &out[before..]))
                 .and_then(|()| usage.try_add(&out[before..]))
                 .inspect_err(|_| out.truncate(before))
@@ -56,6 +60,18 @@ pub(super) fn decide(
     elections::apply_min_isr_change(image, context, out);
     tier::apply_disabling(image, out);
     results
+}
+
+fn check_policies(
+    image: &MetadataImage,
+    resource: &ConfigResource,
+    proposed: &ConfigMap,
+    context: &DecisionContext<'_>,
+) -> Result<(), ApiError> {
+    if resource.kind != ConfigResourceType::Topic {
+        return Ok(());
+    }
+    context.rules.check_policies(&image.configs, &resource.name, TopicChange::Configs(proposed))
 }
 
 /// The configs of a resource before and after a change.
@@ -109,12 +125,13 @@ pub fn resolve_change(
     Ok(ResolvedChange { existing, proposed, changes })
 }
 
+/// Appends the records of a valid change, and returns the resulting configs. It does not check topic policies.
 pub(super) fn alter(
     image: &MetadataImage,
     change: &ConfigChange,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
+) -> Result<ConfigMap, ApiError> {
     let resource = &change.resource;
     let ResolvedChange { existing, proposed, changes } =
         resolve_change(image, change, context.rules)?;
@@ -139,7 +156,7 @@ pub(super) fn alter(
             out.push(MetadataRecord::Config { resource: resource.clone(), name, value });
         }
     }
-    Ok(())
+    Ok(proposed)
 }
 
 /// Rejects a config value that is longer than Kafka allows.
@@ -248,6 +265,12 @@ fn replacing_changes(
 ) -> ConfigValueChanges {
     let mut changes: ConfigValueChanges =
         existing.keys().map(|name| (name.clone(), None)).collect();
+    // A tool that does not know deletion protection must not remove it by omission.
+    for name in [DELETION_PROTECTION, DEFAULT_DELETION_PROTECTION] {
+        if existing.get(name).is_some_and(|value| enables_protection(value)) {
+            changes.remove(name);
+        }
+    }
     changes.extend(configs.iter().cloned());
     changes
 }

@@ -12,7 +12,7 @@ use super::{DecisionContext, reassignments};
 use crate::command::{BalancerChange, Command, CommandOutcome, MoveChange, PartitionRef};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::image::balancer::{BalancerRecord, BrokerMark, PartitionId};
+use crate::image::balancer::{BalancerRecord, BrokerMark, MoveReason, PartitionId};
 use crate::image::controllers::VoterOverride;
 use crate::image::record::MetadataRecord;
 
@@ -67,6 +67,15 @@ fn change_move(
         MoveChange::Queue { queued, expected } => {
             if is_external || expected.as_ref().is_some_and(|ids| *ids != partition.replicas) {
                 return Err(conflict());
+            }
+            if queued.reason == MoveReason::Requested {
+                reassignments::check_policies(
+                    image,
+                    topic,
+                    partition,
+                    queued.target.len(),
+                    context,
+                )?;
             }
             Ok(Some(BalancerRecord::Move { partition: id, queued: Some(queued.clone()) }))
         }

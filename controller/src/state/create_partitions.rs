@@ -10,6 +10,7 @@ use super::limits::MetadataUsage;
 use super::random::SeededRandom;
 use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, mirrors, placement, schedule};
 use crate::command::{CreatePartitionsResult, NewPartitions};
+use crate::config_rules::TopicChange;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
@@ -96,6 +97,8 @@ fn add_partitions(
     }
     mirrors::check_new_partitions(image, topic)?;
     schedule::check_partition_count(image, &topic.name, request.count)?;
+    let change = TopicChange::Partitions(topic.partitions().len() + additional);
+    context.rules.check_policies(&image.configs, &topic.name, change)?;
     let replicas = topic.partition(0).map_or(0, |partition| partition.replicas.len());
     let added = match &request.assignments {
         Some(assignments) => (topic.partition_count()..)

@@ -12,7 +12,7 @@ use super::random::SeededRandom;
 use super::schedule;
 use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, topic_name};
 use crate::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
-use crate::config_rules::ConfigMap;
+use crate::config_rules::{ConfigMap, TopicChange};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
@@ -128,6 +128,9 @@ fn create(
 
     let topic_id = unused_topic_id(image, random);
     let replication_factor = partitions.first().map_or(0, |partition| partition.replicas.len());
+    let change =
+        TopicChange::Create { partitions: partitions.len(), replication_factor, configs: &configs };
+    context.rules.check_policies(&image.configs, &topic.name, change)?;
     let created = CreatedTopic {
         topic_id,
         num_partitions: i32::try_from(partitions.len()).unwrap_or(i32::MAX),

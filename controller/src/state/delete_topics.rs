@@ -9,6 +9,7 @@ use protocol_codec::Uuid;
 use crate::command::{DeleteTopicResult, TopicRef};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
+use crate::image::configs::DELETION_PROTECTION;
 use crate::image::record::MetadataRecord;
 use crate::mutation_quota::MutationBudget;
 
@@ -51,6 +52,13 @@ pub(super) fn decide(
             }
             // The request also lists this topic by name, and that entry carries the result for both.
             Ok((name, _)) if topic.name.is_none() && names_given.contains(&*name) => continue,
+            Ok((name, id)) if image.configs.is_protected(&name) => {
+                let message = format!(
+                    "Topic {name} is protected from deletion. To delete it, first set its config \
+                     {DELETION_PROTECTION}=false."
+                );
+                (Some(name), id, Err(ApiError::new(ErrorCode::TopicDeletionDisabled, message)))
+            }
             Ok((name, id)) => {
                 let partitions =
                     image.topics.by_id(&id).map_or(0, |topic| topic.partitions().len());

@@ -12,6 +12,7 @@ use super::create_topics::{check_assignment, check_uncordoned};
 use super::partition_update::PartitionUpdate;
 use super::{DecisionContext, leadership};
 use crate::command::{AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment};
+use crate::config_rules::TopicChange;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
@@ -41,6 +42,7 @@ pub(super) fn decide(
                     if !request.allow_replication_factor_change {
                         check_replication_factor(current, replicas.len())?;
                     }
+                    check_policies(image, topic, current, replicas.len(), context)?;
                     reassign(image, topic, partition.partition_id, current, replicas, context)
                 }
             });
@@ -81,6 +83,24 @@ fn check_replication_factor(
         ErrorCode::InvalidReplicationFactor,
         format!("The replication factor is changed from {current} to {replicas}"),
     ))
+}
+
+/// Checks a requested number of replicas against the topic policies, unless the partition already has it.
+pub(super) fn check_policies(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    partition: &PartitionRegistration,
+    replicas: usize,
+    context: &DecisionContext<'_>,
+) -> Result<(), ApiError> {
+    if check_replication_factor(partition, replicas).is_ok() {
+        return Ok(());
+    }
+    context.rules.check_policies(
+        &image.configs,
+        &topic.name,
+        TopicChange::ReplicationFactor(replicas),
+    )
 }
 
 /// Returns the change that starts a reassignment to `target`, or `None` if nothing changes.

@@ -42,6 +42,7 @@ mod startup;
 mod suites;
 mod systemd;
 mod tiered;
+mod topic_policies;
 mod transactions;
 mod upgrade;
 mod walkthroughs;

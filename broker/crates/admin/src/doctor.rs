@@ -15,6 +15,7 @@ mod leadership;
 mod mirror;
 mod oauth;
 mod partitions;
+mod policies;
 mod registry;
 mod schedule;
 mod tier;
@@ -100,6 +101,12 @@ async fn check_configs(cluster: &Cluster) -> Result<Report, ClusterError> {
     let (drift, findings) = tokio::join!(config_drift::check(cluster), oauth::check(cluster));
     let mut report = drift?;
     report.findings.extend(findings);
+    match policies::check(cluster).await {
+        Ok(violations) => report.merge(violations),
+        Err(error) => {
+            report.skip(Check::Config, format!("cannot check the topic policies: {error}"))
+        }
+    }
     Ok(report)
 }
 

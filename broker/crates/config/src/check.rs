@@ -27,6 +27,13 @@ pub(super) fn validate_values(
             warnings.push(unknown_key_warning(name, setting));
             continue;
         };
+        if crate::policy::is_cluster_default_only(name) {
+            let reason = format!(
+                "this config must be equal on all nodes, so it cannot be static; remove it, and run \
+                 barnabas config set --all-brokers {name}=VALUE"
+            );
+            return Err(ConfigError::rejected(name, Some(setting), reason));
+        }
         let value = value::parse(key, name, &setting.value)
             .map_err(|invalid| ConfigError::value(name, Some(setting), invalid))?;
         reject_unsupported_protection(name, key, setting, &value)?;
@@ -51,7 +58,9 @@ fn reject_unsupported_protection(
         return Ok(());
     }
     let closest = match key.name {
-        "alter.config.policy.class.name" | "create.topic.policy.class.name" => "ACLs",
+        "alter.config.policy.class.name" | "create.topic.policy.class.name" => {
+            "topic policies (barnabas.policy.*)"
+        }
         "client.quota.callback.class" => "client quotas",
         "principal.builder.class" => "ssl.principal.mapping.rules or barnabas.ssl.principal.source",
         "sasl.oauthbearer.jwt.validator.class" => "sasl.oauthbearer.jwks.endpoint.url",

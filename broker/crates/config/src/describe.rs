@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use controller::image::configs::{DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION};
 use controller::state::schedule::DELIVER_TO;
 
 use super::registry::VALIDATION_KEYS;
@@ -111,9 +112,12 @@ pub fn topic_subset(
     let keys = visible_keys(config.layers(), Scope::Topic, overrides);
     // An ordinary topic has exactly the keys that it has in Kafka.
     let has_validation = VALIDATION_KEYS.iter().any(|name| overrides.contains_key(*name));
+    let has_protection = overrides.contains_key(DELETION_PROTECTION)
+        || config.layers().get(DEFAULT_DELETION_PROTECTION).is_some();
     let applies = |name| {
         (overrides.contains_key(DELIVER_TO) || !schedule::TOPIC_KEYS.contains(&name))
             && (has_validation || !VALIDATION_KEYS.contains(&name))
+            && (has_protection || name != DELETION_PROTECTION)
     };
     keys.filter(|key| is_requested(key.name) && applies(key.name)).map(entry).collect()
 }
@@ -175,7 +179,8 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
         value,
         source: synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source),
         // Kafka reports every listener-prefixed name as read-only, even if it can be altered.
-        is_read_only: key.is_none_or(|key| key.name != name || key.update == UpdateMode::ReadOnly),
+        is_read_only: !name.starts_with(table::POLICY_PREFIX)
+            && key.is_none_or(|key| key.name != name || key.update == UpdateMode::ReadOnly),
         is_sensitive,
         kind: key.map(|key| key.kind),
         synonyms,

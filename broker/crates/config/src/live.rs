@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use storage_fs::isolate::catch_panic;
 
 use super::error::ConfigError;
+use super::policy::PolicyEnforcer;
 use super::settings::{Layers, Origin, Setting, Settings, broker_key};
 use super::table::{ConfigKey, UpdateMode};
 use super::{BrokerConfig, providers, value};
@@ -18,6 +19,8 @@ pub type Subscriber = Box<dyn Fn(&BrokerConfig, &BrokerConfig) + Send + Sync>;
 pub struct LiveConfig {
     current: ArcSwap<BrokerConfig>,
     subscribers: Mutex<Vec<Subscriber>>,
+    /// Checks changes of topics while this node is the active controller.
+    pub policies: PolicyEnforcer,
 }
 
 impl std::fmt::Debug for LiveConfig {
@@ -29,7 +32,11 @@ impl std::fmt::Debug for LiveConfig {
 impl LiveConfig {
     /// Creates a live configuration that starts as `config`.
     pub fn new(config: BrokerConfig) -> Self {
-        Self { current: ArcSwap::from_pointee(config), subscribers: Mutex::default() }
+        Self {
+            current: ArcSwap::from_pointee(config),
+            subscribers: Mutex::default(),
+            policies: PolicyEnforcer::default(),
+        }
     }
 
     /// Returns the current configuration. Hold the guard for at most one request.
@@ -72,7 +79,7 @@ impl LiveConfig {
 
 /// Returns the configs that can be applied dynamically. As in Kafka, unknown names are kept, because they may belong to
 /// a plugin.
-fn dynamic<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Settings {
+pub(super) fn dynamic<'a>(settings: impl IntoIterator<Item = (&'a str, &'a str)>) -> Settings {
     let may_apply = |name: &str, text: &str| match broker_key(name) {
         Some(key) => can_change(key) && value::parse(key, name, text).is_ok(),
         None => true,

@@ -190,6 +190,7 @@ mod tests {
             let is_log_key = key.validator != table::Validator::ThrottledReplicas
                 && !schedule::TOPIC_KEYS.contains(&key.name)
                 && !crate::registry::VALIDATION_KEYS.contains(&key.name)
+                && key.name != controller::image::configs::DELETION_PROTECTION
                 && !key.name.starts_with("errors.deadletterqueue.");
             if key.support != table::Support::Implemented || !is_log_key {
                 continue;

@@ -1,6 +1,8 @@
 //! Connects the configuration to the cluster metadata: the controller's `ConfigRules`, and the dynamic configs of this
 //! broker and of topics.
 
+use std::cell::LazyCell;
+
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
@@ -8,6 +10,7 @@ use controller::MetadataImage;
 use controller::command::ConfigChange;
 use controller::config_rules::{
     ConfigMap, ConfigRules, ControllerOverrides, ElectionConfig, LeaderBalance, MetadataLimits,
+    TopicChange,
 };
 use controller::error::ApiError;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
@@ -17,8 +20,9 @@ use storage_types::LogConfig;
 
 use super::alter::{self, AlterConfigError, Configs};
 use super::describe::Overrides;
-use super::settings::Origin;
-use super::table::Scope;
+use super::policy::Subject;
+use super::settings::{Layers, Origin};
+use super::table::{ConfigKey, Scope};
 use super::value::Value;
 use super::{BrokerConfig, CoordinatorLogConfig, LiveConfig, ScheduleConfig, schedule};
 
@@ -57,6 +61,48 @@ impl ConfigRules for LiveConfig {
             }
         };
         checked.map_err(api_error)
+    }
+
+    fn check_policies(
+        &self,
+        configs: &ConfigsImage,
+        topic: &str,
+        change: TopicChange<'_>,
+    ) -> Result<(), ApiError> {
+        let all_brokers = ConfigResource::default_broker();
+        let Some(defaults) = configs.get(&all_brokers) else { return Ok(()) };
+        // The image can be ahead of the live config, and this node's per-broker configs do not apply to other brokers.
+        let layers = LazyCell::new(|| Layers {
+            dynamic_default: super::live::dynamic(overrides(configs, &all_brokers)).into(),
+            static_configs: self.load().layers.static_configs.clone(),
+            ..Layers::default()
+        });
+        let effective = |key: &ConfigKey, own: Option<&str>| {
+            let own = own.and_then(|text| super::value::parse(key, key.name, text).ok());
+            own.or_else(|| super::log_config::default_value(&layers, key)).map(|it| it.to_string())
+        };
+        self.policies.check(defaults, topic, &|subject| match (subject, change) {
+            (Subject::Name, TopicChange::Create { .. }) => Some(topic.to_owned()),
+            (
+                Subject::Partitions,
+                TopicChange::Create { partitions: count, .. } | TopicChange::Partitions(count),
+            )
+            | (
+                Subject::ReplicationFactor,
+                TopicChange::Create { replication_factor: count, .. }
+                | TopicChange::ReplicationFactor(count),
+            ) => Some(count.to_string()),
+            (Subject::Config(key), TopicChange::Create { configs: proposed, .. }) => {
+                effective(key, proposed.get(key.name).map(|text| &**text))
+            }
+            (Subject::Config(key), TopicChange::Configs(proposed)) => {
+                let old = configs.value(&ConfigResource::topic(topic), key.name);
+                let [old, new] = [old, proposed.get(key.name)]
+                    .map(|own| effective(key, own.map(|text| &**text)));
+                new.filter(|new| old.as_ref() != Some(new))
+            }
+            _ => None,
+        })
     }
 
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool {

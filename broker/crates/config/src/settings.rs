@@ -61,6 +61,9 @@ pub type Settings = BTreeMap<String, Setting>;
 
 /// Returns the table row for a broker config name, which may have a listener prefix.
 pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
+    if name.starts_with(table::POLICY_PREFIX) {
+        return Some(&table::POLICY_KEY);
+    }
     table::find(Scope::Broker, name)
         .or_else(|| table::find(Scope::Broker, table::strip_listener_prefix(name)?))
 }

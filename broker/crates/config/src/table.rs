@@ -104,6 +104,14 @@ pub const AUTHORIZER_KEYS: &[ConfigKey] = authorizer::KEYS;
 /// The prefix of Barnabas-specific keys, which keeps them from clashing with Kafka's.
 pub const OWN_PREFIX: &str = "barnabas.";
 
+/// The prefix of the keys of topic policies, which have the form `barnabas.policy.NAME.RULE`.
+pub const POLICY_PREFIX: &str = "barnabas.policy.";
+
+/// The row that all keys of topic policies share.
+pub(crate) static POLICY_KEY: ConfigKey = row::string(POLICY_PREFIX).cluster_wide().implemented(
+    "A part of a topic policy, which restricts the names, partitions, replicas and configs of topics.",
+);
+
 /// Returns the base key of a listener-prefixed name, or `None` if there is no prefix. For example,
 /// `listener.name.external.ssl.client.auth` gives `ssl.client.auth`. A mechanism prefix, as in
 /// `listener.name.<l>.<mechanism>.sasl.jaas.config`, is removed too.

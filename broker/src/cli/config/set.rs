@@ -68,7 +68,7 @@ impl SetArgs {
             .iter()
             .map(|(key, _)| key)
             .filter(|key| table::strip_listener_prefix(key).is_none());
-        for key in keys.filter(|key| table::find(Scope::Broker, key).is_none()) {
+        for key in keys.filter(|key| broker_config::settings::broker_key(key).is_none()) {
             let hint = advice::key_hint(Scope::Broker, key)
                 .map(|hint| format!("; {hint}"))
                 .unwrap_or_default();

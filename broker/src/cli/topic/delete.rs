@@ -6,6 +6,7 @@ use broker_admin::topics::TopicDescription;
 use broker_client::cluster::Cluster;
 use broker_common::pattern::Pattern;
 use clap::Args;
+use controller::image::configs::DELETION_PROTECTION;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
 
@@ -58,6 +59,7 @@ impl DeleteArgs {
             if !self.allow_internal {
                 to_delete.iter().try_for_each(|topic| topics::protect_internal(&topic.name))?;
             }
+            check_unprotected(&cluster, &to_delete).await?;
             if to_delete.is_empty()
                 || !self.consent.confirm(
                     &to_delete,
@@ -110,6 +112,23 @@ impl DeleteArgs {
         }
         Ok(found)
     }
+}
+
+/// Fails before any topic is deleted if one is protected. The controller also checks those whose configs the user may
+/// not read.
+async fn check_unprotected(cluster: &Cluster, topics: &[TopicToDelete]) -> Result<(), Failure> {
+    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let found =
+        broker_admin::configs::describe_for_topics(cluster, &names, DELETION_PROTECTION).await?;
+    for name in names {
+        if found.get(name).is_some_and(|config| config.value.as_deref() == Some("true")) {
+            return Err(Failure::new(format!(
+                "topic {name} is protected from deletion; to delete it, first run barnabas config set \
+                 --topic={name} {DELETION_PROTECTION}=false"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn summarize(

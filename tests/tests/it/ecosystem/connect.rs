@@ -28,6 +28,7 @@ fn a_source_connector_is_killed_and_copies_each_line_once() {
     let broker = node.start();
     let bootstrap = node.bootstrap();
     let _ = create_topic(&mut Client::connect(&bootstrap), "copied", 1, &[]);
+    crate::topic_policies::set_documented_policy(&bootstrap);
     let connect = Connect::new(&bootstrap, node.scratch());
     connect.append(0..LINES);
     let mut worker = connect.start();

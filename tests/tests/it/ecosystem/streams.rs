@@ -32,6 +32,7 @@ fn word_count_is_exact_despite_kills_and_pauses() {
     let bootstrap = node.bootstrap();
     let broker = node.start();
     let mut count = WordCount::new(&bootstrap, node.scratch());
+    crate::topic_policies::set_documented_policy(&bootstrap);
     for _ in 0..KILLS {
         let mut application = count.start("counter", &[]);
         count.feed();

@@ -97,7 +97,14 @@ fn exact(number: i64, units: &[Unit]) -> Option<String> {
 /// expects. Any other text, including a value that is not a whole number in the config's unit, is returned unchanged for
 /// the broker to validate.
 pub fn to_plain(key: &str, text: &str) -> String {
-    parse(key, text.trim()).map_or_else(|| text.to_owned(), |number| number.to_string())
+    let plain = |text: &str| {
+        parse(key, text.trim()).map_or_else(|| text.to_owned(), |number| number.to_string())
+    };
+    if !key.starts_with(broker_config::table::POLICY_PREFIX) {
+        return plain(text);
+    }
+    let range = |text: &str| text.split("..").map(plain).collect::<Vec<_>>().join("..");
+    text.split(',').map(range).collect::<Vec<_>>().join(",")
 }
 
 fn parse(key: &str, text: &str) -> Option<i128> {

@@ -4,6 +4,7 @@
 use super::{AlterConfigError, Configs, InvalidRequest};
 use crate::check::{CORDONED_KEY, cordoned_dirs};
 use crate::live::{LISTENER_KEYS, can_change};
+use crate::policy::{Policies, is_cluster_default_only};
 use crate::settings::{Origin, Setting, Settings, broker_key};
 use crate::table;
 use crate::table::{ConfigKey, ConfigType, UpdateMode};
@@ -49,7 +50,16 @@ impl BrokerConfig {
                 check_value(key, name, text)?;
             }
         }
-        if !per_broker {
+        if let Some(error) = Policies::parse(configs).errors.pop() {
+            return Err(AlterConfigError::InvalidConfig(error));
+        }
+        if per_broker {
+            reject_matching(
+                configs,
+                |name| is_cluster_default_only(name),
+                "These configs can be set only for all brokers, so omit the broker ID",
+            )?;
+        } else {
             reject_matching(
                 configs,
                 |name| is_per_broker(name),

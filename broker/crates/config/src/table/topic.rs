@@ -13,6 +13,9 @@ const NAME_STRATEGIES: &[&str] = &[
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
+    boolean("barnabas.deletion.protection").default("false")
+        .falls_back_to(&["barnabas.default.deletion.protection"]).implemented(
+        "Whether requests to delete the topic fail, even those of super users."),
     long("barnabas.deliver.delay.ms").min(0).implemented(
         "The delay of the records in a schedule topic that have no barnabas-deliver-at or barnabas-delay-ms \
          header. Without it, such records are rejected. It can be set only when the topic is created."),

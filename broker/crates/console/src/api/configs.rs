@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::Path;
 use broker_admin::configs;
-use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, risks, units};
+use broker_admin::configs::{AlterConfigOp, Config, ConfigTarget, ConfigValueSource, risks, units};
 use broker_client::cluster::Cluster;
 use broker_config::table;
 use broker_config::table::Scope;
+use controller::image::configs::DELETION_PROTECTION;
 use serde::Serialize;
 
 use super::ApiError;
@@ -87,7 +88,20 @@ async fn describe(
     resource: ConfigTarget,
     scope: Scope,
 ) -> Result<Json<Vec<DocumentedConfig>>, ApiError> {
-    let configs = configs::describe(cluster, &resource).await?;
+    let mut configs = configs::describe(cluster, &resource).await?;
+    // Brokers omit this key while it is unset, but users need its row to set it.
+    if scope == Scope::Topic
+        && let Err(index) = configs.binary_search_by(|it| it.name.as_str().cmp(DELETION_PROTECTION))
+    {
+        let unset = Config {
+            name: DELETION_PROTECTION.to_owned(),
+            value: Some("false".to_owned()),
+            source: ConfigValueSource::Default,
+            is_sensitive: false,
+            is_read_only: false,
+        };
+        configs.insert(index, unset);
+    }
     Ok(Json(configs.into_iter().map(|config| DocumentedConfig::new(scope, config)).collect()))
 }
 

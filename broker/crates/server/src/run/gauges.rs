@@ -81,10 +81,6 @@ impl Gauges for BrokerGauges {
         add_storage_totals(&broker, &mut totals);
         totals.collect(out);
         replica_activity(&broker, out);
-        let isr = broker.replicas().isr_counters();
-        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
-        kafka::unclean_elections(out, count(&isr.unclean_elections));
         connectivity(&broker, out);
         readiness(&broker, out);
         oauth(&broker, out);
@@ -110,6 +106,7 @@ impl Gauges for BrokerGauges {
         if let Some(components) = self.components.upgrade() {
             components.collect(out);
         }
+        broker.live_config().policies.collect(out);
         broker.fetch_sessions().collect(out);
         broker.net().processing.collect(out);
         broker.net().cpu.collect(out);
@@ -140,6 +137,10 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
 
 /// Writes the metrics of reassignments, commits, directory moves and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
+    let isr = broker.replicas().isr_counters();
+    let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+    kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
+    kafka::unclean_elections(out, count(&isr.unclean_elections));
     broker.replicas().throttles().collect(&broker.config().replication, out);
     for (dir, totals) in broker.log_manager().commit_totals() {
         kafka::group_commits(out, dir.path(), totals);

@@ -1,0 +1,206 @@
+//! Topic policies and deletion protection, on each path that creates, changes or deletes a topic.
+
+use std::process::Command;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::{
+    alter_configs, alter_partition_reassignments as reassign, create_partitions, create_topics,
+    delete_topics, metadata,
+};
+use tests::barnabas::Node;
+use tests::client::Client;
+use tests::cluster::{Cluster, wait_until};
+use tests::configs::{self, TOPIC};
+use tests::environment::{barnabas_binary, workspace};
+use tests::metrics::{scrape, value};
+use tests::ports::free_port;
+use tests::tool::{ToolOutput, output_of, run};
+use tests::topics::{create_topic, create_topic_on, try_create_topic};
+
+use crate::web_console::post_anonymously;
+
+const VIOLATION: i16 = ErrorCode::PolicyViolation.code();
+const PROTECTION: &str = "barnabas.deletion.protection";
+const PROTECTED: &str = "is protected from deletion";
+
+fn cli(bootstrap: &str, arguments: &str) -> ToolOutput {
+    let mut command = Command::new(barnabas_binary());
+    output_of(command.args(arguments.split_whitespace()).args(["-b", bootstrap]), "")
+}
+
+/// Sets the example policy of the guide.
+pub(crate) fn set_documented_policy(bootstrap: &str) {
+    let guide =
+        std::fs::read_to_string(workspace().join("docs/operate/topic-policies.md")).unwrap();
+    let rules: Vec<&str> =
+        guide.split('\'').filter(|part| part.starts_with("barnabas.policy.teams.")).collect();
+    assert_eq!(rules.len(), 4);
+    let _ = cli(bootstrap, &format!("config set --all-brokers {}", rules.join(" "))).ok();
+}
+
+fn node_with_console() -> (Node, String) {
+    let http = format!("127.0.0.1:{}", free_port());
+    let node = Node::new().with("barnabas.http.listeners", &format!("http://{http}"));
+    (node.with("barnabas.http.write", "true"), http)
+}
+
+/// Replaces all configs of a topic with `retention.ms`, and returns the error code.
+fn replace_configs(
+    client: &mut Client,
+    topic: &str,
+    retention_ms: &str,
+    validate_only: bool,
+) -> i16 {
+    let configs = vec![alter_configs::AlterableConfig {
+        name: "retention.ms".into(),
+        value: Some(retention_ms.into()),
+    }];
+    let resources = vec![alter_configs::AlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: topic.into(),
+        configs,
+    }];
+    client.call(2, &alter_configs::Request { resources, validate_only }).responses[0].error_code
+}
+
+#[test]
+fn a_policy_checks_each_way_to_create_or_change_a_topic() {
+    let node = Node::new();
+    let (mut broker, bootstrap) = (node.start(), node.bootstrap());
+    let mut client = Client::connect(&bootstrap);
+    set_documented_policy(&bootstrap);
+    let _ = create_topic(&mut client, "shop.carts", 1, &[("retention.ms", "3600000")]);
+    let _ = create_topic(&mut client, "app-words-repartition", 1, &[("retention.ms", "-1")]);
+    for (validate_only, flag) in [(true, "--dry-run"), (false, "--yes")] {
+        let topics = vec![create_topics::CreatableTopic {
+            name: "shop.orders".into(),
+            num_partitions: 51,
+            replication_factor: -1,
+            ..Default::default()
+        }];
+        let created =
+            client.call(7, &create_topics::Request { topics, timeout_ms: 30_000, validate_only });
+        let expected = "Topic shop.orders violates policy teams: the partition count is '51', but the policy \
+                        allows '1..50'.";
+        assert_eq!(created.topics[0].error_code, VIOLATION);
+        assert_eq!(created.topics[0].error_message.as_deref(), Some(expected));
+
+        let topics = vec![create_partitions::CreatePartitionsTopic {
+            name: "shop.carts".into(),
+            count: 51,
+            assignments: None,
+        }];
+        let request = create_partitions::Request { topics, timeout_ms: 30_000, validate_only };
+        assert_eq!(client.call(3, &request).results[0].error_code, VIOLATION);
+        assert_eq!(replace_configs(&mut client, "shop.carts", "-1", validate_only), VIOLATION);
+        let output =
+            cli(&bootstrap, &format!("config set --topic shop.carts retention.ms=-1 {flag}"))
+                .failed();
+        assert!(output.contains("retention.ms is '-1' (unlimited)"), "{output}");
+    }
+
+    let topics = Some(vec![metadata::MetadataRequestTopic {
+        name: Some("typo".into()),
+        ..Default::default()
+    }]);
+    let _ = client.call(
+        9,
+        &metadata::Request { topics, allow_auto_topic_creation: true, ..Default::default() },
+    );
+    let line = broker.process().wait_for_line("Topic typo violates policy teams");
+    assert!(line.contains("cannot be created automatically"), "{line}");
+
+    configs::set_for_all_brokers(&mut client, "log.retention.ms", "-1");
+    assert_eq!(try_create_topic(&mut client, "shop.orders", 1, &[]).error_code, VIOLATION);
+    let output =
+        cli(&bootstrap, "config set --topic shop.carts --unset retention.ms --yes").failed();
+    assert!(output.contains("violates policy teams"), "{output}");
+    for (arguments, expected) in [
+        ("--all-brokers barnabas.policy.teams.partition=1", "expected barnabas.policy.NAME.RULE"),
+        ("--broker 1 barnabas.policy.teams.partitions=1", "only for all brokers"),
+    ] {
+        let output = cli(&bootstrap, &format!("config set {arguments}")).failed();
+        assert!(output.contains(expected), "{output}");
+    }
+    broker.stop();
+}
+
+#[test]
+fn existing_violations_are_reported_and_do_not_block_other_changes() {
+    let (node, http) = node_with_console();
+    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let mut client = Client::connect(&bootstrap);
+    set_documented_policy(&bootstrap);
+    configs::set_for_all_brokers(&mut client, "barnabas.policy.teams.mode", "warn");
+    let _ = create_topic(&mut client, "legacy", 1, &[("retention.ms", "-1")]);
+    assert_eq!(
+        value(&scrape(&http), r#"barnabas_topic_policy_violations_total{mode="warn"}"#),
+        Some(2.0)
+    );
+
+    configs::set_for_all_brokers(&mut client, "barnabas.policy.teams.mode", "enforce");
+    configs::set(&mut client, (TOPIC, "legacy"), &[("compression.type", "lz4")]);
+    assert_eq!(replace_configs(&mut client, "legacy", "-1", false), 0);
+    assert_eq!(replace_configs(&mut client, "legacy", "1", false), VIOLATION);
+    wait_until("doctor lists the violation", || {
+        let report = cli(&bootstrap, "doctor --json").stdout;
+        report.contains("topic legacy violates policy teams: retention.ms").then_some(())
+    });
+    broker.stop();
+}
+
+#[test]
+fn a_reassignment_cannot_evade_the_replication_factor() {
+    let cluster = Cluster::start(&[]);
+    let mut client = Client::connect(cluster.bootstrap().split(',').next().unwrap());
+    create_topic_on(&mut client, "orders", &[1, 2]);
+    configs::set_for_all_brokers(&mut client, "barnabas.policy.safe.replication.factor", "3..");
+    for (replicas, expected) in [(vec![1], VIOLATION), (vec![2, 1], 0), (vec![1, 2, 3], 0)] {
+        let partitions =
+            vec![reassign::ReassignablePartition { partition_index: 0, replicas: Some(replicas) }];
+        let topics = vec![reassign::ReassignableTopic { name: "orders".into(), partitions }];
+        let response = client.call(0, &reassign::Request { topics, ..Default::default() });
+        assert_eq!(response.responses[0].partitions[0].error_code, expected);
+    }
+}
+
+#[test]
+fn only_an_explicit_change_removes_deletion_protection() {
+    let (node, http) = node_with_console();
+    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let mut client = Client::connect(&bootstrap);
+    let topic_id = try_create_topic(&mut client, "orders", 1, &[(PROTECTION, "true")]).topic_id;
+    assert_eq!(replace_configs(&mut client, "orders", "-1", false), 0);
+    let topics = vec![delete_topics::DeleteTopicState { name: None, topic_id }];
+    let request = delete_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
+    assert_eq!(
+        client.call(6, &request).responses[0].error_code,
+        ErrorCode::TopicDeletionDisabled.code()
+    );
+    let response = post_anonymously(&http, "/api/topics/orders/delete", "null");
+    assert!(response.contains(PROTECTED), "{response}");
+
+    let _ = create_topic(&mut client, "carts", 1, &[]);
+    configs::set_for_all_brokers(&mut client, "barnabas.default.deletion.protection", "true");
+    for topic in ["orders", "carts"] {
+        let delete = format!("topic delete {topic} --yes");
+        let output = cli(&bootstrap, &delete).failed();
+        assert!(output.contains(PROTECTED), "{output}");
+        configs::set(&mut client, (TOPIC, topic), &[(PROTECTION, "false")]);
+        let _ = cli(&bootstrap, &delete).ok();
+    }
+    broker.stop();
+}
+
+#[test]
+#[ignore = "needs Java; run ./test full"]
+fn kafka_topics_cannot_delete_a_protected_topic() {
+    let node = Node::new();
+    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    let _ = create_topic(&mut Client::connect(&bootstrap), "orders", 1, &[(PROTECTION, "true")]);
+    let output =
+        run("kafka-topics", &format!("--bootstrap-server {bootstrap} --delete --topic orders"))
+            .failed();
+    assert!(output.contains(PROTECTED), "{output}");
+    broker.stop();
+}
