@@ -12,6 +12,32 @@ export interface BrokerOptions {
   timeoutMs?: number;
 }
 
+/** The requests that a fault affects, and its effect. */
+export interface FaultRule {
+  /** The name of a Kafka API, such as `"Produce"`. */
+  api: string;
+  /** `"disconnect"` closes the connection before the request is processed, and `"drop_response"` after. */
+  action: "delay" | "disconnect" | "drop_response" | "error";
+  /** Matches only requests that contain this topic. */
+  topic?: string;
+  /** Matches only requests with this client ID. */
+  clientId?: string;
+  /** The number of requests, or null for all until the rule is removed. The default is 1. */
+  count?: number | null;
+  /** The duration of the action `"delay"`. */
+  delayMs?: number;
+  /** The code of the action `"error"`, such as `"NOT_ENOUGH_REPLICAS"`. */
+  error?: string;
+}
+
+/** A fault rule of a running broker. Disposing it removes the rule. */
+export interface Fault extends AsyncDisposable {
+  /** Returns the number of requests that the rule has affected. It remains available after `remove()`. */
+  matches(): Promise<number>;
+  /** Removes the rule. Further calls have no effect. */
+  remove(): Promise<void>;
+}
+
 /** A running broker. It runs until it is stopped or this process exits, and does not keep the event loop alive. */
 export interface Broker extends AsyncDisposable {
   /** The bootstrap address for clients, as `host:port`. */
@@ -26,6 +52,8 @@ export interface Broker extends AsyncDisposable {
   /** The log directory. It is deleted when the broker stops. */
   readonly dataDir: string;
   readonly pid: number;
+  /** Makes the next matching requests slow or fail. Rejects if the rule is invalid. */
+  addFault(rule: FaultRule): Promise<Fault>;
   /** Returns the broker's log so far. It remains available after `stop()`. */
   logs(): string;
   /** Shuts the broker down and deletes its data. Further calls have no effect. */

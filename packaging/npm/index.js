@@ -55,10 +55,46 @@ async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...un
     clusterId: ready.cluster_id,
     dataDir: ready.data_dir,
     pid: ready.pid,
+    addFault: (rule) => addFault(ready.http_url, rule),
     logs: log.read,
     stop,
     [Symbol.asyncDispose]: stop,
   };
+}
+
+/**
+ * @param {string | null} httpUrl
+ * @param {Declared.FaultRule} rule
+ * @returns {Promise<Declared.Fault>}
+ */
+async function addFault(httpUrl, { clientId, delayMs, ...rule }) {
+  if (!httpUrl) throw new Error("Fault rules need an HTTP listener; remove barnabas.http.listeners from the config");
+  const url = `${httpUrl}/api/faults`;
+  const { id } = await callApi(url, { client_id: clientId, delay_ms: delayMs, ...rule });
+  /** @type {Promise<{ matches: number }> | undefined} */
+  let removed;
+  async function matches() {
+    if (removed) return (await removed).matches;
+    const { faults } = await callApi(url);
+    return faults.find((/** @type {{ id: number }} */ fault) => fault.id === id).matches;
+  }
+  async function remove() {
+    removed ??= callApi(`${url}/delete`, { id });
+    await removed;
+  }
+  return { matches, remove, [Symbol.asyncDispose]: remove };
+}
+
+/**
+ * @param {string} url
+ * @param {object} [body]
+ */
+async function callApi(url, body) {
+  const headers = { "Content-Type": "application/json" };
+  const response = await fetch(url, body && { method: "POST", headers, body: JSON.stringify(body) });
+  const result = JSON.parse(await response.text());
+  if (!response.ok) throw new Error(result.error);
+  return result;
 }
 
 /**

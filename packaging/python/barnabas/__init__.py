@@ -9,10 +9,12 @@ import subprocess
 import tempfile
 import weakref
 from collections.abc import Iterable, Mapping
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
-from typing import Union
+from typing import Any, Literal, Union
 
-__all__ = ["BINARY", "Broker", "StartupError"]
+__all__ = ["BINARY", "Broker", "Fault", "StartupError"]
 
 #: The path of the bundled `barnabas` executable.
 BINARY = Path(__file__).parent / "bin" / "barnabas"
@@ -25,6 +27,47 @@ _Topics = Union[Iterable[str], Mapping[str, Union[int, _Config]]]
 
 class StartupError(RuntimeError):
     """The broker exited or timed out before it was ready. The message includes its log."""
+
+
+class Fault:
+    """A fault rule from `Broker.add_fault()`. The end of its `with` block removes it."""
+
+    def __init__(self, http_url: str | None, rule: Mapping[str, object]) -> None:
+        if http_url is None or not http_url.startswith("http://"):
+            raise RuntimeError("Fault rules need a plain HTTP listener; remove barnabas.http.listeners from the config")
+        self._address = http_url.removeprefix("http://")
+        self._final_matches: int | None = None
+        self._id = self._call("/api/faults", rule)["id"]
+
+    def matches(self) -> int:
+        """Returns the number of requests that the rule has affected. It remains available after `remove()`."""
+        if self._final_matches is not None:
+            return self._final_matches
+        return int({rule["id"]: rule["matches"] for rule in self._call("/api/faults")["faults"]}[self._id])
+
+    def remove(self) -> None:
+        """Removes the rule. Further calls have no effect."""
+        if self._final_matches is None:
+            self._final_matches = self._call("/api/faults/delete", {"id": self._id})["matches"]
+
+    def __enter__(self) -> Fault:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.remove()
+
+    def _call(self, path: str, body: Mapping[str, object] | None = None) -> Any:
+        # Unlike urllib, this client ignores proxy variables.
+        with closing(HTTPConnection(self._address, timeout=60)) as connection:
+            if body is None:
+                connection.request("GET", path)
+            else:
+                connection.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+            response = connection.getresponse()
+            result = json.load(response)
+        if response.status != 200:
+            raise (ValueError if response.status in (400, 422) else RuntimeError)(result["error"])
+        return result
 
 
 class Broker:
@@ -79,6 +122,34 @@ class Broker:
         self.cluster_id = ready["cluster_id"]
         self.data_dir = Path(ready["data_dir"])
         self.pid = ready["pid"]
+
+    def add_fault(
+        self,
+        api: str,
+        action: Literal["delay", "disconnect", "drop_response", "error"],
+        *,
+        topic: str | None = None,
+        client_id: str | None = None,
+        count: int | None = 1,
+        delay_ms: int | None = None,
+        error: str | None = None,
+    ) -> Fault:
+        """Makes the next matching requests slow or fail.
+
+        Args:
+            api: The name of a Kafka API, such as `"Produce"`.
+            action: `"disconnect"` closes the connection before the request is processed, and `"drop_response"` after.
+            topic: Matches only requests that contain this topic.
+            client_id: Matches only requests with this client ID.
+            count: The number of requests, or None for all until the rule is removed.
+            delay_ms: The duration of the action `"delay"`.
+            error: The code of the action `"error"`, such as `"NOT_ENOUGH_REPLICAS"`.
+
+        Raises:
+            ValueError: The rule is invalid.
+        """
+        selection = {"api": api, "topic": topic, "client_id": client_id, "count": count}
+        return Fault(self.http_url, {**selection, "action": action, "delay_ms": delay_ms, "error": error})
 
     def logs(self) -> str:
         """Returns the broker's log so far. It remains available after `stop()`."""

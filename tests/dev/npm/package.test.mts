@@ -102,3 +102,20 @@ test("an unsupported platform is named in the error", () => {
   const { stderr } = evaluateOn("win32", "x64", ".", 'require("barnabas-broker").startBroker()');
   assert.match(stderr, /no binary for win32-x64; .*darwin-arm64, darwin-x64, linux-arm64, linux-x64/);
 });
+
+test("a fault rule fails a write until it is removed", async () => {
+  await using broker = await startBroker({ topics: ["orders"] });
+  const options = { clientId: "shop", brokers: [broker.bootstrapServers], logLevel: kafkajs.logLevel.NOTHING };
+  const producer = new kafkajs.Kafka(options).producer();
+  await producer.connect();
+  const send = () => producer.send({ topic: "orders", messages: [{ value: "one book" }] });
+  const error = "POLICY_VIOLATION";
+  const fault = await broker.addFault({ api: "Produce", clientId: "shop", action: "error", error, count: null });
+  assert.equal(await fault.matches(), 0);
+  await assert.rejects(send, /policy/);
+  await fault.remove();
+  await send();
+  await producer.disconnect();
+  assert.equal(await fault.matches(), 1);
+  await assert.rejects(broker.addFault({ api: "Produse", action: "disconnect" }), /did you mean Produce/);
+});

@@ -120,3 +120,16 @@ def test_the_data_is_removed_when_python_is_killed():
     while Path(killed.stdout.strip()).parent.exists():
         assert time.monotonic() < deadline
         time.sleep(0.01)
+
+
+@pytest.mark.barnabas(topics=["orders"])
+def test_a_fault_rule_fails_a_write(barnabas_broker):
+    producer = Producer({"bootstrap.servers": barnabas_broker.bootstrap_servers})
+    errors = []
+    with barnabas_broker.add_fault("Produce", "error", topic="orders", error="POLICY_VIOLATION", count=None) as fault:
+        assert fault.matches() == 0
+        producer.produce("orders", b"one book", on_delivery=lambda error, _: errors.append(error.name()))
+        producer.flush(TIMEOUT)
+    assert (errors, fault.matches()) == (["POLICY_VIOLATION"], 1)
+    with pytest.raises(ValueError, match="did you mean Produce"):
+        barnabas_broker.add_fault("Produse", "disconnect")

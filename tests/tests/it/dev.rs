@@ -1,5 +1,7 @@
 //! `barnabas dev`: its output, its options, and the cleanup after each kind of exit.
 
+mod faults;
+
 use std::io::{BufRead as _, BufReader, ErrorKind, Read as _};
 use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;

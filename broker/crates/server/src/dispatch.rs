@@ -36,6 +36,7 @@ use crate::response::IntoReply;
 
 pub(crate) mod backlog;
 mod cost;
+mod inject;
 pub(crate) mod running;
 
 pub(crate) use cost::Cost;
@@ -147,7 +148,10 @@ pub(crate) fn start<'a>(
         return Err(Fault::RestorePending(reason));
     }
     let trace = running::RequestTrace::new(&context);
-    let future = handler(broker, context, reader, request_bytes);
+    let future = match broker.net().fault_rules.get() {
+        None => handler(broker, context, reader, request_bytes),
+        Some(rules) => inject::start(rules, handler, broker, context, reader, request_bytes),
+    };
     Ok(InFlightRequest::new(row, request_bytes, broker.metrics(), trace, future))
 }
 

@@ -259,6 +259,8 @@ pub enum Fault {
     /// A Produce with acks=0 failed. Closing the connection is the only way to signal that.
     #[error("a Produce request with acks=0 failed")]
     UnackedProduceFailed,
+    #[error("a fault rule matched the request")]
+    Injected,
     #[error(transparent)]
     Unexpected(#[from] SaslViolation),
     /// The client failed to authenticate or is being redirected. The response, if any, is sent before closing.

@@ -9,6 +9,7 @@ use controller::image::configs::DELIVER_TO;
 use super::StartError;
 use crate::auto_topics::{create_command, new_topic};
 use crate::broker::Broker;
+use crate::fault_rules::FaultRules;
 
 /// Receives the broker, the URLs of its web console and those of its schema registry.
 type ReadyCallback = Box<dyn FnOnce(&Broker, &[String], &[String]) -> io::Result<()>>;
@@ -22,7 +23,7 @@ pub struct DevOptions {
 }
 
 impl DevOptions {
-    /// Creates the topics and calls `on_ready`.
+    /// Creates the topics, enables fault rules and calls `on_ready`.
     ///
     /// The internal topics are created too. Otherwise the first FindCoordinator request would fail, and librdkafka
     /// retries it only after a second.
@@ -43,6 +44,7 @@ impl DevOptions {
         if !schedules.is_empty() {
             create_topics(broker, schedules).await?;
         }
+        broker.net().fault_rules.get_or_init(FaultRules::default);
         (self.on_ready)(broker, http_urls, registry_urls)
             .map_err(|error| StartError::Failed(format!("cannot write to stdout: {error}")))
     }
