@@ -135,7 +135,7 @@ fn add_storage_totals(broker: &Broker, totals: &mut ReplicaManagerGauges) {
     totals.corrupt_files = broker.log_manager().corrupt_files();
 }
 
-/// Writes the metrics of reassignments, commits, directory moves and truncations.
+/// Writes the metrics of ISR changes, elections, reassignments, commits, directory moves and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     let isr = broker.replicas().isr_counters();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
