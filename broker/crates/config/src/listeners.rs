@@ -42,6 +42,8 @@ pub struct Listeners {
     pub advertised_controller: Option<Endpoint>,
     /// The name of the inter-broker listener. It may be empty on a controller-only node.
     pub inter_broker: String,
+    /// A second listener that accepts brokers while a rolling restart changes the inter-broker listener.
+    alternate: Option<String>,
     /// The first of `controller.listener.names`. It determines how this node connects to controllers, even if the node
     /// is broker-only and has no such listener.
     pub to_controllers: Option<String>,
@@ -96,6 +98,11 @@ impl Listeners {
     pub(super) fn known_names(&self) -> impl Iterator<Item = &String> {
         let own = self.bound.iter().chain(&self.controller).map(|endpoint| &endpoint.name);
         own.chain(&self.to_controllers).chain(self.protocols.keys())
+    }
+
+    /// Returns whether other brokers may use `listener` as their inter-broker listener.
+    pub fn accepts_brokers(&self, listener: &str) -> bool {
+        self.inter_broker == listener || self.alternate.as_deref() == Some(listener)
     }
 
     /// Returns the security protocol of a listener. All listeners of this node and all controller listeners have one.
@@ -218,7 +225,20 @@ pub(super) fn build(
     }
     let advertised = advertised(layers, &bound, &controller_names, host_name)?;
     let inter_broker = inter_broker(layers, &advertised)?;
-    Ok(Listeners { bound, advertised, inter_broker, ..quorum_listeners })
+    let alternate = alternate(layers, &advertised)?;
+    Ok(Listeners { bound, advertised, inter_broker, alternate, ..quorum_listeners })
+}
+
+fn alternate(layers: &Layers, advertised: &[Endpoint]) -> Result<Option<String>, ConfigError> {
+    const KEY: &str = "barnabas.inter.broker.alternate.listener.name";
+    let setting = layers.get(KEY);
+    let name = setting.map(|setting| setting.value.trim().to_uppercase());
+    let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(None) };
+    if advertised.iter().any(|endpoint| endpoint.name == name) {
+        return Ok(Some(name));
+    }
+    let reason = format!("must be one of the advertised listeners: {}", names_of(advertised));
+    Err(ConfigError::rejected(KEY, setting, reason))
 }
 
 /// Checks that the node has listeners for each of its roles and for no other role.

@@ -184,8 +184,10 @@ impl SaslConfig {
             }
             let nodes = if listeners.controller.iter().any(|endpoint| endpoint.name == *name) {
                 to_controllers.clone()
+            } else if listeners.accepts_brokers(name) {
+                identity(Some(name), "sasl.mechanism.inter.broker.protocol")?
             } else {
-                to_brokers.clone().filter(|_| listeners.inter_broker == *name)
+                None
             };
             let mechanisms = read.mechanisms(name)?;
             if let Some(nodes) = &nodes

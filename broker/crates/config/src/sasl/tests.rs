@@ -192,3 +192,22 @@ fn a_custom_callback_handler_prevents_startup() {
         assert!(error.contains("com.example.Ldap: Barnabas cannot load Java classes"), "{error}");
     }
 }
+
+#[test]
+fn only_the_alternate_listener_also_accepts_node_credentials() {
+    let users = USERS.replace("sasl_plaintext", "next");
+    let with_alternate = |name: &str| {
+        load(&[
+            "listeners=OLD://localhost:9092,NEXT://localhost:9094",
+            "listener.security.protocol.map=OLD:PLAINTEXT,NEXT:SASL_PLAINTEXT",
+            "inter.broker.listener.name=OLD",
+            &format!("barnabas.inter.broker.alternate.listener.name={name}"),
+            PLAIN,
+            BROKER_PLAIN,
+            &users,
+        ])
+    };
+    assert_eq!(with_alternate("").unwrap().node_identities().count(), 0);
+    assert!(with_alternate("next").unwrap().listener("NEXT").unwrap().node_identity.is_some());
+    assert!(with_alternate("other").unwrap_err().contains("listeners: OLD, NEXT"));
+}

@@ -92,6 +92,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     boolean("barnabas.http.write").default("false").implemented(
         "Whether unauthenticated users can make changes in the web console. Authenticated users \
          always have the same permissions as through the Kafka API."),
+    string("barnabas.inter.broker.alternate.listener.name").implemented(
+        "A second listener on which other brokers may replicate. Set it while a rolling restart \
+         changes inter.broker.listener.name."),
     string("barnabas.jaas.file").implemented(
         "A JAAS file with KafkaServer { ... }; sections, for SASL listeners that have no \
          sasl.jaas.config. KAFKA_OPTS=-Djava.security.auth.login.config=FILE also sets it."),

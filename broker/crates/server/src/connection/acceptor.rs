@@ -125,7 +125,7 @@ fn admit(stream: TcpStream, peer: SocketAddr, acceptor: &Arc<Acceptor>, broker: 
 fn is_for_nodes(info: &ListenerInfo, broker: &Broker) -> bool {
     let listeners = &broker.config().listeners;
     info.kind == ListenerKind::Controller
-        || (*info.name == *listeners.inter_broker && listeners.bound.len() > 1)
+        || (listeners.accepts_brokers(&info.name) && listeners.bound.len() > 1)
 }
 
 async fn run(

@@ -67,6 +67,6 @@ fn is_broker(broker: &Broker, connection: &ConnectionInfo, incarnation_id: &str)
     let Ok(id) = incarnation_id.parse::<Uuid>() else { return false };
     !connection.is_assumed()
         && id != Uuid::ZERO
-        && *connection.listener == *broker.config().listeners.inter_broker
+        && broker.config().listeners.accepts_brokers(&connection.listener)
         && broker.image().brokers.iter().any(|registered| registered.incarnation_id == id)
 }

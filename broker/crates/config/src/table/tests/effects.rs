@@ -166,6 +166,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("sasl.server.max.receive.size",
      "tests/tests/it/security/sasl.rs", "limits_request_size_before_authentication"),
     ("listeners", "tests/tests/it/startup.rs", "a_port_in_use_is_named"),
+    ("barnabas.inter.broker.alternate.listener.name",
+     "tests/tests/it/ecosystem/helm.rs", "enabling_tls_fails_no_write"),
     ("inter.broker.listener.name",
      "tests/tests/it/ecosystem/container.rs", "compose_cluster_serves_clients_and_survives_node_loss"),
     ("node.id", "tests/tests/it/startup.rs", "rejects_another_nodes_directory"),

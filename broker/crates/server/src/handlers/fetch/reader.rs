@@ -64,9 +64,9 @@ impl FetchReader {
             };
         };
         let broker_epoch = request.replica_state.replica_epoch;
-        let is_inter_broker = *context.connection.listener
-            == *broker.config().listeners.inter_broker
-            && !context.connection.is_assumed();
+        let is_inter_broker =
+            broker.config().listeners.accepts_brokers(&context.connection.listener)
+                && !context.connection.is_assumed();
         let follower = Follower::registered(&broker.image(), broker_id, broker_epoch);
         follower.filter(|_| is_inter_broker).map_or(Self::UnverifiedFollower, Self::Follower)
     }
