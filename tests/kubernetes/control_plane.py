@@ -12,7 +12,7 @@ GATEWAY = "10.1.0.1"
 NODES = {"node-a": "10.0.0.1", "node-b": "10.0.0.2", "node-c": "10.0.0.3"}
 TOKEN = "test"
 CONTROLLERS = (
-    "statefulset,endpointslice,disruption,garbagecollector,serviceaccount,"
+    "statefulset,job,endpointslice,disruption,garbagecollector,serviceaccount,"
     "persistentvolume-binder,pvc-protection,pv-protection"
 )
 

@@ -137,6 +137,9 @@ class Pod:
     def run(self):
         self.report(ready=False)
         self.start()
+        if self.spec["restartPolicy"] == "Never":
+            self.report(ready=False, phase="Failed" if self.process.wait() else "Succeeded")
+            return
         self.probe_until_deleted()
         if not self.has_crashed:
             os.kill(self.pid, signal.SIGTERM)
@@ -145,10 +148,10 @@ class Pod:
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.description["metadata"]["uid"]}}
         api("DELETE", namespaced(f"pods/{self.name}"), options)
 
-    def report(self, ready):
+    def report(self, ready, phase="Running"):
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": now}
-        status = {"phase": "Running", "podIP": self.address, "podIPs": [{"ip": self.address}], "conditions": [condition]}
+        status = {"phase": phase, "podIP": self.address, "podIPs": [{"ip": self.address}], "conditions": [condition]}
         patched = api("PATCH", namespaced(f"pods/{self.name}/status"), {"status": status})
         assert patched["kind"] == "Pod", patched
 
@@ -204,8 +207,9 @@ class Pod:
         for mount in self.container["volumeMounts"]:
             mounts.append(f"{volumes[mount['name']]}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}")
         arguments = [re.sub(r"\$\((\w+)\)", lambda name: self.variables[name[1]], word) for word in self.container["args"]]
+        program = self.container.get("command", ["barnabas"])
         command = ["unshare", "--net", "--mount", "--pid", "--fork", Path(__file__).with_name("container")]
-        command += [self.directory / "root", *mounts, "--", *self.as_container_user(), "barnabas", *arguments]
+        command += [self.directory / "root", *mounts, "--", *self.as_container_user(), *program, *arguments]
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log)
         while not (child := subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True).stdout):

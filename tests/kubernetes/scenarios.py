@@ -2,9 +2,12 @@
 
 import json
 import re
+import shutil
+import ssl
 import subprocess
 import sys
 import traceback
+import urllib.request
 from pathlib import Path
 
 import control_plane
@@ -13,13 +16,15 @@ from control_plane import NAMESPACE, NODES, api, failures, items, namespaced, ru
 from kubelet import Kubelet, read_data
 
 BINARY, SCRATCH = Path(sys.argv[1]), Path(sys.argv[2])
-CHART = "packaging/helm/barnabas"
+# As in a release, the copy has files in place of symbolic links, about which Helm warns.
+CHART = shutil.copytree("packaging/helm/barnabas", SCRATCH / "chart")
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 INTERNAL = {"bootstrap.servers": f"barnabas.{DOMAIN}:9092"}
 
 
 def flags(values):
-    return [f"--set={value}" for value in values]
+    """Converts KEY=VALUE strings and dictionaries into options of Helm."""
+    return [f"--set={value}" if isinstance(value, str) else f"--set-json={json.dumps(value)}" for value in values]
 
 
 def assert_contains(text, *parts):
@@ -29,6 +34,13 @@ def assert_contains(text, *parts):
 
 def advised_command(error):
     return re.search(r"run: (kubectl .*?)\. ", error)[1].split()
+
+
+def is_current(stateful_set):
+    status = stateful_set["status"]
+    counts = {status.get(count) for count in ["replicas", "updatedReplicas", "readyReplicas"]}
+    is_observed = status.get("observedGeneration") == stateful_set["metadata"]["generation"]
+    return is_observed and counts == {stateful_set["spec"]["replicas"]}
 
 
 class Release:
@@ -56,11 +68,7 @@ class Release:
     def is_rolled_out(self):
         crashed = [pod.name for pod in list(self.kubelet.pods.values()) if pod.has_crashed and not pod.is_deleted()]
         assert not crashed, f"{crashed} exited"
-        [stateful_set] = items("statefulsets", "apis/apps/v1")
-        status = stateful_set["status"]
-        counts = {status.get(count) for count in ["replicas", "updatedReplicas", "readyReplicas"]}
-        is_current = status.get("observedGeneration") == stateful_set["metadata"]["generation"]
-        return is_current and counts == {stateful_set["spec"]["replicas"]}
+        return all(map(is_current, items("statefulsets", "apis/apps/v1")))
 
     def uninstall(self):
         run("helm", "uninstall", "barnabas")
@@ -81,6 +89,11 @@ class Release:
 
 def invalid_values():
     external = "external.enabled=true"
+    ingress = "console.ingress.enabled=true,console.ingress.host=console.example.com"
+    oidc = "console.oidc.issuerUrl=https://id.example.com,console.oidc.clientId=console"
+    user = "users[0].passwordSecret.name=a,users[0].passwordSecret.key=b,users[0].name"
+    tls = "tls.enabled=true,tls.existingSecret=a"
+    mount = "tier.url=file:///mnt/a,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/mnt,extraVolumes[0].name=a"
     for values, *message in [
         ("replicaCount=3", "'replicaCount' not allowed"),
         ("tls.enable=true", "/tls", "'enable' not allowed"),
@@ -110,6 +123,27 @@ def invalid_values():
         (f"{external},external.basePort=9090", "already use 9092"),
         (f"{external},external.basePort=8080,schemaRegistry.enabled=true", "already use 8081"),
         (f"{external},external.basePort=65535", "Lower external.basePort"),
+        ("tier.url=file:///var/lib/barnabas/tier", "that all brokers share"),
+        (r"config.barnabas\.tier\.url=file:///tmp", "that all brokers share"),
+        (f"{mount},extraVolumes[0].hostPath.path=/a", "that all brokers share"),
+        (r"config.offsets\.topic\.replication\.factor=4", "is 4, but replicas is 3"),
+        ("tls.migration=listen", "needs tls.enabled"),
+        (f"{external},external.tls.enabled=true", "Set external.tls.existingSecret"),
+        (f"{external},external.tls.existingSecret=a", "has no effect"),
+        (f"{external},external.sasl.mechanisms={{PLAIN}}", "Set external.sasl.enabled=true"),
+        (f"{external},{tls},tls.migration=listen,external.tls.clientCaSecret=a", "port 31090 has no TLS"),
+        (f"{external},{tls},tls.keystoreKey=,external.tls.existingSecret=b", "would override"),
+        ("console.tls.enabled=true", "Set console.tls.existingSecret"),
+        ("console.ingress.enabled=true", "needs console.ingress.host"),
+        (ingress, "everyone read all records"),
+        (f"{ingress},sasl.enabled=true,networkPolicy.enabled=true", "networkPolicy.console"),
+        ("console.oidc.clientId=a", "both issuerUrl and clientId"),
+        (oidc, "console.oidc.redirectUrl"),
+        (f"{oidc},{ingress}", "ACLs are off"),
+        ("prometheusRule.enabled=true", "Prometheus Operator"),
+        ("topics[0].name=a,topics[0].replicas=4", "there are 3 brokers"),
+        (f"{user}=alice", "no listener uses SASL"),
+        (f"{user}=barnabas-node,sasl.enabled=true", "disconnect the nodes"),
     ]:
         assert_contains(run("helm", "template", "barnabas", CHART, f"--set={values}", fails=True), *message)
 
@@ -139,6 +173,9 @@ def invalid_values():
     assert_contains(registry, "barnabas.registry.listeners=http://:8081", "port: 8081")
     assert "barnabas.registry" not in template({})
     assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
+    values = [f"{mount},extraVolumes[0].nfs.path=/a", oidc, ingress, "sasl.enabled=true", "prometheusRule.enabled=true"]
+    rendered = run("helm", "template", CHART, *flags(values), "--api-versions=monitoring.coreos.com/v1/PrometheusRule")
+    assert_contains(rendered, "alert: BarnabasNodeDown", "redirect.url=https://console.example.com/oidc/callback")
     run("helm", "lint", "--strict", CHART)
     [version] = re.findall(r'^version = "(.*)"$', Path("Cargo.toml").read_text(), re.MULTILINE)
     assert_contains(run("helm", "show", "chart", CHART), f"\nversion: {version}\n", f"appVersion: {version}\n")
@@ -256,7 +293,7 @@ def external_access():
     hosts = [f"barnabas-external-{id}.{DOMAIN}" for id in range(3)]
     check(lambda id: hosts[id], 19090, "external.service.type=ClusterIP", f"external.host={{{','.join(hosts)}}}")
     check(lambda id: pod(id).address, 19090, "external.service.type=None", r"external.host=\{podIP\}")
-    assert [service["metadata"]["name"] for service in items("services")] == ["barnabas", "barnabas-nodes"]
+    assert [service["metadata"]["name"] for service in items("services")] == ["barnabas", "barnabas-console", "barnabas-nodes"]
 
 
 def store_certificate(days):
@@ -352,6 +389,89 @@ def single_node():
     assert release.uids() == original
 
 
+def scram(user, password, protocol):
+    return {"security.protocol": protocol, "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": user, "sasl.password": password}
+
+
+def tls_migration():
+    release = Release()
+    release.kubelet.external_names["kafka.example.com"] = NODES["node-b"]
+    store_certificate(days=30)
+    values = ["sasl.enabled=true", "external.enabled=true", "external.host=kafka.example.com", "schemaRegistry.enabled=true"]
+    release.deploy(*values)
+    release.create_topic()
+    password = read_data("secrets", "barnabas-sasl")["admin-password"]
+    secure = scram("admin", password, "SASL_SSL") | {"ssl.ca.location": str(SCRATCH / "ca.pem")}
+    load = Load(INTERNAL | scram("admin", password, "SASL_PLAINTEXT"))
+    values += ["tls.enabled=true", "tls.existingSecret=certificate"]
+    assert_contains(release.rejected(*values), "set tls.migration to listen")
+    assert_contains(release.rejected(*values, "tls.migration=connect"), "one at a time")
+    release.deploy(*values, "tls.migration=listen")
+    release.deploy(*values, "tls.migration=connect")
+    load.verify()
+    load = Load(secure | {"bootstrap.servers": f"barnabas.{DOMAIN}:9192"})
+    release.deploy(*values, "tls.migration=complete")
+    load.verify()
+    Load(secure | {"bootstrap.servers": "kafka.example.com:31190"}).verify()
+    sockets = run("nsenter", f"--target={release.kubelet.pod('barnabas-0').pid}", "--net", "ss", "-Hltn")
+    assert set(map(int, re.findall(r":(\d+) ", sockets))) == {8181, 9192, 9193, 9194, 9644, 31190}, sockets
+    assert_contains(release.rejected(*values), "keep it at complete")
+
+
+def shared_cluster():
+    """Dedicated controllers, resources from values, a console, and authentication only for external clients."""
+    release = Release()
+    release.kubelet.external_names["kafka.example.com"] = NODES["node-b"]
+    store_certificate(days=30)
+    public, console = SCRATCH / "public", f"barnabas-console.{DOMAIN}"
+    public.mkdir()
+    run(BINARY, "certificate", public / "tls-combined.pem", "kafka.example.com", console)
+    run("kubectl", "create", "secret", "generic", "public", f"--from-file={public / 'tls-combined.pem'}")
+    run("kubectl", "create", "secret", "generic", "team", "--from-literal=alice=surveyor", "--from-literal=client-secret=a")
+    proxy = [{"podSelector": {"matchLabels": {"app": "proxy"}}}]
+    values = {
+        "dedicatedControllers": {"enabled": True},
+        "tls": {"enabled": True, "existingSecret": "certificate"},
+        "external": {"enabled": True, "host": "kafka.example.com", "tls": {"existingSecret": "public"}, "sasl": {"enabled": True}},
+        "console": {
+            "tls": {"enabled": True, "existingSecret": "public"},
+            "ingress": {"enabled": True, "host": "console.example.com"},
+            "oidc": {"issuerUrl": "https://id.example.com", "clientId": "console", "existingSecret": "team"},
+        },
+        "networkPolicy": {"enabled": True, "console": proxy},
+        "dashboard": {"enabled": True},
+        "topics": [{"name": TOPIC, "partitions": PARTITIONS, "configs": {"retention.ms": 864000000}}, {"name": "private"}],
+        "users": [{"name": "alice", "passwordSecret": {"name": "team", "key": "alice"}}],
+        "acls": [
+            {"principal": "User:alice", "resource": "topic", "name": TOPIC, "operations": ["Read", "Write"]},
+            {"principal": "User:alice", "resource": "group", "name": "test", "operations": ["Read"]},
+        ],
+    }
+    release.deploy(values)
+    assert [voter["id"] for voter in release.status()["voters"]] == [1000, 1001, 1002]
+    assert_contains(release.rejected(values, "dedicatedControllers.enabled=false"), "3 with dedicatedControllers")
+    internal = INTERNAL | {"security.protocol": "SSL", "ssl.ca.location": str(SCRATCH / "ca.pem")}
+    alice = scram("alice", "surveyor", "SASL_SSL")
+    alice |= {"bootstrap.servers": "kafka.example.com:31090", "ssl.ca.location": str(public / "ca.pem")}
+    wait_for("the topics", lambda: "private" in metadata(internal).topics and list(metadata(alice).topics) == [TOPIC])
+
+    https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=public / "ca.pem"))
+    request = urllib.request.Request(f"https://{console}:9645/", headers={"Host": "console.example.com"})
+    assert urllib.request.build_opener(urllib.request.ProxyHandler({}), https).open(request, timeout=60).status == 200
+    assert json.loads(read_data("configmaps", "barnabas-dashboard")["barnabas.json"])["panels"]
+    [policy] = items("networkpolicies", "apis/networking.k8s.io/v1")
+    peers = {port["port"]: rule["from"] for rule in policy["spec"]["ingress"][1:] for port in rule["ports"]}
+    assert sorted(peers) == [9092, 9645, 31090, 31091, 31092] and peers[9645] == proxy, peers
+
+    print("One upgrade restarts both StatefulSets, requires client certificates and adds a topic")
+    load = Load(alice | dict.fromkeys(["ssl.certificate.location", "ssl.key.location"], str(SCRATCH / "node.pem")))
+    values["topics"].append({"name": "later"})
+    release.deploy(values, "external.tls.clientCaSecret=certificate", r"config.log\.retention\.hours=720")
+    load.verify()
+    assert "later" in metadata(internal).topics
+    assert "delivered" not in rejection(alice)
+
+
 def main():
     try:
         {scenario.__name__: scenario for scenario in SCENARIOS}[sys.argv[3]]()
@@ -365,5 +485,5 @@ def main():
     return 0
 
 
-SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node]
+SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node, tls_migration, shared_cluster]
 sys.exit(main())

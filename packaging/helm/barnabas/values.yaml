@@ -2,8 +2,20 @@
 
 # The number of pods. Pod N is the broker with node.id=N.
 replicas: 3
-# The number of pods, starting with pod 0, that are also voters of the metadata quorum. It cannot change later.
+# The number of voters of the metadata quorum. By default, they are the first brokers. It cannot change later.
 controllers: 3
+dedicatedControllers:
+  # Runs the voters in their own StatefulSet, with node IDs from 1000. It cannot change later.
+  enabled: false
+  # The size of each controller's volume. An upgrade alone cannot change it.
+  size: 5Gi
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
+  # The defaults are the values of the brokers.
+  nodeSelector: {}
+  tolerations: []
 # The brokers that have no replicas left. Lowering `replicas` is rejected unless every removed broker is listed.
 drainedBrokers: []
 
@@ -18,6 +30,25 @@ image:
 
 # Broker configs for all nodes, such as `log.retention.hours: 72`. A change restarts the pods one at a time.
 config: {}
+
+# A Job applies these lists after each installation and upgrade. docs/operate/apply.md describes their entries.
+topics: []
+# Each user has a name and a passwordSecret: {name: SECRET, key: ENTRY}.
+users: []
+acls: []
+quotas: []
+apply:
+  # Deletes the other ACLs of the principals that the lists name.
+  prune: false
+  # Allows config changes that delete records, such as a lower retention.
+  allowDataLoss: false
+  # The Job fails after this time, which includes waiting for the brokers. Helm's --timeout must be longer.
+  timeoutSeconds: 280
+  podAnnotations: {}
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
 
 # The default is a random ID, which is kept in a Secret. Set it if you deploy with `helm template` or Argo CD.
 clusterId: ""
@@ -61,6 +92,9 @@ tls:
   keystoreKey: tls-combined.pem
   # The Secret's entry with the CA certificate.
   caKey: ca.crt
+  # Enables TLS on a running cluster in three upgrades: listen, connect and complete. Keep the last value, because it
+  # selects the TLS ports, which are 100 higher than the plaintext ones.
+  migration: ""
 
 sasl:
   # Requires SCRAM-SHA-512 authentication on all Kafka listeners, enables ACLs and creates the super user admin.
@@ -84,6 +118,66 @@ external:
     # {id} in a value is replaced with the node ID.
     annotations: {}
     loadBalancerSourceRanges: []
+  tls:
+    # true, false, or inherit to follow tls.enabled.
+    enabled: inherit
+    # A Secret with a certificate for the external hosts. The default is the certificate of the nodes.
+    existingSecret: ""
+    # See tls.keystoreKey.
+    keystoreKey: tls-combined.pem
+    # A Secret with the entry ca.crt. If it is set, clients need a certificate from that CA, and ACLs apply to them.
+    clientCaSecret: ""
+  sasl:
+    # true, false, or inherit to follow sasl.enabled.
+    enabled: inherit
+    # The default is sasl.enabled.mechanisms in `config`, or SCRAM-SHA-512.
+    mechanisms: []
+
+# The web console, which the Service NAME-console serves from every ready broker.
+console:
+  # The name that the console shows. The default is NAMESPACE/RELEASE.
+  clusterName: ""
+  tls:
+    # Serves HTTPS on port 9645. Port 9644 remains for probes and metrics.
+    enabled: false
+    # The default is the certificate of the nodes. A schema registry with HTTPS uses the console's certificate.
+    existingSecret: ""
+    # See tls.keystoreKey.
+    keystoreKey: tls-combined.pem
+  ingress:
+    enabled: false
+    className: ""
+    host: ""
+    # The Secret with the certificate for the host. The default is the certificate of the ingress controller.
+    tlsSecret: ""
+    annotations: {}
+    # Allows an Ingress on a cluster without authentication. Everyone who passes the Ingress can read all records.
+    allowAnonymous: false
+  # Single sign-on with OpenID Connect. An empty issuerUrl turns it off.
+  oidc:
+    issuerUrl: ""
+    clientId: ""
+    # A Secret with the entry client-secret. A public client needs none.
+    existingSecret: ""
+    # The default is https://HOST/oidc/callback with the host of the Ingress.
+    redirectUrl: ""
+    # Empty values select the defaults of the broker.
+    scopes: []
+    usernameClaim: ""
+    # The claim with the groups for Group: ACLs. It also applies to OAUTHBEARER listeners.
+    groupsClaim: ""
+
+networkPolicy:
+  # Admits only the release's own pods and the following lists of NetworkPolicy peers. An empty list admits nobody.
+  enabled: false
+  # The client listener and the schema registry. The default is every pod in the namespace.
+  clients: [{podSelector: {}}]
+  # The external listener.
+  external: [{ipBlock: {cidr: 0.0.0.0/0}}, {ipBlock: {cidr: "::/0"}}]
+  # The port of the console's Service.
+  console: []
+  # Port 9644.
+  metrics: []
 
 # The broker.rack of each pod, in order. By default, it is the zone of the pod's Kubernetes node, which needs
 # Kubernetes 1.35 or the feature gate PodTopologyLabelsAdmission.
@@ -104,6 +198,17 @@ podMonitor:
   interval: 30s
   # The labels that the podMonitorSelector of your Prometheus requires.
   labels: {}
+
+prometheusRule:
+  # Creates the alert rules. They cover every cluster that a Prometheus scrapes, so enable them in only one release.
+  enabled: false
+  # The labels that the ruleSelector of your Prometheus requires.
+  labels: {}
+
+dashboard:
+  # Creates a ConfigMap for Grafana's dashboard sidecar. One dashboard shows all clusters.
+  enabled: false
+  labels: {grafana_dashboard: "1"}
 
 resources:
   requests:

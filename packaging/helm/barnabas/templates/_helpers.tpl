@@ -25,19 +25,67 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ include "barnabas.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{- define "barnabas.protocol" -}}
-{{ if .Values.sasl.enabled }}SASL_{{ end }}{{ .Values.tls.enabled | ternary "SSL" "PLAINTEXT" }}
+{{- define "barnabas.image" -}}
+{{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- end }}
+
+{{/* The StatefulSets, as a YAML list. */}}
+{{- define "barnabas.sets" -}}
+- name: {{ include "barnabas.name" . }}
+  selector: {{- include "barnabas.selector" . | nindent 4 }}
+  brokers: true
+  firstId: 0
+  replicas: {{ int .Values.replicas }}
+  size: {{ quote .Values.persistence.size }}
+  sizeValue: persistence.size
+{{- if .Values.dedicatedControllers.enabled }}
+- name: {{ include "barnabas.name" . }}-quorum
+  selector:
+    app.kubernetes.io/name: barnabas-controller
+    app.kubernetes.io/instance: {{ quote .Release.Name }}
+  brokers: false
+  firstId: 1000
+  replicas: {{ int .Values.controllers }}
+  size: {{ quote .Values.dedicatedControllers.size }}
+  sizeValue: dedicatedControllers.size
+{{- end }}
+{{- end }}
+
+{{/* Selects the pods of all StatefulSets. */}}
+{{- define "barnabas.nodeSelector" -}}
+{{- if .Values.dedicatedControllers.enabled -}}
+barnabas/cluster: {{ include "barnabas.name" . }}
+{{- else -}}
+{{ include "barnabas.selector" . }}
+{{- end -}}
+{{- end }}
+
+{{- define "barnabas.applySelector" -}}
+app.kubernetes.io/name: barnabas-apply
+app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- end }}
+
+{{/* The Secrets that the brokers mount for TLS, as a YAML map from the directory in /etc/barnabas to the name. */}}
+{{- define "barnabas.tlsSecrets" -}}
+tls: {{ quote .Values.tls.existingSecret }}
+external-tls: {{ quote .Values.external.tls.existingSecret }}
+external-ca: {{ quote .Values.external.tls.clientCaSecret }}
+console-tls: {{ quote .Values.console.tls.existingSecret }}
+{{- end }}
+
+{{- define "barnabas.consolePort" -}}
+{{ .Values.console.tls.enabled | ternary 9645 9644 }}
 {{- end }}
 
 {{- define "barnabas.saslSecret" -}}
 {{ .Values.sasl.existingSecret | default (print (include "barnabas.name" .) "-sasl") }}
 {{- end }}
 
-{{/* The external HOST:PORT of a broker, with {nodeIP} and {podIP} unresolved. The argument is (list $ ID). */}}
-{{- define "barnabas.externalAddress" -}}
+{{/* The external host of a broker, with {nodeIP} and {podIP} unresolved. The argument is (list $ ID). */}}
+{{- define "barnabas.externalHost" -}}
 {{- $external := (first .).Values.external -}}
 {{- $id := last . -}}
 {{- $host := $external.host -}}
 {{- if kindIs "slice" $host }}{{ $host = index $host $id }}{{ end -}}
-{{ replace "{id}" (toString $id) $host }}:{{ add $external.basePort $id }}
+{{ replace "{id}" (toString $id) $host }}
 {{- end }}

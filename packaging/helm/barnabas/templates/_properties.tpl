@@ -1,4 +1,4 @@
-{{/* The server.properties of one node. The argument is (list $ ID). */}}
+{{/* The server.properties of one node. The argument is (list $ SET INDEX). */}}
 {{- define "barnabas.properties" -}}
 {{- $root := first . -}}
 {{- $values := $root.Values -}}
@@ -17,13 +17,13 @@
   "transaction.state.log.min.isr" $minIsr
   "share.coordinator.state.topic.min.isr" $minIsr
 -}}
-{{- if $values.sasl.enabled }}{{ $_ := set $config "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}{{ end -}}
+{{- if include "barnabas.hasSasl" $root }}{{ $_ := set $config "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}{{ end -}}
 
 {{- range $key, $value := $values.config -}}
   {{- if not (regexMatch "^[A-Za-z0-9._-]+$" $key) -}}
     {{- fail (printf "config has the key %q, but a key can contain only letters, digits, dots, underscores and hyphens. Write each config as \"key: value\"." $key) -}}
   {{- else if or (hasKey $managed $key) (has $key (list "broker.id" "log.dir" "controller.quorum.bootstrap.servers")) -}}
-    {{- fail (printf "config.%s cannot be set, because the chart derives it. Remove it, and use the values controllers, external, persistence, racks, sasl, schemaRegistry, tier or tls instead." $key) -}}
+    {{- fail (printf "config.%s cannot be set, because the chart derives it. Remove it, and use the values console, controllers, external, persistence, racks, sasl, schemaRegistry, tier or tls instead." $key) -}}
   {{- else if kindIs "map" $value -}}
     {{- fail (printf "config.%s is a map, but a config needs a single value. Write the whole key on one line, such as \"log.retention.hours: 72\". With --set, escape its dots: --set 'config.log\\.retention\\.hours=72'." $key) -}}
   {{- else if kindIs "slice" $value -}}
@@ -40,7 +40,22 @@
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $config $key $value }}{{ end -}}
 {{- end -}}
 
-{{- range $key, $value := mergeOverwrite $config $managed }}
+{{- $config = mergeOverwrite $config $managed -}}
+{{- $console := printf "%s-console.%s.svc.%s" (include "barnabas.name" $root) $root.Release.Namespace $values.clusterDomain -}}
+{{- $names := list (get $config "barnabas.http.names") $console $values.console.ingress.host (urlParse $values.console.oidc.redirectUrl).hostname -}}
+{{- $_ := set $config "barnabas.http.names" (compact $names | uniq | join ",") -}}
+{{- /* The listeners that tls.migration adds must have the same restrictions as the original ones. */ -}}
+{{- range $kind, $listeners := include "barnabas.listeners" $root | fromJson -}}
+  {{- $prefix := printf "listener.name.%s." $kind -}}
+  {{- range $key := keys $config -}}
+    {{- if hasPrefix $prefix $key -}}
+      {{- $value := get $config $key }}{{ $_ := unset $config $key -}}
+      {{- range $listeners }}{{ $_ := set $config (printf "listener.name.%s.%s" (lower .name) (trimPrefix $prefix $key)) $value }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+
+{{- range $key, $value := $config }}
 {{- if regexMatch `[\x00-\x08\x0B\x0E-\x1F\x7F\x{10000}-\x{10FFFF}]` (toString $value) }}
   {{- fail (printf "The config %s contains a control character or a character above U+FFFF. Remove it, or pass the value from extraEnv as ${env:NAME}." $key) }}
 {{- end }}
@@ -49,73 +64,125 @@
 {{- end }}
 {{- end }}
 
-{{/* The configs that the value `config` cannot override, as YAML. The argument is (list $ ID). */}}
+{{/* The configs that the value `config` cannot override, as YAML. The argument is (list $ SET INDEX). */}}
 {{- define "barnabas.managedConfig" -}}
 {{- $root := first . -}}
-{{- $id := last . -}}
+{{- $set := index . 1 -}}
+{{- $index := last . -}}
 {{- $values := $root.Values -}}
-{{- $name := include "barnabas.name" $root -}}
 {{- $domain := include "barnabas.podDomain" $root -}}
-{{- $host := printf "%s-%d.%s" $name $id $domain -}}
-{{- $isController := lt $id (int $values.controllers) -}}
+{{- $all := include "barnabas.listeners" $root | fromJson -}}
+{{- $quorum := include "barnabas.sets" $root | fromYamlArray | last -}}
 
 {{- $voters := list -}}
 {{- range until (int $values.controllers) -}}
-  {{- $voters = append $voters (printf "%d@%s-%d.%s:9093" . $name . $domain) -}}
+  {{- $voters = append $voters (printf "%d@%s-%d.%s:%v" (add $quorum.firstId .) $quorum.name . $domain (first $all.controller).port) -}}
 {{- end -}}
-{{- $listeners := list "CLIENT://:9092" "BROKER://:9094" -}}
-{{- $advertised := list (printf "CLIENT://%s:9092" $host) (printf "BROKER://%s:9094" $host) -}}
-{{- if $isController -}}
-  {{- $listeners = append $listeners "CONTROLLER://:9093" -}}
-  {{- $advertised = append $advertised (printf "CONTROLLER://%s:9093" $host) -}}
+{{- $roles := list }}{{ $bound := list -}}
+{{- if $set.brokers }}{{ $roles = list "broker" }}{{ $bound = concat $all.client $all.broker }}{{ end -}}
+{{- if and (eq $set.name $quorum.name) (lt $index (int $values.controllers)) -}}
+  {{- $roles = append $roles "controller" }}{{ $bound = concat $bound $all.controller -}}
 {{- end -}}
-{{- if $values.external.enabled -}}
-  {{- $address := include "barnabas.externalAddress" . | replace "{nodeIP}" "${env:NODE_IP}" | replace "{podIP}" "${env:POD_IP}" -}}
-  {{- $listeners = append $listeners (printf "EXTERNAL://:%d" (add $values.external.basePort $id)) -}}
-  {{- $advertised = append $advertised (print "EXTERNAL://" $address) -}}
+{{- $listeners := list }}{{ $advertised := list -}}
+{{- range $bound -}}
+  {{- $listeners = append $listeners (printf "%s://:%v" .name .port) -}}
+  {{- $advertised = append $advertised (printf "%s://%s-%d.%s:%v" .name $set.name $index $domain .port) -}}
 {{- end -}}
-{{- $protocol := include "barnabas.protocol" $root }}
-node.id: "{{ $id }}"
-process.roles: {{ $isController | ternary "broker,controller" "broker" }}
+{{- range $set.brokers | ternary $all.external list -}}
+  {{- $host := include "barnabas.externalHost" (list $root $index) | replace "{nodeIP}" "${env:NODE_IP}" | replace "{podIP}" "${env:POD_IP}" -}}
+  {{- $listeners = append $listeners (printf "%s://:%d" .name (add .port $index)) -}}
+  {{- $advertised = append $advertised (printf "%s://%s:%d" .name $host (add .port $index)) -}}
+{{- end }}
+node.id: "{{ add $set.firstId $index }}"
+process.roles: {{ join "," $roles }}
 controller.quorum.voters: {{ join "," $voters }}
-controller.listener.names: CONTROLLER
-inter.broker.listener.name: BROKER
+controller.listener.names: {{ range $i, $_ := $all.controller }}{{ if $i }},{{ end }}{{ .name }}{{ end }}
+inter.broker.listener.name: {{ (first $all.broker).name }}
+{{- range rest $all.broker }}
+barnabas.inter.broker.alternate.listener.name: {{ .name }}
+{{- end }}
 listeners: {{ join "," $listeners }}
 advertised.listeners: {{ join "," $advertised | quote }}
-listener.security.protocol.map: CLIENT:{{ $protocol }},BROKER:{{ $protocol }},CONTROLLER:{{ $protocol }},EXTERNAL:{{ $protocol }}
-broker.rack: {{ if $values.racks }}{{ index $values.racks $id | quote }}{{ else }}${env:ZONE}{{ end }}
+listener.security.protocol.map: {{ range $i, $_ := concat $all.client $all.broker $all.controller $all.external }}{{ if $i }},{{ end }}{{ .name }}:{{ .protocol }}{{ end }}
 # The root of a volume can contain lost+found.
 log.dirs: /var/lib/barnabas/data
-barnabas.http.listeners: http://:9644
-{{- if ($values.schemaRegistry).enabled }}
-barnabas.registry.listeners: {{ $values.tls.enabled | ternary "https" "http" }}://:8081
-{{- end }}
+barnabas.http.listeners: http://:9644{{ if and $set.brokers $values.console.tls.enabled }},https://:9645{{ end }}
 config.providers: env,dir
 config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfigProvider
 config.providers.dir.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
+{{- if $set.brokers }}
+broker.rack: {{ if $values.racks }}{{ index $values.racks $index | quote }}{{ else }}${env:ZONE}{{ end }}
+{{- with $all.registry }}
+barnabas.registry.listeners: {{ range $i, $_ := . }}{{ if $i }},{{ end }}{{ .tls | ternary "https" "http" }}://:{{ .port }}{{ end }}
+{{- end }}
 {{- range $key := list "url" "endpoint" "region" }}
 {{- with get $values.tier $key }}
 barnabas.tier.{{ $key }}: {{ quote . }}
 {{- end }}
 {{- end }}
+{{- include "barnabas.keystoreConfig" (list "listener.name.external." "external-tls" $values.external.tls) }}
+{{- if $values.external.tls.clientCaSecret }}
+listener.name.external.ssl.client.auth: required
+listener.name.external.ssl.truststore.location: /etc/barnabas/external-ca/ca.crt
+{{- end }}
+{{- with $values.external.sasl.mechanisms }}
+listener.name.external.sasl.enabled.mechanisms: {{ join "," . }}
+{{- end }}
+{{- include "barnabas.consoleConfig" $root }}
+{{- end }}
 {{- if $values.tls.enabled }}
 ssl.truststore.location: /etc/barnabas/tls/{{ $values.tls.caKey }}
-{{- if $values.tls.keystoreKey }}
-ssl.keystore.location: /etc/barnabas/tls/{{ $values.tls.keystoreKey }}
-{{- else }}
-ssl.keystore.key: ${dir:/etc/barnabas/tls:tls.key}
-ssl.keystore.certificate.chain: ${dir:/etc/barnabas/tls:tls.crt}
+{{- include "barnabas.keystoreConfig" (list "" "tls" $values.tls) }}
 {{- end }}
+{{- $superUsers := list ($values.sasl.enabled | ternary "User:barnabas-node" "User:ANONYMOUS") }}
+{{- if include "barnabas.hasSasl" $root }}
+{{- $superUsers = prepend $superUsers "User:admin" }}
+barnabas.add.scram: SCRAM-SHA-512=[name=admin,password=${env:ADMIN_PASSWORD}]
+{{- end }}
+{{- if include "barnabas.authenticates" $root }}
+authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users: {{ concat $superUsers $values.sasl.superUsers | join ";" | quote }}
 {{- end }}
 {{- if $values.sasl.enabled }}
-authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer
-super.users: {{ concat (list "User:admin" "User:barnabas-node") $values.sasl.superUsers | join ";" | quote }}
-barnabas.add.scram: SCRAM-SHA-512=[name=admin,password=${env:ADMIN_PASSWORD}]
 sasl.mechanism.inter.broker.protocol: SCRAM-SHA-512
 sasl.mechanism.controller.protocol: SCRAM-SHA-512
 {{- range list "broker" "controller" }}
 listener.name.{{ . }}.sasl.enabled.mechanisms: SCRAM-SHA-512
 listener.name.{{ . }}.scram-sha-512.sasl.jaas.config: org.apache.kafka.common.security.scram.ScramLoginModule required username="barnabas-node" password="${env:NODE_PASSWORD}";
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The configs for the certificate in a Secret, if any. The argument is (list PREFIX DIRECTORY VALUES). */}}
+{{- define "barnabas.keystoreConfig" -}}
+{{- $prefix := first . }}{{ $directory := print "/etc/barnabas/" (index . 1) }}{{ $tls := last . -}}
+{{- if and $tls.existingSecret $tls.keystoreKey }}
+{{ $prefix }}ssl.keystore.location: {{ $directory }}/{{ $tls.keystoreKey }}
+{{- else if $tls.existingSecret }}
+{{ $prefix }}ssl.keystore.key: ${dir:{{ $directory }}:tls.key}
+{{ $prefix }}ssl.keystore.certificate.chain: ${dir:{{ $directory }}:tls.crt}
+{{- end }}
+{{- end }}
+
+{{- define "barnabas.consoleConfig" -}}
+{{- $console := .Values.console }}{{ $oidc := $console.oidc }}
+barnabas.cluster.name: {{ $console.clusterName | default (print .Release.Namespace "/" .Release.Name) | quote }}
+{{- include "barnabas.keystoreConfig" (list "listener.name.https." "console-tls" $console.tls) }}
+{{- if $oidc.issuerUrl }}
+barnabas.console.oidc.issuer.url: {{ quote $oidc.issuerUrl }}
+barnabas.console.oidc.client.id: {{ quote $oidc.clientId }}
+barnabas.console.oidc.redirect.url: {{ $oidc.redirectUrl | default (printf "https://%s/oidc/callback" $console.ingress.host) | quote }}
+{{- if $oidc.existingSecret }}
+barnabas.console.oidc.client.secret: ${env:OIDC_CLIENT_SECRET}
+{{- end }}
+{{- with $oidc.scopes }}
+barnabas.console.oidc.scopes: {{ join "," . | quote }}
+{{- end }}
+{{- with $oidc.usernameClaim }}
+barnabas.console.oidc.username.claim: {{ quote . }}
+{{- end }}
+{{- with $oidc.groupsClaim }}
+barnabas.oauth.groups.claim: {{ quote . }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,11 +1,14 @@
 {{- include "barnabas.validate" . -}}
+{{- range $set := include "barnabas.sets" . | fromYamlArray }}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "barnabas.name" . }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "barnabas.labels" . | nindent 4 }}
+  name: {{ $set.name }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{- include "barnabas.labels" $ | nindent 4 }}
 data:
-  {{- range until (int .Values.replicas) }}
-  node-{{ . }}.properties: | {{- include "barnabas.properties" (list $ .) | trim | nindent 4 }}
+  {{- range until (int $set.replicas) }}
+  node-{{ . }}.properties: | {{- include "barnabas.properties" (list $ $set .) | trim | nindent 4 }}
   {{- end }}
+{{- end }}

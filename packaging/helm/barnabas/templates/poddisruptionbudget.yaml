@@ -1,12 +1,15 @@
 {{- if .Values.podDisruptionBudget.enabled -}}
+{{- range $set := include "barnabas.sets" . | fromYamlArray }}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "barnabas.name" . }}
-  namespace: {{ quote .Release.Namespace }}
-  labels: {{- include "barnabas.labels" . | nindent 4 }}
+  name: {{ $set.name }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{- include "barnabas.labels" $ | nindent 4 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
+    matchLabels: {{- toYaml $set.selector | nindent 6 }}
+{{- end }}
 {{- end }}

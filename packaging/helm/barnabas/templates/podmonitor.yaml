@@ -12,7 +12,7 @@ metadata:
     {{- with .Values.podMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   selector:
-    matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
+    matchLabels: {{- include "barnabas.nodeSelector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: http
       path: /metrics

@@ -1,4 +1,5 @@
 {{- $name := include "barnabas.name" . -}}
+{{- $listeners := include "barnabas.listeners" . | fromJson -}}
 # The bootstrap address, which selects a ready pod.
 apiVersion: v1
 kind: Service
@@ -9,9 +10,8 @@ metadata:
 spec:
   selector: {{- include "barnabas.selector" . | nindent 4 }}
   ports:
-    - {name: tcp-client, port: 9092}
-    {{- if (.Values.schemaRegistry).enabled }}
-    - {name: tcp-registry, port: 8081}
+    {{- range concat $listeners.client $listeners.registry }}
+    - {name: tcp-{{ .portName }}, port: {{ .port }}}
     {{- end }}
 ---
 # The hostnames of the pods. They must resolve before a pod is ready, because readiness needs a quorum.
@@ -24,16 +24,15 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "barnabas.selector" . | nindent 4 }}
+  selector: {{- include "barnabas.nodeSelector" . | nindent 4 }}
   ports:
-    - {name: tcp-client, port: 9092}
-    - {name: tcp-controller, port: 9093}
-    - {name: tcp-broker, port: 9094}
+    {{- range concat $listeners.client $listeners.controller $listeners.broker }}
+    - {name: tcp-{{ .portName }}, port: {{ .port }}}
+    {{- end }}
     - {name: http, port: 9644}
 {{- $service := .Values.external.service }}
 {{- if and .Values.external.enabled (ne $service.type "None") }}
 {{- range $id := until (int .Values.replicas) }}
-{{- $port := add $.Values.external.basePort $id }}
 ---
 apiVersion: v1
 kind: Service
@@ -57,10 +56,12 @@ spec:
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
   ports:
-    - name: tcp-external
-      port: {{ $port }}
+    {{- range $listeners.external }}
+    - name: tcp-{{ .portName }}
+      port: {{ add .port $id }}
       {{- if eq $service.type "NodePort" }}
-      nodePort: {{ $port }}
+      nodePort: {{ add .port $id }}
       {{- end }}
+    {{- end }}
 {{- end }}
 {{- end }}

@@ -1,31 +1,40 @@
 {{- include "barnabas.validate" . -}}
 {{- include "barnabas.validateUpgrade" . -}}
 {{- $name := include "barnabas.name" . -}}
+{{- $listeners := include "barnabas.listeners" . | fromJson -}}
+{{- range $set := include "barnabas.sets" . | fromYamlArray }}
+{{- $own := $set.brokers | ternary $.Values $.Values.dedicatedControllers }}
+{{- $secrets := include "barnabas.tlsSecrets" $ | fromYaml }}
+{{- if not $set.brokers }}{{ $secrets = pick $secrets "tls" }}{{ end }}
+{{- with $ }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $set.name }}
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
   annotations:
     barnabas/security-protocol: {{ include "barnabas.protocol" . }}
-    barnabas/volume-size: {{ .Values.persistence.size }}
+    barnabas/volume-size: {{ $set.size }}
     barnabas/storage-class: {{ quote .Values.persistence.storageClass }}
 spec:
-  replicas: {{ int .Values.replicas }}
+  replicas: {{ $set.replicas }}
   serviceName: {{ $name }}-nodes
   # Pod 0 cannot become ready until the other voters run. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
+    matchLabels: {{- toYaml $set.selector | nindent 6 }}
   template:
     metadata:
       labels:
-        {{- include "barnabas.selector" . | nindent 8 }}
+        {{- toYaml $set.selector | nindent 8 }}
+        {{- if .Values.dedicatedControllers.enabled }}{{ include "barnabas.nodeSelector" . | nindent 8 }}{{ end }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         {{- /* The checksum omits the other nodes' files, so that adding a pod does not restart the existing ones. */}}
-        checksum/config: {{ list (include "barnabas.properties" (list . 0)) .Values.racks .Values.external.host | toJson | sha256sum }}
+        checksum/config: {{ list (include "barnabas.properties" (list . $set 0)) .Values.racks .Values.external.host | toJson | sha256sum }}
+        barnabas/tls-migration: {{ quote .Values.tls.migration }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       automountServiceAccountToken: false
@@ -34,7 +43,7 @@ spec:
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
-      {{- with get $.Values $key }}
+      {{- with get $own $key | default (get $.Values $key) }}
       {{ $key }}: {{ toJson . }}
       {{- end }}
       {{- end }}
@@ -53,24 +62,24 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{- include "barnabas.selector" . | nindent 18 }}
+                matchLabels: {{- toYaml $set.selector | nindent 18 }}
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{- include "barnabas.selector" . | nindent 20 }}
+                  matchLabels: {{- toYaml $set.selector | nindent 20 }}
           {{- end }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
           labelSelector:
-            matchLabels: {{- include "barnabas.selector" . | nindent 14 }}
+            matchLabels: {{- toYaml $set.selector | nindent 14 }}
       containers:
         - name: barnabas
-          image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          image: {{ include "barnabas.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [server, /etc/barnabas/config/node-$(POD_INDEX).properties]
           env:
@@ -84,11 +93,15 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: CLUSTER_ID
               valueFrom: {secretKeyRef: {name: {{ $name }}-cluster, key: cluster-id}}
-            {{- if .Values.sasl.enabled }}
+            {{- if include "barnabas.hasSasl" . }}
             - name: ADMIN_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: admin-password}}
             - name: NODE_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: node-password}}
+            {{- end }}
+            {{- with and $set.brokers .Values.console.oidc.existingSecret }}
+            - name: OIDC_CLIENT_SECRET
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: client-secret}}
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with .Values.tier.existingSecret }}
@@ -96,12 +109,12 @@ spec:
             - secretRef: {name: {{ quote . }}}
           {{- end }}
           ports:
-            - {name: client, containerPort: 9092}
-            - {name: controller, containerPort: 9093}
-            - {name: broker, containerPort: 9094}
             - {name: http, containerPort: 9644}
-            {{- if (.Values.schemaRegistry).enabled }}
-            - {name: registry, containerPort: 8081}
+            {{- range $set.brokers | ternary (concat $listeners.client $listeners.broker $listeners.registry) list | concat $listeners.controller }}
+            - {name: {{ .portName }}, containerPort: {{ .port }}}
+            {{- end }}
+            {{- if and $set.brokers .Values.console.tls.enabled }}
+            - {name: https, containerPort: 9645}
             {{- end }}
           # The HTTP port opens after the node has found its cluster and recovered its logs. A restart would speed up
           # neither, so this probe allows one day.
@@ -122,25 +135,25 @@ spec:
             failureThreshold: 3
           # `kubectl describe pod` then shows the reason for a failed startup.
           terminationMessagePolicy: FallbackToLogsOnError
-          resources: {{- toYaml .Values.resources | nindent 12 }}
+          resources: {{- toYaml $own.resources | nindent 12 }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/barnabas}
             - {name: config, mountPath: /etc/barnabas/config, readOnly: true}
             - {name: tmp, mountPath: /tmp}
-            {{- if .Values.tls.enabled }}
-            - {name: tls, mountPath: /etc/barnabas/tls, readOnly: true}
-            {{- end }}
+            {{- range $volume, $secret := $secrets }}{{ if $secret }}
+            - {name: {{ $volume }}, mountPath: /etc/barnabas/{{ $volume }}, readOnly: true}
+            {{- end }}{{ end }}
             {{- if (.Values.mirrors).existingSecret }}
             - {name: mirrors, mountPath: /etc/barnabas/mirrors, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
-        - {name: config, configMap: {name: {{ $name }}}}
+        - {name: config, configMap: {name: {{ $set.name }}}}
         - {name: tmp, emptyDir: {}}
-        {{- if .Values.tls.enabled }}
-        - {name: tls, secret: {secretName: {{ quote .Values.tls.existingSecret }}}}
-        {{- end }}
+        {{- range $volume, $secret := $secrets }}{{ if $secret }}
+        - {name: {{ $volume }}, secret: {secretName: {{ quote $secret }}}}
+        {{- end }}{{ end }}
         {{- with (.Values.mirrors).existingSecret }}
         {{- /* The pods must still start after the Secret of a finished migration is deleted. */}}
         - {name: mirrors, secret: {secretName: {{ quote . }}, optional: true}}
@@ -158,4 +171,6 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ $set.size }}
+{{- end }}
+{{- end }}

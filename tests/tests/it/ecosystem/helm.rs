@@ -46,3 +46,15 @@ fn tls_and_sasl_survive_upgrades() {
 fn single_node_uses_an_existing_secret() {
     run("single_node");
 }
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn enabling_tls_fails_no_write() {
+    run("tls_migration");
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn values_define_a_shared_cluster() {
+    run("shared_cluster");
+}

@@ -1,0 +1,117 @@
+{{- if or .Values.topics .Values.users .Values.acls .Values.quotas -}}
+{{- $name := include "barnabas.name" . -}}
+{{- /* The Job connects like a node, because the password of admin and the mechanisms for clients can change. */ -}}
+{{- $listener := first (include "barnabas.listeners" . | fromJson).broker -}}
+{{- $hosts := list }}{{ $users := list -}}
+{{- range until (int .Values.replicas) }}{{ $hosts = append $hosts (printf "%s-%d.%s" $name . (include "barnabas.podDomain" $)) }}{{ end -}}
+{{- range $i, $user := .Values.users -}}
+  {{- $users = append $users (set (omit $user "passwordSecret") "password_env" (print "USER_PASSWORD_" $i)) -}}
+{{- end }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "barnabas.name" . }}-apply
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "barnabas.labels" . | nindent 4 }}
+data:
+  {{- /* toYaml would write large integers with an exponent. */}}
+  resources.json: | {{- set (pick .Values "topics" "acls" "quotas") "users" $users | toPrettyJson | nindent 4 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "barnabas.name" . }}-apply
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "barnabas.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  # A broker can restart during an attempt.
+  backoffLimit: 2
+  activeDeadlineSeconds: {{ int .Values.apply.timeoutSeconds }}
+  ttlSecondsAfterFinished: 86400
+  template:
+    metadata:
+      labels:
+        {{- include "barnabas.applySelector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations: {{ toJson .Values.apply.podAnnotations }}
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range $key := list "nodeSelector" "tolerations" "serviceAccountName" }}
+      {{- with get $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      containers:
+        - name: apply
+          image: {{ include "barnabas.image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          # New topics are placed only on the brokers that have registered.
+          command:
+            - bash
+            - -c
+            - |
+              is_ready() (
+                exec 3<>"/dev/tcp/$1/9644" && printf 'GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n' >&3 &&
+                  read -r -t 5 _ status _ <&3 && [ "$status" = 200 ]
+              )
+              export -f is_ready
+              for host in {{ join " " $hosts }}; do
+                echo "Waiting for $host"
+                until timeout 10 bash -c "is_ready $host" 2>/dev/null; do sleep 1; done
+              done
+              exec barnabas "$@"
+            - bash
+          args:
+            - apply
+            - /etc/barnabas/apply/resources.json
+            - --yes
+            {{- if .Values.apply.prune }}
+            - --prune
+            {{- end }}
+            {{- if .Values.apply.allowDataLoss }}
+            - --allow-data-loss
+            {{- end }}
+            {{- if $listener.tls }}
+            - --tls-ca=/etc/barnabas/tls/{{ .Values.tls.caKey }}
+            - --tls-cert=/etc/barnabas/tls/{{ .Values.tls.keystoreKey | default "tls.crt" }}
+            - --tls-key=/etc/barnabas/tls/{{ .Values.tls.keystoreKey | default "tls.key" }}
+            {{- end }}
+          env:
+            - name: BARNABAS_BOOTSTRAP
+              value: {{ join (printf ":%v," $listener.port) $hosts }}:{{ $listener.port }}
+            {{- if $listener.sasl }}
+            - {name: BARNABAS_USER, value: barnabas-node}
+            - name: BARNABAS_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: node-password}}
+            {{- end }}
+            {{- range $i, $user := .Values.users }}
+            - name: USER_PASSWORD_{{ $i }}
+              valueFrom: {secretKeyRef: {{ toJson $user.passwordSecret }}}
+            {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources: {{- toYaml .Values.apply.resources | nindent 12 }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - {name: apply, mountPath: /etc/barnabas/apply, readOnly: true}
+            {{- if $listener.tls }}
+            - {name: tls, mountPath: /etc/barnabas/tls, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: apply, configMap: {name: {{ $name }}-apply}}
+        {{- if $listener.tls }}
+        - {name: tls, secret: {secretName: {{ quote .Values.tls.existingSecret }}}}
+        {{- end }}
+{{- end }}
