@@ -176,7 +176,8 @@ async fn attempt_after(
 ) -> Result<Connection, ConnectError> {
     sleep(jitter(backoff, BACKOFF_MIN)).await;
     if let Some(opening) = config.local.as_ref().and_then(|local| local.connect(address)) {
-        let socket = opening.await.map_err(ConnectError::Refused)?;
+        let socket =
+            with_timeout(limit, async { opening.await.map_err(ConnectError::Refused) }).await?;
         return Ok(Connection::new(Transport::Plain(socket), address, config));
     }
     let socket = with_timeout(limit, connect_tcp(address, config)).await?;

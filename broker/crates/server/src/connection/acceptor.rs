@@ -143,24 +143,37 @@ async fn run(
         drop(acceptor);
         let kept =
             connection::serve(transport, &broker, info.clone(), &permit, auth_deadline).await;
-        if let Some((transport, person)) = kept.zip(info.successor.get()) {
-            spawn(run_assumed(transport, broker.clone(), person.clone(), permit));
+        drop(permit);
+        if let Some((transport, person)) = kept.zip(info.successor.get())
+            && let Err(reason) = admit_assumed(transport, broker.clone(), person.clone())
+        {
+            broker.net().rejections.report(person.peer, &reason);
         }
     });
     cpu_time::measured(broker.client_quotas(), &info, serving).await;
 }
 
 /// Serves a console user. Only the transport remains of the broker's connection, so none of its privileges can.
-async fn run_assumed(
+///
+/// The limits of the user's address apply, so that users cannot take the connections that replication needs.
+fn admit_assumed(
     transport: Transport,
     broker: Arc<Broker>,
     info: Arc<ConnectionInfo>,
-    permit: ConnectionPermit,
-) {
-    let serving = Box::pin(async {
-        connection::serve(transport, &broker, info.clone(), &permit, AuthDeadline::default()).await;
+) -> Result<(), TooManyConnections> {
+    let headroom = rlimit::headroom_after(transport.socket().as_raw_fd());
+    if matches!(headroom, FdHeadroom::ForNodes | FdHeadroom::ForFiles) {
+        return Err(TooManyConnections::Descriptors);
+    }
+    let permit = broker.net().open_connections.admit(info.peer.ip(), &info.listener, usize::MAX)?;
+    spawn(async move {
+        let serving = Box::pin(async {
+            connection::serve(transport, &broker, info.clone(), &permit, AuthDeadline::default())
+                .await;
+        });
+        cpu_time::measured(broker.client_quotas(), &info, serving).await;
     });
-    cpu_time::measured(broker.client_quotas(), &info, serving).await;
+    Ok(())
 }
 
 /// Opens a connection to this broker whose requests are those of a console user at `address`.
@@ -179,11 +192,7 @@ pub async fn connect_as(
         return Err(io::Error::other("this node is not serving clients"));
     }
     let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-    let client = TcpStream::connect(socket.local_addr()?).await?;
-    let (server, peer) = socket.accept().await?;
-    if peer != client.local_addr()? {
-        return Err(io::Error::other("another process has connected to the console's socket"));
-    }
+    let (client, server) = socket_pair(socket).await?;
     client.set_nodelay(true)?;
     prepare(&server, &net.settings())?;
     let (id, listener) = (net.next_connection_id(), broker.config().listeners.inter_broker.clone());
@@ -194,8 +203,31 @@ pub async fn connect_as(
         &identity.user,
         &identity.groups,
     );
-    let permit = net.open_connections.admit(address, &info.listener, usize::MAX);
-    let permit = permit.map_err(|reason| io::Error::other(reason.to_string()))?;
-    spawn(run_assumed(Transport::Plain(server), broker.clone(), Arc::new(info), permit));
+    admit_assumed(Transport::Plain(server), broker.clone(), Arc::new(info))
+        .map_err(|reason| io::Error::other(reason.to_string()))?;
     Ok(client)
+}
+
+/// Returns both ends of a new connection to `socket`. The connections of other processes are closed unread.
+async fn socket_pair(socket: TcpListener) -> io::Result<(TcpStream, TcpStream)> {
+    let client = TcpStream::connect(socket.local_addr()?).await?;
+    loop {
+        let (server, peer) = socket.accept().await?;
+        if peer == client.local_addr()? {
+            return Ok((client, server));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn another_process_cannot_take_the_connection_of_a_console_user() {
+        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let _intruder = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
+        let (client, server) = socket_pair(socket).await.unwrap();
+        assert_eq!(server.peer_addr().unwrap(), client.local_addr().unwrap());
+    }
 }
