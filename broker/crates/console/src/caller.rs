@@ -15,6 +15,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 /// A client that may not have authenticated.
 pub(super) struct Caller {
     pub(super) addrs: ConnectionAddrs,
+    /// Empty behind a proxy, whose certificate is not that of the user.
     pub(super) peer: Arc<Peer>,
     headers: HeaderMap,
     address: IpAddr,
@@ -38,11 +39,13 @@ impl Caller {
         };
         self.addrs.is_encrypted || is_https("x-forwarded-proto") || is_https("origin")
     }
+}
 
-    /// Returns whether an HTTP proxy has sent the request, so that a client certificate is not the user's.
-    pub(super) fn is_forwarded(&self) -> bool {
-        [FORWARDED_FOR, "forwarded", "via"].into_iter().any(|name| self.headers.contains_key(name))
-    }
+/// Returns whether an HTTP proxy has sent a request. Some proxies add no header by default.
+fn is_forwarded(sender: IpAddr, headers: &HeaderMap, proxies: &[HostPattern]) -> bool {
+    let names = [FORWARDED_FOR, "x-forwarded-proto", "x-real-ip", "forwarded", "via"];
+    names.into_iter().any(|name| headers.contains_key(name))
+        || proxies.iter().any(|proxy| proxy.contains(sender))
 }
 
 /// Splits all headers with this name. An item that is not UTF-8 is empty, so that it cannot hide the others.
@@ -85,7 +88,10 @@ where
             .cloned()
             .ok_or(StatusCode::INTERNAL_SERVER_ERROR)?;
         let config = Arc::<Broker>::from_ref(state).config();
-        let address = client_address(addrs.peer.ip(), &parts.headers, &config.http.trusted_proxies);
+        let (sender, proxies) = (addrs.peer.ip().to_canonical(), &config.http.trusted_proxies);
+        let peer =
+            if is_forwarded(sender, &parts.headers, proxies) { Arc::default() } else { peer };
+        let address = client_address(sender, &parts.headers, proxies);
         Ok(Self { addrs, peer, headers: parts.headers.clone(), address })
     }
 }
@@ -95,6 +101,13 @@ mod tests {
     use axum::http::HeaderValue;
 
     use super::*;
+
+    #[test]
+    fn a_trusted_proxy_is_recognized_without_headers() {
+        let proxies = [HostPattern::new("10.0.0.0/8")];
+        let check = |peer: &str| is_forwarded(peer.parse().unwrap(), &HeaderMap::new(), &proxies);
+        assert_eq!(["10.0.0.1", "192.0.2.1"].map(check), [true, false]);
+    }
 
     #[test]
     fn only_trusted_proxies_name_the_client() {

@@ -175,7 +175,7 @@ impl ConsoleUsers {
     }
 
     async fn certified(&self, caller: &Caller) -> Option<Identity> {
-        if caller.peer.certificates.is_empty() || caller.is_forwarded() {
+        if caller.peer.certificates.is_empty() {
             return None;
         }
         let client = self.methods(caller).await.implicit.as_ref()?;

@@ -47,6 +47,8 @@ impl<'a> User<'a> {
             &json!({"user": user, "password": password}),
         );
         assert!(response.contains("; HttpOnly; SameSite=Strict; Secure"), "{response}");
+        // Only the browser knows the path prefix, from which it derives the path of the cookie.
+        assert!(!response.contains("Path="), "{response}");
         let cookie = response.split_once("set-cookie: ").unwrap().1.split(';').next().unwrap();
         Self { cookie: cookie.to_owned(), ..anonymous }
     }
@@ -95,7 +97,7 @@ fn a_session_works_through_a_round_robin_proxy() {
         "orders",
         &NODES,
     );
-    let proxy = round_robin(consoles);
+    let proxy = round_robin(consoles.clone());
     let [admin, alice] = ["admin", "alice"].map(|user| User::log_in(&proxy, user, &password(user)));
     for text in [r#""user":"alice""#, r#""cluster_name":"staging""#] {
         alice.wait_on_all_nodes(text, "GET /api/session", &Value::Null);
@@ -116,6 +118,16 @@ fn a_session_works_through_a_round_robin_proxy() {
     let bob = User::log_in(&proxy, "bob", &password("bob"));
     bob.wait_for(200, "POST /api/logout", &Value::Null);
     bob.wait_on_all_nodes("401 Unauthorized", "GET /api/topics", &Value::Null);
+
+    // Without a quorum and without the holder of the session, a new login still shows the cluster.
+    let lost =
+        User { console: &consoles[0], ..User::log_in(&consoles[1], "admin", &password("admin")) };
+    cluster.kill(2);
+    cluster.kill(3);
+    lost.wait_for(401, "GET /api/cluster", &Value::Null);
+    let again =
+        User { host: "192.0.2.3", ..User::log_in(&consoles[0], "admin", &password("admin")) };
+    again.wait_for(200, "GET /api/cluster", &Value::Null);
 }
 
 #[test]
@@ -149,29 +161,59 @@ fn a_session_of_a_client_listener_ends_with_its_password() {
     }
 }
 
+/// Sends a request over HTTPS until the console is available, and returns the status. `rest` follows the `Host` header.
+fn https_status(address: &str, access: &Access, line: &str, rest: &str) -> u16 {
+    wait_until("the console is available", || {
+        let mut stream =
+            Transport::new(TcpStream::connect(address).unwrap(), Some(access)).unwrap();
+        let request = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{rest}");
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut start = [0; "HTTP/1.1 200".len()];
+        stream.read_exact(&mut start).unwrap();
+        String::from_utf8_lossy(&start[9..]).parse::<u16>().ok().filter(|code| *code < 500)
+    })
+}
+
+fn node_with_https(secured: &Secured, address: &str) -> Node {
+    secured
+        .node()
+        .with("barnabas.http.listeners", &format!("https://{address}"))
+        .with("listener.name.https.ssl.client.auth", "requested")
+}
+
 #[test]
 fn a_certificate_has_the_principal_of_the_ssl_listener() {
     let secured = Secured::new("SSL").with_authorizer();
     let address = format!("127.0.0.1:{}", free_port());
-    let node = secured
-        .node()
-        .with("barnabas.http.listeners", &format!("https://{address}"))
-        .with("listener.name.https.ssl.client.auth", "requested");
+    let node = node_with_https(&secured, &address);
     let _broker = node.start();
-    let status = |access: Access, headers: &str| {
-        wait_until("the console is available", || {
-            let mut stream =
-                Transport::new(TcpStream::connect(&address).unwrap(), Some(&access)).unwrap();
-            let request = format!("GET /api/acls HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
-            stream.write_all(request.as_bytes()).unwrap();
-            let mut line = [0; "HTTP/1.1 200".len()];
-            stream.read_exact(&mut line).unwrap();
-            String::from_utf8_lossy(&line[9..]).parse::<u16>().ok().filter(|code| *code < 500)
-        })
-    };
+    let status =
+        |access: Access, rest: &str| https_status(&address, &access, "GET /api/acls", rest);
     let mut anonymous = secured.admin();
     anonymous.certificate = None;
     let clients = [secured.admin(), secured.access("alice"), anonymous];
-    assert_eq!(clients.map(|access| status(access, "")), [200, 403, 401]);
-    assert_eq!(status(secured.admin(), "X-Forwarded-For: 192.0.2.1\r\n"), 401);
+    assert_eq!(clients.map(|access| status(access, "\r\n")), [200, 403, 401]);
+    assert_eq!(status(secured.admin(), "X-Forwarded-For: 192.0.2.1\r\n\r\n"), 401);
+    // Unlike the cookie, a certificate also accompanies the requests of other sites.
+    assert_eq!(status(secured.admin(), "Origin: https://evil.example\r\n\r\n"), 403);
+}
+
+#[test]
+fn the_certificate_of_a_proxy_is_not_a_second_factor() {
+    let secured =
+        Secured::new("SASL_SSL").with("listener.name.sasl_ssl.ssl.client.auth", "required");
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = node_with_https(&secured, &address);
+    let _broker = node.start();
+    let mut access = secured.admin();
+    access.certificate = Some(secured.authority().certificate("admin").pem());
+    let body = json!({"user": "admin", "password": password("admin")}).to_string();
+    for (header, expected) in [("", 200), ("Via: 1.1 proxy\r\n", 400)] {
+        let rest = format!(
+            "{header}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        assert_eq!(https_status(&address, &access, "POST /api/login", &rest), expected);
+    }
+    assert_eq!(https_status(&address, &access, "GET /api/topics", "\r\n"), 401);
 }
