@@ -34,6 +34,11 @@ const CACHE_TIME: Duration = Duration::from_secs(1);
 /// How long a request waits for a [`Credential`]. Other nodes wait twice as long for the holder.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The requests of another node are answered in order. After a timeout, credentials therefore get only
+/// [`STALLED_TIMEOUT`] for this long, so that an unresponsive identity provider does not block the other sessions.
+const STALL_TIME: Duration = Duration::from_secs(30);
+const STALLED_TIMEOUT: Duration = Duration::from_millis(50);
+
 const SECRET_BYTES_MAX: usize = 64;
 
 /// The basis of a session, such as a password or a token.
@@ -50,13 +55,19 @@ pub(super) struct Sessions {
     held: PerUser<String, Arc<dyn Credential>>,
     /// The sessions of other nodes by ID, with the time at which they were valid.
     cached: Mutex<HashMap<String, (Instant, Identity)>>,
+    /// When a credential last exceeded [`VERIFY_TIMEOUT`].
+    stalled_at: Mutex<Option<Instant>>,
 }
 
 impl Sessions {
     /// Creates the sessions of a node, and makes them available to the other nodes.
     pub(super) fn new(broker: Arc<Broker>) -> Arc<Self> {
-        let sessions =
-            Arc::new(Self { broker, held: PerUser::new(IDLE_TIMEOUT), cached: Mutex::default() });
+        let sessions = Arc::new(Self {
+            broker,
+            held: PerUser::new(IDLE_TIMEOUT),
+            cached: Mutex::default(),
+            stalled_at: Mutex::default(),
+        });
         let store: Weak<dyn SessionStore> = Arc::<Self>::downgrade(&sessions);
         sessions.broker.net().console.sessions.get_or_init(|| store);
         sessions
@@ -120,14 +131,21 @@ impl SessionStore for Sessions {
     fn resolve(self: Arc<Self>, secret: String) -> BoxFuture<Result<Option<Identity>, String>> {
         Box::pin(async move {
             let Some(credential) = self.held.get(&secret, Instant::now()) else { return Ok(None) };
-            match timeout(VERIFY_TIMEOUT, credential.identity()).await {
+            let is_stalled = self.stalled_at.lock().is_some_and(|at| at.elapsed() < STALL_TIME);
+            let limit = if is_stalled { STALLED_TIMEOUT } else { VERIFY_TIMEOUT };
+            match timeout(limit, credential.identity()).await {
                 Ok(Ok(identity)) => Ok(Some(identity)),
                 Ok(Err(error)) if error.status() == StatusCode::UNAUTHORIZED => {
                     self.end(&secret);
                     Ok(None)
                 }
                 Ok(Err(error)) => Err(error.message().to_owned()),
-                Err(_) => Err("the identity provider has not renewed the session yet".to_owned()),
+                Err(_) => {
+                    if !is_stalled {
+                        *self.stalled_at.lock() = Some(Instant::now());
+                    }
+                    Err("the identity provider has not renewed the session yet".to_owned())
+                }
             }
         })
     }
