@@ -34,12 +34,12 @@ pub(super) fn console_without_login(config: &BrokerConfig) -> Option<String> {
     let client_auth = |name: &str| config.tls(name).ok().map(|tls| tls.client_auth);
     let names = || config.listeners.bound.iter().map(|endpoint| endpoint.name.as_str());
     let protocol = |name: &str| config.listeners.protocol(name);
+    let needs_certificate =
+        |name: &str| protocol(name).has_tls() && client_auth(name) == Some(ClientAuth::Required);
     let is_closed = config.http.listeners.iter().any(|endpoint| endpoint.name == HTTPS)
         && config.http.oidc.is_none()
-        && !names().any(|name| protocol(name).has_sasl())
-        && names().any(|name| {
-            protocol(name).has_tls() && client_auth(name) == Some(ClientAuth::Required)
-        })
+        && !names().any(|name| protocol(name).has_sasl() && !needs_certificate(name))
+        && names().any(needs_certificate)
         && !matches!(client_auth(HTTPS), Some(ClientAuth::Requested | ClientAuth::Required));
     is_closed.then(|| {
         "Nobody can log in to the web console, because it does not ask for client certificates; set \
@@ -96,6 +96,25 @@ mod tests {
             let config = format!("listener.name.{name}.ssl.client.auth=required");
             let warnings = warnings(&["controller.quorum.voters=1@localhost:9093", &config]);
             assert_eq!(warnings.contains("applies to no listener"), warns, "{name}: {warnings}");
+        }
+    }
+
+    #[test]
+    fn warns_if_the_console_does_not_ask_for_required_certificates() {
+        for (protocol, kafka, https, warns) in [
+            ("SSL", "required", "none", true),
+            ("SSL", "required", "requested", false),
+            ("SASL_SSL", "required", "none", true),
+            ("SASL_SSL", "none", "none", false),
+        ] {
+            let configs = format!(
+                "listeners=PLAINTEXT://:9092,OUT://:9093 sasl.enabled.mechanisms=SCRAM-SHA-512 \
+                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OUT:{protocol} barnabas.http.listeners=https://:9644 \
+                 listener.name.out.ssl.client.auth={kafka} listener.name.https.ssl.client.auth={https}"
+            );
+            let overrides = configs.split(' ').map(str::to_owned).collect();
+            let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+            assert_eq!(loaded.warnings.concat().contains("Nobody can log in"), warns, "{configs}");
         }
     }
 
