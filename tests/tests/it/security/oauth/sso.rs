@@ -165,6 +165,7 @@ fn a_session_follows_the_provider_on_every_node() {
     let [first, holder, third] = &consoles;
     let (callback, login) = begin(first);
     let response = get(holder, &callback, &login);
+    assert!(response.contains("; Path=/kafka/api\r\n"), "{response}");
     let session = cookie_of(&response);
     let expect = |address: &str, status: u16| {
         wait_until(&format!("the topic has the status {status}"), || {
