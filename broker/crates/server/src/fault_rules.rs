@@ -16,7 +16,7 @@ pub enum FaultAction {
     Disconnect,
     /// Processes the request, and closes the connection instead of responding.
     DropResponse,
-    /// Returns this error without processing the request.
+    /// Returns this error for the topic of the rule, or for the whole request if the rule has none.
     Error(ErrorCode),
 }
 
@@ -115,14 +115,14 @@ impl FaultRules {
         })
     }
 
-    /// Counts a match of the oldest rule that matches a request, and returns its action. `accepts` checks the parts of a
+    /// Counts a match of the oldest rule that matches a request, and returns the rule. `accepts` checks the parts of a
     /// rule that depend on the body.
     pub(crate) fn take(
         &self,
         api: ApiKey,
         client_id: &str,
         accepts: &dyn Fn(&FaultRule) -> bool,
-    ) -> Option<FaultAction> {
+    ) -> Option<FaultRule> {
         let mut list = self.0.lock();
         let added = list
             .rules
@@ -130,6 +130,6 @@ impl FaultRules {
             .find(|added| added.applies_to(api, client_id) && accepts(&added.rule))?;
         added.matches += 1;
         tracing::info!(rule = added.id, %api, client_id, action = ?added.rule.action, "Injecting a fault");
-        Some(added.rule.action)
+        Some(added.rule.clone())
     }
 }

@@ -121,13 +121,22 @@ fn errors_reach_only_the_matching_requests() {
     }
     assert_eq!(write(&mut Client::connect(&broker.bootstrap), "a"), (0, 0));
     let mut client = Client::connect(&broker.bootstrap).named("app");
-    let results = ["b", "a", "a"].map(|topic| write(&mut client, topic));
-    assert_eq!(results, [(0, 0), (error.code(), -1), (0, 1)]);
+    assert_eq!(write(&mut client, "b"), (0, 0));
+    let mut both = produce_request("b");
+    both.topic_data.extend(produce_request("a").topic_data);
+    let topics = client.call(9, &both).responses;
+    assert_eq!([0, 1].map(|i| topics[i].partition_responses[0].error_code), [0, error.code()]);
+    assert_eq!(["a", "b"].map(|topic| write(&mut client, topic)), [(0, 1), (0, 2)]);
 
-    let partitions = vec![fetch::FetchPartition::default()];
-    let topics = vec![fetch::FetchTopic { topic: "a".into(), partitions, ..Default::default() }];
-    let response = client.call(12, &fetch::Request { topics, ..Default::default() });
-    assert_eq!(response.responses[0].partitions[0].error_code, error.code());
+    let topics = Vec::from(["b", "a"].map(|topic| fetch::FetchTopic {
+        topic: topic.into(),
+        partitions: vec![fetch::FetchPartition::default()],
+        ..Default::default()
+    }));
+    let response =
+        client.call(12, &fetch::Request { topics, session_epoch: 0, ..Default::default() });
+    assert_eq!([0, 1].map(|i| response.responses[i].partitions[0].error_code), [0, error.code()]);
+    assert_eq!(response.session_id, 0);
 
     let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
     let topics = vec![offset_commit::OffsetCommitRequestTopic {

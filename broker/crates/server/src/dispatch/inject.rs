@@ -4,14 +4,15 @@ use std::future::ready;
 
 use broker_security::context::RequestContext;
 use bytes::Bytes;
-use protocol_codec::messages::{Message, end_txn, fetch, offset_commit, produce};
+use protocol_codec::messages::{Message as _, end_txn, fetch, offset_commit, produce};
 use protocol_codec::wire::{Reader, Records};
 use protocol_codec::{ApiKey, ErrorCode, Uuid};
 
 use super::{Handler, RequestFuture, has_broker_client_id};
 use crate::broker::{Broker, CONSOLE_CLIENT_ID};
 use crate::fault_rules::{FaultAction, FaultRule, FaultRules};
-use crate::response::{CompletedRequest, Fault, Reply, Response};
+use crate::handlers;
+use crate::response::{CompletedRequest, Fault, IntoReply, Reply};
 
 /// Starts a request like `handler`, with the action of the first rule that matches it.
 #[cold]
@@ -36,25 +37,26 @@ pub(super) fn start<'a>(
     if matches!(&body, Some(Body::Fetch(request)) if request.session_epoch > 0) {
         // An incremental Fetch omits partitions (KIP-227). This error makes the client send all of them.
         let error_code = ErrorCode::FetchSessionIdNotFound.code();
-        return Box::pin(ready(respond(
-            &context,
-            &fetch::Response { error_code, ..Default::default() },
-        )));
+        let response = fetch::Response { error_code, ..Default::default() };
+        return Box::pin(ready(IntoReply::encode(response, &context).map(CompletedRequest::from)));
     }
     let accepts = |rule: &FaultRule| match &body {
-        Some(body) => rule.topic.as_deref().is_none_or(|topic| body.has_topic(broker, topic)),
+        Some(body) => rule.topic.is_none() || body.has_topic(&TopicFilter::of(broker, rule)),
         None => rule.topic.is_none() && !matches!(rule.action, FaultAction::Error(_)),
     };
-    let action = rules.take(api, client_id, &accepts);
-    match (action, body) {
-        (Some(FaultAction::Error(code)), Some(body)) => {
-            Box::pin(ready(body.fail(&context, code.code())))
-        }
-        (Some(FaultAction::Disconnect), _) => Box::pin(ready(Err(Fault::Injected))),
-        (Some(FaultAction::DropResponse), _) => Box::pin(async move {
+    let Some(rule) = rules.take(api, client_id, &accepts) else {
+        return handler(broker, context, reader, request_bytes);
+    };
+    match (rule.action, body) {
+        (FaultAction::Error(code), Some(body)) => Box::pin(async move {
+            let topics = TopicFilter::of(broker, &rule);
+            body.fail(broker, &context, topics, code.code()).await.map(CompletedRequest::from)
+        }),
+        (FaultAction::Disconnect, _) => Box::pin(ready(Err(Fault::Injected))),
+        (FaultAction::DropResponse, _) => Box::pin(async move {
             handler(broker, context, reader, request_bytes).await.and(Err(Fault::Injected))
         }),
-        (Some(FaultAction::Delay(delay)), _) => Box::pin(async move {
+        (FaultAction::Delay(delay), _) => Box::pin(async move {
             {
                 // A later Produce request of the connection must not overtake this one.
                 let _order = context.connection.hold();
@@ -64,10 +66,6 @@ pub(super) fn start<'a>(
         }),
         _ => handler(broker, context, reader, request_bytes),
     }
-}
-
-fn respond(context: &RequestContext, response: &impl Message) -> Result<CompletedRequest, Fault> {
-    Ok(Reply::Response(Response::encode(context, response, Vec::new())?).into())
 }
 
 /// A request for which a rule can return an error.
@@ -93,53 +91,113 @@ impl Body {
         }
     }
 
-    fn has_topic(&self, broker: &Broker, topic: &str) -> bool {
-        let topic_id = broker.image().topics.by_name(topic).map(|found| found.id);
-        let is_topic = |name: &str, id: Uuid| name == topic || Some(id) == topic_id;
+    fn has_topic(&self, filter: &TopicFilter) -> bool {
         match self {
             Self::Produce(request) => {
-                request.topic_data.iter().any(|it| is_topic(&it.name, it.topic_id))
+                request.topic_data.iter().any(|it| filter.matches(&it.name, it.topic_id))
             }
             Self::Fetch(request) => {
-                request.topics.iter().any(|it| is_topic(&it.topic, it.topic_id))
+                request.topics.iter().any(|it| filter.matches(&it.topic, it.topic_id))
             }
             Self::OffsetCommit(request) => {
-                request.topics.iter().any(|it| is_topic(&it.name, it.topic_id))
+                request.topics.iter().any(|it| filter.matches(&it.name, it.topic_id))
             }
             Self::EndTxn => false,
         }
     }
 
-    /// Responds with `error_code` for every partition of the request.
-    fn fail(self, context: &RequestContext, error_code: i16) -> Result<CompletedRequest, Fault> {
+    /// Returns `error_code` for the topics that `fails` selects, and processes the other topics.
+    async fn fail(
+        self,
+        broker: &Broker,
+        context: &RequestContext,
+        fails: TopicFilter,
+        error_code: i16,
+    ) -> Result<Reply, Fault> {
         match self {
-            Self::Produce(request) if request.acks == 0 => Err(Fault::UnackedProduceFailed),
-            Self::Produce(request) => respond(context, &failed_produce(request, error_code)),
-            Self::Fetch(request) => respond(context, &failed_fetch(request, error_code)),
-            Self::OffsetCommit(request) => respond(context, &failed_commit(request, error_code)),
+            Self::Produce(mut request) => {
+                let failed: Vec<_> = request
+                    .topic_data
+                    .extract_if(.., |it| fails.matches(&it.name, it.topic_id))
+                    .collect();
+                let mut reply = handlers::produce::handle(broker, context, request).await;
+                reply
+                    .response
+                    .responses
+                    .extend(failed.into_iter().map(|it| failed_produce(it, error_code)));
+                IntoReply::encode(reply, context)
+            }
+            Self::Fetch(mut request) => {
+                let failed: Vec<_> = request
+                    .topics
+                    .extract_if(.., |it| fails.matches(&it.topic, it.topic_id))
+                    .collect();
+                // An error ends the wait, and a new fetch session would lack the failed partitions.
+                (request.max_wait_ms, request.session_epoch) = (0, -1);
+                let mut reply = handlers::fetch::handle(broker, context, request).await;
+                reply
+                    .response
+                    .responses
+                    .extend(failed.into_iter().map(|it| failed_fetch(it, error_code)));
+                IntoReply::encode(reply, context)
+            }
+            Self::OffsetCommit(mut request) => {
+                let failed: Vec<_> = request
+                    .topics
+                    .extract_if(.., |it| fails.matches(&it.name, it.topic_id))
+                    .collect();
+                let mut response = if request.topics.is_empty() {
+                    offset_commit::Response::default()
+                } else {
+                    handlers::offset_commit::handle(broker, context, request).await
+                };
+                response.topics.extend(failed.into_iter().map(|it| failed_commit(it, error_code)));
+                IntoReply::encode(response, context)
+            }
             Self::EndTxn => {
-                respond(context, &end_txn::Response { error_code, ..Default::default() })
+                IntoReply::encode(end_txn::Response { error_code, ..Default::default() }, context)
             }
         }
     }
 }
 
-fn failed_produce(request: produce::Request, error_code: i16) -> produce::Response {
+/// Selects the topic of a rule by name or ID, or all topics if the rule has none.
+struct TopicFilter {
+    name: Option<String>,
+    id: Option<Uuid>,
+}
+
+impl TopicFilter {
+    fn of(broker: &Broker, rule: &FaultRule) -> Self {
+        let image = broker.image();
+        let topic = rule.topic.as_deref().and_then(|name| image.topics.by_name(name));
+        Self { name: rule.topic.clone(), id: topic.map(|topic| topic.id) }
+    }
+
+    fn matches(&self, name: &str, id: Uuid) -> bool {
+        self.name.as_deref().is_none_or(|wanted| wanted == name) || self.id == Some(id)
+    }
+}
+
+fn failed_produce(
+    topic: produce::TopicProduceData,
+    error_code: i16,
+) -> produce::TopicProduceResponse {
     let partition = |data: &produce::PartitionProduceData| produce::PartitionProduceResponse {
         index: data.index,
         error_code,
         base_offset: -1,
         ..Default::default()
     };
-    let topics = request.topic_data.into_iter().map(|topic| produce::TopicProduceResponse {
+    let partition_responses = topic.partition_data.iter().map(partition).collect();
+    produce::TopicProduceResponse {
         name: topic.name,
         topic_id: topic.topic_id,
-        partition_responses: topic.partition_data.iter().map(partition).collect(),
-    });
-    produce::Response { responses: topics.collect(), ..Default::default() }
+        partition_responses,
+    }
 }
 
-fn failed_fetch(request: fetch::Request, error_code: i16) -> fetch::Response {
+fn failed_fetch(topic: fetch::FetchTopic, error_code: i16) -> fetch::FetchableTopicResponse {
     let partition = |data: &fetch::FetchPartition| fetch::PartitionData {
         partition_index: data.partition,
         error_code,
@@ -147,25 +205,24 @@ fn failed_fetch(request: fetch::Request, error_code: i16) -> fetch::Response {
         records: Some(Records::Memory(Bytes::new())),
         ..Default::default()
     };
-    let topics = request.topics.into_iter().map(|topic| fetch::FetchableTopicResponse {
-        topic: topic.topic,
-        topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().map(partition).collect(),
-    });
-    fetch::Response { responses: topics.collect(), ..Default::default() }
+    let partitions = topic.partitions.iter().map(partition).collect();
+    fetch::FetchableTopicResponse { topic: topic.topic, topic_id: topic.topic_id, partitions }
 }
 
-fn failed_commit(request: offset_commit::Request, error_code: i16) -> offset_commit::Response {
+fn failed_commit(
+    topic: offset_commit::OffsetCommitRequestTopic,
+    error_code: i16,
+) -> offset_commit::OffsetCommitResponseTopic {
     let partition = |data: &offset_commit::OffsetCommitRequestPartition| {
         offset_commit::OffsetCommitResponsePartition {
             partition_index: data.partition_index,
             error_code,
         }
     };
-    let topics = request.topics.into_iter().map(|topic| offset_commit::OffsetCommitResponseTopic {
+    let partitions = topic.partitions.iter().map(partition).collect();
+    offset_commit::OffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().map(partition).collect(),
-    });
-    offset_commit::Response { topics: topics.collect(), ..Default::default() }
+        partitions,
+    }
 }

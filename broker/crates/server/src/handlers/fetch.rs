@@ -48,7 +48,7 @@ const PARTITIONS_INLINE_MAX: usize = 500;
 /// A Fetch response and the file regions that hold its records.
 #[derive(Debug, Default)]
 pub(crate) struct FetchReply {
-    response: Response,
+    pub response: Response,
     regions: Vec<Vec<FileRegion>>,
     is_for_broker: bool,
 }

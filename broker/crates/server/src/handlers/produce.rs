@@ -73,7 +73,7 @@ enum WriteOutcome {
 /// A Produce response, which is not sent for `acks=0`.
 #[derive(Debug)]
 pub(crate) struct ProduceReply {
-    response: Response,
+    pub response: Response,
     acks: i16,
     /// Whether the request ended with [`queue::GaveWay`]. The response is then empty.
     gave_way: bool,
