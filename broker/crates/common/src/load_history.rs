@@ -34,7 +34,7 @@ pub struct GroupLags {
     pub group: StrBytes,
     /// The lag in records, by topic name.
     pub topics: Vec<(StrBytes, i64)>,
-    /// The time lag in milliseconds, for the topics where it is known for all partitions.
+    /// The time lag in milliseconds, by topic name. It is a lower bound if that of a partition is unknown.
     pub time_lags: Vec<(StrBytes, i64)>,
     /// The end offset of a partition is unknown, so the actual lag may be higher.
     pub is_partial: bool,

@@ -19,10 +19,14 @@ use protocol_codec::{BrokerId, Offset, Uuid};
 use storage::Log;
 use storage::log::lag::NextRecord;
 use storage::log::read::ReadError;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 /// The longest time for which one request may read logs.
 const TIMEOUT_MS_MAX: i32 = 5_000;
+
+/// The number of requests from clients that read local logs at a time. Each occupies a thread.
+const CLIENT_READERS_MAX: usize = 2;
 
 /// Limits on the searches of one request in tiered storage. Later requests continue with the remaining offsets.
 const REMOTE_SEARCHES_MAX: usize = 256;
@@ -104,6 +108,7 @@ pub struct LagMeter {
     tier: Option<Arc<Tier>>,
     node: Arc<NodeContext>,
     cache: Mutex<Cache>,
+    client_readers: Semaphore,
 }
 
 impl LagMeter {
@@ -112,7 +117,8 @@ impl LagMeter {
         replicas: Arc<ReplicaManager>,
         tier: Option<Arc<Tier>>,
     ) -> Self {
-        Self { replicas, tier, node, cache: Mutex::default() }
+        let client_readers = Semaphore::new(CLIENT_READERS_MAX);
+        Self { replicas, tier, node, cache: Mutex::default(), client_readers }
     }
 
     /// Returns the connection for DescribeLag requests to another broker, or `None` for this or an unknown broker.
@@ -120,11 +126,18 @@ impl LagMeter {
         client_on(&self.node, id, Link::Lag)
     }
 
-    /// Returns the response to an authorized DescribeLag request.
-    pub async fn measure(&self, request: &Request) -> Response {
+    /// Returns the response to an authorized DescribeLag request. Clients take turns, and one whose turn does not
+    /// come in time gets only cached results.
+    pub async fn measure(&self, request: &Request, is_client: bool) -> Response {
         let timeout_ms = request.timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs();
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
+        let permit = if is_client {
+            timeout_at(deadline, self.client_readers.acquire()).await.ok()
+        } else {
+            None
+        };
         let (mut partitions, remote) = blocking::allow(|| self.measure_local(request, deadline));
+        drop(permit);
         for searches in remote.chunks(CONCURRENT_REMOTE_SEARCHES) {
             let mut pending = Vec::new();
             for search in searches {

@@ -2,11 +2,12 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use protocol_codec::messages::create_topics::{self, CreatableReplicaAssignment, CreatableTopic};
 use protocol_codec::messages::describe_lag::{LagQuery, Request};
 use serde_json::Value;
 use tests::barnabas::Node;
 use tests::client::Client;
-use tests::cluster::wait_until;
+use tests::cluster::{Cluster, wait_until};
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::secured::Secured;
@@ -14,7 +15,7 @@ use tests::topics::create_topic;
 use tests::transactions::Producer;
 
 use crate::commands::{run_cli, run_cli_until};
-use crate::web_console::commit;
+use crate::web_console::{commit, produce};
 
 fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()
@@ -64,6 +65,41 @@ fn time_lag_is_the_age_of_the_first_unconsumed_record() {
     assert_eq!(lag(&bootstrap, "stopped"), (0, 0));
     assert_eq!(metric("kafka_consumergroup_lag_sum", "stopped"), 0.0);
     broker.stop();
+}
+
+#[test]
+fn coordinator_reports_the_time_lag_on_another_broker_while_a_partition_is_offline() {
+    let mut cluster = Cluster::new(&[("min.insync.replicas", "1")]);
+    let consoles = [1, 2, 3].map(|id| (id, format!("127.0.0.1:{}", free_port())));
+    for (id, http) in &consoles {
+        cluster.configure(*id, "barnabas.http.listeners", &format!("http://{http}"));
+    }
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    let coordinator = cluster.coordinator("billing", -1);
+    let [leader, stopped] = [coordinator % 3 + 1, (coordinator + 1) % 3 + 1];
+    let assignments = [(0, leader), (1, stopped)].map(|(partition_index, id)| {
+        CreatableReplicaAssignment { partition_index, broker_ids: vec![id] }
+    });
+    let topics = vec![CreatableTopic {
+        name: "orders".into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: assignments.into(),
+        ..Default::default()
+    }];
+    let client = &mut Client::connect(&cluster.bootstrap_of(leader));
+    let request = create_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
+    assert_eq!(client.call(7, &request).topics[0].error_code, 0);
+    assert_eq!(cluster.leader("orders", 0, -1), leader);
+    let _ =
+        run_cli(&cluster.bootstrap(), "group seek billing --topic orders --to start --yes").ok();
+    cluster.stop(stopped);
+    produce(client, "orders", &["order"]);
+
+    let (_, http) = consoles.iter().find(|(id, _)| *id == coordinator).unwrap();
+    let sample = r#"barnabas_consumergroup_lag_seconds{consumergroup="billing",topic="orders"}"#;
+    wait_until(sample, || value(&scrape(http), sample).filter(|seconds| *seconds > 0.0));
 }
 
 #[test]

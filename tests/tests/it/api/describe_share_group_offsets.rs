@@ -2,7 +2,7 @@
 
 use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
-use crate::commands::record_cli;
+use crate::commands::{record_cli, run_cli};
 use crate::differential::compare_responses;
 use protocol_codec::messages::share_group_heartbeat::Request as Heartbeat;
 use protocol_codec::messages::{
@@ -74,5 +74,10 @@ fn describes_alters_and_deletes_offsets() {
         let _ = session.call(1, &show(group));
         // No offsets are left to delete.
         let _ = session.call(0, &end());
+
+        assert_eq!(session.client.call(0, &change(1)).error_code, 0);
+        let command = "group delete-offsets share-offsets --topic share-offsets --yes";
+        let _ = run_cli(&session.bootstrap, command).ok();
+        assert!(run_cli(&session.bootstrap, command).stderr.contains("has no offsets"));
     });
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_admin::groups::LeaderLags;
+use broker_client::Client;
 use broker_common::blocking;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::load_history::{GroupLags, RESOURCES_MAX};
@@ -12,8 +13,9 @@ use broker_common::task::TaskSet;
 use broker_server::broker::Broker;
 use broker_server::run::{TopicProgress, group_progress};
 use controller::MetadataImage;
+use protocol_codec::messages::api_versions;
 use protocol_codec::messages::describe_lag::{Request, Response};
-use protocol_codec::{BrokerId, StrBytes};
+use protocol_codec::{ApiKey, BrokerId, StrBytes};
 use tokio::time::timeout;
 
 /// The next measurement is delayed by one sample per this number of committed offsets, which bounds the CPU usage.
@@ -113,19 +115,28 @@ async fn query_leaders(broker: &Broker, requests: Vec<(i32, Request)>) -> Vec<(R
         } else if let Some(client) = broker.lag().client(BrokerId(leader)) {
             tasks.spawn(async move {
                 let response =
-                    timeout(LEADER_TIMEOUT, client.call(0, &request)).await.ok()?.ok()?;
+                    timeout(LEADER_TIMEOUT, query_leader(&client, &request)).await.ok()??;
                 Some((request, response))
             });
         }
     }
     if let Some(request) = local {
-        let response = broker.lag().measure(&request).await;
+        let response = broker.lag().measure(&request, false).await;
         responses.push((request, response));
     }
     while let Some(result) = tasks.join_next().await {
         responses.extend(result.ok().flatten());
     }
     responses
+}
+
+/// Returns `None` if the leader fails or lacks the API. An older release would log a warning and close the connection.
+async fn query_leader(client: &Client, request: &Request) -> Option<Response> {
+    let versions = client.call(0, &api_versions::Request::default()).await.ok()?;
+    if !versions.api_keys.iter().any(|api| api.api_key == ApiKey::DescribeLag.code()) {
+        return None;
+    }
+    client.call(0, request).await.ok()
 }
 
 fn group_lags(
@@ -142,7 +153,7 @@ fn group_lags(
             group: entry.group.as_str().into(),
             ..GroupLags::default()
         });
-        let (mut topic_lag, mut time_ms) = (0_i64, Some(0_i64));
+        let (mut topic_lag, mut time_ms, mut is_exact) = (0_i64, 0_i64, true);
         for progress in entry.partitions.iter().filter(|progress| progress.committed_offset >= 0) {
             let (index, committed) = (progress.partition, progress.committed_offset);
             if topic.partition(index).is_none() {
@@ -153,9 +164,13 @@ fn group_lags(
             let records = lag.map_or(0, |lag| lag.records).saturating_sub(progress.done).max(0);
             topic_lag = topic_lag.saturating_add(records);
             let known_ms = lag.map(|lag| lag.time_ms).filter(|ms| *ms >= 0);
-            time_ms = time_ms.zip(known_ms).map(|(max, ms)| max.max(ms));
+            is_exact &= known_ms.is_some();
+            time_ms = time_ms.max(known_ms.unwrap_or(0));
         }
-        group.time_lags.extend(time_ms.map(|ms| (name.clone(), ms)));
+        // A lower bound keeps the alert firing, but 0 would claim that the group has caught up.
+        if is_exact || time_ms > 0 {
+            group.time_lags.push((name.clone(), time_ms));
+        }
         group.topics.push((name, topic_lag));
     }
     groups.into_values().collect()

@@ -115,6 +115,9 @@ impl Cost {
     pub(super) const CONFIGS: Self = Self { state: ResponseState::Configs, ..Self::DEFAULT };
     /// A request for thousands of topics can contain one long value, such as a list of throttled replicas.
     pub(super) const ALTER_CONFIGS: Self = Self { repeats_strings: false, ..Self::DEFAULT };
+    /// DescribeLag, which can have an element for each committed offset, and returns only two numbers for it.
+    pub(super) const LAG: Self =
+        Self { element_bytes: 256, repeats_strings: false, ..Self::DEFAULT };
     /// An API that returns stored state of unknown size.
     pub(super) const LISTING: Self = Self { state: ResponseState::Listing, ..Self::DEFAULT };
 

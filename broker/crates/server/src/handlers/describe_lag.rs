@@ -12,12 +12,13 @@ pub(crate) async fn handle(
     mut request: Request,
 ) -> Response {
     // Brokers have ClusterAction instead of per-topic permissions.
-    if !broker.is_visible(context, Operation::ClusterAction, Resource::Cluster) {
+    let is_client = !broker.is_visible(context, Operation::ClusterAction, Resource::Cluster);
+    if is_client {
         for query in &mut request.partitions {
             if !broker.allows(context, Operation::Describe, Resource::Topic(&query.topic)) {
                 query.offsets.clear();
             }
         }
     }
-    Box::pin(broker.lag().measure(&request)).await
+    Box::pin(broker.lag().measure(&request, is_client)).await
 }
