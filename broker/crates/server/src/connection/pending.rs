@@ -142,13 +142,18 @@ impl<'a> InFlightRequests<'a> {
         output: &mut Output,
         response_budget: &MemoryBudget,
     ) -> Result<Duration, CloseReason> {
+        // After an error, the client would take a later response for the missing one.
+        self.write_finished(output, response_budget).inspect_err(|_| self.abandon())
+    }
+
+    fn write_finished(
+        &mut self,
+        output: &mut Output,
+        response_budget: &MemoryBudget,
+    ) -> Result<Duration, CloseReason> {
         let mut throttle = Duration::ZERO;
         while let Some(Slot::Finished(_)) = self.slots.front() {
             let Some(Slot::Finished(result)) = self.slots.pop_front() else { break };
-            if result.is_err() {
-                // The client would take a later response for the missing one.
-                self.abandon();
-            }
             let completed = match result {
                 Err(Fault::Rejected(Some(last))) => {
                     last.write_to(output)?;
@@ -209,7 +214,25 @@ mod tests {
     use super::*;
     use crate::dispatch::RequestFuture;
     use crate::dispatch::running::RequestTrace;
+    use crate::response::Response;
     use crate::run::testing::TestNode;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn no_response_follows_a_missing_one() {
+        let node = TestNode::start(&[]).await;
+        let (net, context) = (node.net(), RequestContext::internal(ApiKey::Produce, 9));
+        let mut requests = InFlightRequests::new(&net.waiting, &context.connection, node.broker());
+        let later = CompletedRequest::from(Reply::Response(Response::bare(b"later")));
+        requests.slots.extend([Err(Fault::SlowValidation), Ok(later)].map(Slot::Finished));
+        let mut output = Output::default();
+        // A connection calls it once more before it closes.
+        for fails in [true, false] {
+            assert_eq!(requests.take_finished(&mut output, &net.response_budget).is_err(), fails);
+        }
+        assert!(output.is_empty());
+        drop(requests);
+        node.stop().await;
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn no_request_starts_behind_a_failed_one() {
