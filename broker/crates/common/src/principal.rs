@@ -21,10 +21,11 @@ impl Principal {
         Some(Self { kind: kind.into(), name: name.into() })
     }
 
-    /// Parses `User:alice`, and treats a bare `alice` or `spiffe://example.org/billing` as a user.
+    /// Parses `User:alice`, and treats a bare `alice`, `oidc:alice` or `spiffe://example.org/billing` as a user.
     pub fn parse_or_user(text: &str) -> Self {
         Self::parse(text)
             .filter(|parsed| &*parsed.kind != "spiffe" || !parsed.name.starts_with("//"))
+            .filter(|parsed| &*parsed.kind != "oidc")
             .unwrap_or_else(|| Self::user(text))
     }
 
@@ -50,6 +51,14 @@ impl fmt::Display for Principal {
 pub struct Groups(Option<Arc<[Principal]>>);
 
 impl Groups {
+    /// The name of the group that has the deny ACLs of all groups.
+    pub const UNKNOWN: &str = "(unknown)";
+
+    /// Returns the groups of a user who may be a member of any group.
+    pub fn unknown() -> Self {
+        Self::new([Self::UNKNOWN])
+    }
+
     /// Returns the groups with these names, which do not include `Group:`. Empty and repeated names are ignored.
     pub fn new(names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let kind: Arc<str> = "Group".into();

@@ -175,10 +175,18 @@ impl OauthConfig {
                 "Listener {listener} accepts unsigned OAUTHBEARER tokens, so any client can claim \
                  any identity. Use this only for development"
             )],
-            Self::Strimzi { rules, .. } if rules.issuer.is_none() => vec![format!(
-                "Listener {listener} accepts tokens with any iss claim (oauth.check.issuer=false)"
-            )],
-            Self::Strimzi { .. } => Vec::new(),
+            Self::Strimzi { rules, .. } => {
+                let issuer = rules.issuer.is_none().then(|| {
+                    format!("Listener {listener} accepts tokens with any iss claim (oauth.check.issuer=false)")
+                });
+                let groups = rules.groups.as_ref().is_some_and(|it| it.path.is_empty()).then(|| {
+                    format!(
+                        "Listener {listener} cannot evaluate oauth.groups.claim, so its users have the deny ACLs of \
+                         all groups and the allow ACLs of none; use a path like $.realm_access.roles"
+                    )
+                });
+                issuer.into_iter().chain(groups).collect()
+            }
             Self::Signed { rules, .. } => {
                 let warning = |key, claim| {
                     format!(

@@ -79,10 +79,17 @@ pub(super) fn is_orphaned(
 }
 
 /// Returns the login for a token: the owner's principal, valid until the token expires.
-pub(super) fn login(token: &DelegationToken) -> Login {
+///
+/// A token does not record its owner's groups, and must not bypass their deny ACLs. An owner with a password can
+/// already authenticate without groups.
+pub(super) fn login(token: &DelegationToken, image: &MetadataImage, config: &SaslConfig) -> Login {
+    let principal = Principal::parse_or_user(&token.owner);
+    let may_have_groups = config.oauth().any(|oauth| oauth.groups().is_some())
+        && !config.has_jaas_user(&principal.name)
+        && image.scram.for_user(&principal.name).next().is_none();
     Login {
-        principal: Principal::parse_or_user(&token.owner),
-        groups: Groups::default(),
+        principal,
+        groups: if may_have_groups { Groups::unknown() } else { Groups::default() },
         expires_at_ms: Some(token.expiration_timestamp_ms),
         credential: Credential::DelegationToken { id: (&*token.token_id).into() },
     }

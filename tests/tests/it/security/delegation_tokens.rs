@@ -3,7 +3,7 @@
 
 mod limits;
 mod permissions;
-mod revocation;
+pub(super) mod revocation;
 
 use std::process::Command;
 

@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 
 use broker_client::cluster::{self, Cluster, ClusterError};
+use controller::acl::{AclBindingFilter, DENY};
 use controller::image::configs::ConfigResourceType;
-use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
+use protocol_codec::{ErrorCode, StrBytes};
 
 use super::finding::{Check, Finding, Level, Report};
+use crate::acls;
 use crate::names::abbreviate;
+
+const GROUPS_CLAIM: &str = "barnabas.oauth.groups.claim";
 
 const ACCESS: &str = "a client's permissions depend on the broker that it connects to";
 const SSO: &str = "single sign-on depends on the node that the load balancer chooses";
@@ -23,7 +27,7 @@ const KEYS: [(&str, Level, &str); 19] = [
     ("authorizer.class.name", Level::Problem, ACCESS),
     ("super.users", Level::Problem, ACCESS),
     ("allow.everyone.if.no.acl.found", Level::Problem, ACCESS),
-    ("barnabas.oauth.groups.claim", Level::Problem, ACCESS),
+    (GROUPS_CLAIM, Level::Problem, ACCESS),
     ("barnabas.console.oidc.issuer.url", Level::Problem, SSO),
     ("barnabas.console.oidc.client.id", Level::Problem, SSO),
     ("barnabas.console.oidc.redirect.url", Level::Problem, SSO),
@@ -47,7 +51,16 @@ type BrokerConfigs = BTreeMap<String, String>;
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let brokers = cluster.brokers();
     let mut report = Report::default();
-    if brokers.len() < 2 {
+    let denials = AclBindingFilter { permission_type: DENY, ..acls::any() };
+    let denies_groups = match acls::find(cluster, &denials).await {
+        Ok(found) => found.iter().any(|acl| acl.principal.starts_with("Group:")),
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => false,
+        Err(error) => {
+            report.skip(Check::Config, format!("cannot check the ACLs of groups: {error}"));
+            false
+        }
+    };
+    if brokers.len() < 2 && !denies_groups {
         return Ok(report);
     }
     let requests = brokers.into_iter().map(|id| (id, request(id))).collect();
@@ -66,6 +79,13 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
         }
     }
     report.findings = evaluate(&by_broker);
+    // Strimzi's option is part of the JAAS config, which brokers do not reveal.
+    if denies_groups && by_broker.values().any(|configs| !configs.contains_key(GROUPS_CLAIM)) {
+        let message = format!(
+            "groups have deny ACLs, which OAuth listeners without a groups claim ignore; set {GROUPS_CLAIM} on all nodes"
+        );
+        report.findings.push(Finding::advice(Check::Config, message));
+    }
     Ok(report)
 }
 

@@ -1,6 +1,6 @@
 //! The claim of a token that lists the groups of its user.
 
-use super::options::{OptionError, Options};
+use super::options::Options;
 use super::strimzi::member_names;
 use crate::error::ConfigError;
 use crate::listener_keys::ListenerKeys;
@@ -10,7 +10,7 @@ const EXPECTED: &str = "expected a claim name or a path like $.realm_access.role
 /// A claim whose values become `Group:NAME` principals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupsClaim {
-    /// The names of the enclosing objects, followed by the name of the claim.
+    /// The names of the enclosing objects, followed by the name of the claim. Empty if the path is not supported.
     pub path: Vec<String>,
     /// The separator of the groups if the claim is a string. With `None`, a string names one group.
     pub delimiter: Option<String>,
@@ -25,13 +25,11 @@ impl GroupsClaim {
         Ok(Some(Self { path: path.ok_or_else(|| keys.rejected(KEY, EXPECTED))?, delimiter: None }))
     }
 
-    pub(super) fn from_strimzi(options: &Options) -> Result<Option<Self>, OptionError> {
-        const OPTION: &str = "oauth.groups.claim";
-        let Some(text) = options.get(OPTION) else { return Ok(None) };
-        let path = json_path(text.trim())
-            .ok_or_else(|| OptionError::new(OPTION, format!("is {text}; {EXPECTED}")))?;
+    /// An unsupported path does not prevent startup, because Strimzi uses the option only for custom authorizers.
+    pub(super) fn from_strimzi(options: &Options) -> Option<Self> {
+        let path = json_path(options.get("oauth.groups.claim")?.trim()).unwrap_or_default();
         let delimiter = options.get("oauth.groups.claim.delimiter").unwrap_or(",");
-        Ok(Some(Self { path, delimiter: Some(delimiter.to_owned()) }))
+        Some(Self { path, delimiter: Some(delimiter.to_owned()) })
     }
 }
 

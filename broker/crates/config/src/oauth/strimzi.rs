@@ -162,7 +162,7 @@ fn rules(options: &Options, groups: Option<GroupsClaim>) -> Result<StrimziRules,
         audience: audience.map(str::to_owned),
         checks_token_type: options.flag("oauth.check.access.token.type", !skips_type)?,
         usernames: [preferred].into_iter().chain(fallback).collect(),
-        groups: GroupsClaim::from_strimzi(options)?.or(groups),
+        groups: GroupsClaim::from_strimzi(options).or(groups),
     })
 }
 

@@ -80,7 +80,7 @@ impl ScramUsers for ListenerUsers {
         if delegation_tokens::is_orphaned(token, &image, &config) {
             return None;
         }
-        Some((secret.scram_keys(id, mechanism), delegation_tokens::login(token)))
+        Some((secret.scram_keys(id, mechanism), delegation_tokens::login(token, &image, &config)))
     }
 
     fn decoy(&self, mechanism: ScramMechanism, name: &str, is_token: bool) -> ScramKeys {

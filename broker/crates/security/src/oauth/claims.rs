@@ -106,7 +106,8 @@ pub(super) fn check_strimzi(
     if rules.checks_token_type && token_type != Some("Bearer") {
         return Err(ClaimError::TokenType);
     }
-    let groups = groups(rules.groups.as_ref(), claims)?;
+    // Strimzi accepts a token whatever its groups claim contains.
+    let groups = groups(rules.groups.as_ref(), claims).unwrap_or_else(|_| Groups::unknown());
     Ok(Bearer { name: strimzi_username(rules, claims)?, groups, expires_ms })
 }
 
@@ -118,6 +119,7 @@ pub(super) fn groups(
     let Some(GroupsClaim { path, delimiter }) = claim else { return Ok(Groups::default()) };
     let name = path.join(".");
     let names: Option<Vec<&str>> = match (nested(claims, path), delimiter) {
+        _ if path.is_empty() => return Ok(Groups::unknown()),
         // Microsoft Entra ID replaces more than 200 groups with a reference (OIDC Core, section 5.6.2).
         (None, _) if claims.get("_claim_names").is_some_and(|it| it.get(&name).is_some()) => {
             return Err(ClaimError::OmittedGroups(name));

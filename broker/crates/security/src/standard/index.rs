@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
+use broker_common::principal::{Groups, Principal};
 use controller::acl::{ALL_OPERATIONS, ALLOW, AclBinding, HostPattern, WILDCARD};
 use controller::image::security::{AccessControlEntry, AclsImage};
 use imbl::HashMap;
@@ -116,7 +116,7 @@ impl AclIndex {
             operations: Operations::of(acl),
         };
         self.change_rules(acl, |rules| {
-            rules.push(rule);
+            rules.push(rule.clone());
             Retain::Keep
         });
     }
@@ -133,21 +133,23 @@ impl AclIndex {
         });
     }
 
-    fn change_rules(
-        &mut self,
-        acl: &AclBinding,
-        change: impl FnOnce(&mut Vec<ParsedAcl>) -> Retain,
-    ) {
+    fn change_rules(&mut self, acl: &AclBinding, change: impl Fn(&mut Vec<ParsedAcl>) -> Retain) {
         // Ignore a principal without a type. Kafka rejects such ACLs, but older versions accepted them.
         let Some(principal) = Principal::parse(&acl.principal) else { return };
         if *principal.kind == *Principal::USER && *principal.name == *WILDCARD {
             self.any_user.change(acl, change);
             return;
         }
-        let rules = self.by_principal.entry(principal.clone()).or_default();
-        rules.change(acl, change);
-        if rules.0.is_empty() {
-            self.by_principal.remove(&principal);
+        let denies_group = &*principal.kind == "Group"
+            && &*principal.name != Groups::UNKNOWN
+            && acl.permission_type != ALLOW;
+        let unknown = if denies_group { Groups::unknown() } else { Groups::default() };
+        for principal in unknown.iter().chain([&principal]) {
+            let rules = self.by_principal.entry(principal.clone()).or_default();
+            rules.change(acl, &change);
+            if rules.0.is_empty() {
+                self.by_principal.remove(principal);
+            }
         }
     }
 

@@ -79,11 +79,6 @@ async fn create(
     let Some(requester_credential) = requester_credential(&context.connection) else {
         return rejected(ErrorCode::DelegationTokenRequestNotAllowed);
     };
-    if may_have_groups(broker, &context.connection) {
-        let message = "A delegation token has no groups, so it would bypass their deny ACLs. Create it as a user who does not authenticate with OAuth.";
-        let error = ApiError::new(ErrorCode::DelegationTokenRequestNotAllowed, message);
-        return Err(log_rejection(context, error));
-    }
     let owner_text = owner.to_string();
     let user = Resource::User(&owner_text);
     if owner != requester && !broker.allows(context, Operation::CreateTokens, user) {
@@ -126,15 +121,6 @@ async fn create(
         CommandOutcome::DelegationTokenRejected(error) => Err(log_rejection(context, error)),
         other => Err(unexpected(&other)),
     }
-}
-
-/// Returns whether the client has groups, or its identity provider could add it to one while a token is valid.
-fn may_have_groups(broker: &Broker, connection: &ConnectionInfo) -> bool {
-    let uses_oauth = connection
-        .exchange()
-        .is_some_and(|exchange| exchange.lock().credential() == Some(&Credential::Bearer));
-    !connection.groups().is_empty()
-        || uses_oauth && broker.config().sasl.oauth().any(|oauth| oauth.groups().is_some())
 }
 
 /// Returns how the client authenticated, or `None` if it may not create tokens.

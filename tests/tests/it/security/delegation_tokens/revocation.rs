@@ -41,13 +41,13 @@ fn authenticate(bootstrap: &str, scram: &ScramClient) -> Option<Client> {
     (send(proof).error_code == 0).then_some(client)
 }
 
-fn use_token(bootstrap: &str, token: &Token) -> Option<Client> {
+pub(crate) fn use_token(bootstrap: &str, token: &Token) -> Option<Client> {
     let secret = BASE64_STANDARD.encode(&token.hmac);
     let scram = ScramClient::new(ScramMechanism::Sha256, &token.token_id, &secret, "nonce");
     authenticate(bootstrap, &scram.with_token_auth())
 }
 
-fn create(client: &mut Client) -> Token {
+pub(crate) fn create(client: &mut Client) -> Token {
     let token = client.call(3, &create_delegation_token::Request::default());
     assert_eq!(token.error_code, 0);
     token

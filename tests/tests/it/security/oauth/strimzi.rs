@@ -108,10 +108,19 @@ fn expired_keys_verify_no_token() {
 
 #[test]
 fn options_select_the_groups() {
+    assert_groups("$.access.roles", true);
+}
+
+#[test]
+fn an_unsupported_groups_path_applies_all_deny_acls() {
+    assert_groups("$.access[?(@.roles)]", false);
+}
+
+fn assert_groups(path: &str, is_supported: bool) {
     let secured = Secured::new("SASL_PLAINTEXT");
     let provider = Provider::start(&secured);
-    let options = r#"oauth.groups.claim="$.access.roles" oauth.groups.claim.delimiter="|""#;
-    let node = strimzi_node(&secured, &provider, options)
+    let options = format!(r#"oauth.groups.claim="{path}" oauth.groups.claim.delimiter="|""#);
+    let node = strimzi_node(&secured, &provider, &options)
         .with("authorizer.class.name", AUTHORIZER)
         .with("super.users", "User:admin");
     let broker = node.start();
@@ -122,8 +131,14 @@ fn options_select_the_groups() {
             Some(client)
         })
     };
-    groups::create_orders(&mut connect(json!({"sub": "admin"})));
-    for (roles, expected) in [("other|developers", true), ("developers|interns", false)] {
+    let mut admin = connect(json!({"sub": "admin"}));
+    groups::create_orders(&mut admin);
+    groups::add_acl(&mut admin, "User:*", controller::acl::ALLOW);
+    for (roles, expected) in [
+        (json!("other|developers"), is_supported),
+        (json!("developers|interns"), false),
+        (json!([{}]), false),
+    ] {
         assert_eq!(
             groups::sees_orders(&mut connect(json!({"access": {"roles": roles}}))),
             expected,
