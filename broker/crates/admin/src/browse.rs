@@ -14,7 +14,7 @@ use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_common::task::TaskSet;
-use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
+use broker_schema::wire::{self, KEY_HEADER, VALUE_HEADER};
 use bytes::Bytes;
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
@@ -36,6 +36,9 @@ const SEARCH_PARTITIONS: usize = 100;
 /// The records that all partitions together contribute to the merge of a page without a filter, and the minimum of each.
 const CANDIDATES: usize = 16_000;
 const PARTITION_CANDIDATES_MIN: usize = 4;
+
+/// The number of partitions of a wide topic that are read again with a larger share. Each can then fill a page.
+const LEADING_PARTITIONS: usize = 32;
 
 /// The read budget of a page, shared by all partitions.
 const PAGE_READ_BYTES: usize = 16 << 20;
@@ -95,6 +98,16 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns whether a schema-encoded key or value of at most `bytes_max` bytes is truncated.
+    fn has_truncated_schema_data(&self, bytes_max: usize) -> bool {
+        [(KEY_HEADER, &self.key), (VALUE_HEADER, &self.value)].into_iter().any(|(name, field)| {
+            let Some(RecordField { prefix, size, formatted: None }) = field else { return false };
+            (prefix.len() + 1..=bytes_max).contains(size)
+                && (wire::find(None, prefix).is_some()
+                    || self.headers.iter().any(|(key, _)| key == name))
+        })
+    }
+
     /// Returns the key and the value in the form of [`crate::records::schema_encoded`]. Null, truncated and formatted
     /// data is empty.
     pub fn decodable(&self) -> [Bytes; 2] {
@@ -172,6 +185,7 @@ pub struct OpenTransaction {
 }
 
 /// A partition with a leader, and the cursor's position in it.
+#[derive(Clone)]
 struct Source {
     leader: i32,
     partition: TopicPartition,
@@ -270,19 +284,25 @@ async fn page_once(
         }
     }
     sources.order_by_key(|source| source.turn(cursor));
-    let scans = scan_sources(cluster, &sources, cursor, query).await?;
+    let mut scans = scan_sources(cluster, &sources, cursor, query).await?;
     if let Cursor::Newest(_) = cursor {
         for scan in &scans {
             // This includes records that retention deleted before they were read.
             let requested = positions.get(&scan.partition).copied().unwrap_or_default();
             skipped += (scan.span.from - requested.max(0)).max(0);
         }
+    } else if query.filter.is_empty() && sources.len() > SEARCH_PARTITIONS {
+        let leading = leading_sources(&sources, &scans, cursor, query.records);
+        let longer = scan_sources(cluster, &leading, cursor, query).await?;
+        scans.retain(|scan| longer.iter().all(|other| other.partition != scan.partition));
+        scans.extend(longer);
     }
     let order = if query.filter.is_empty() { Order::AcrossPages } else { Order::WithinPage };
     let mut page = match cursor {
         Cursor::Backward(_) => merge::newest(scans, query.records, order),
         Cursor::Forward(_) | Cursor::Newest(_) => merge::oldest(scans, query.records, order),
     };
+    complete_schema_data(cluster, &sources, &mut page.records, query).await?;
     for partition in &leaderless {
         let position = positions.get(partition).copied().unwrap_or_default();
         page.before.insert(*partition, position);
@@ -296,6 +316,55 @@ async fn page_once(
         })
         .sum();
     Ok(Page { skipped, leaderless, remaining, open_transactions, ..page })
+}
+
+/// Returns the partitions whose short scans would end the page first. Producers write runs of records to one partition,
+/// so a page of a wide topic would otherwise have only a few records.
+fn leading_sources(
+    sources: &[Source],
+    scans: &[PartitionScan],
+    cursor: &Cursor,
+    records_max: usize,
+) -> Vec<Source> {
+    let mut short: Vec<&PartitionScan> =
+        scans.iter().filter(|scan| !scan.is_last && scan.records.len() < records_max).collect();
+    short.order_by_key(|scan| match cursor {
+        Cursor::Backward(_) => scan.records.first().map(|last| last.timestamp.saturating_neg()),
+        Cursor::Forward(_) | Cursor::Newest(_) => scan.records.last().map(|last| last.timestamp),
+    });
+    short.truncate(LEADING_PARTITIONS);
+    let is_leading =
+        |source: &&Source| short.iter().any(|scan| scan.partition == source.partition.partition);
+    sources.iter().filter(is_leading).cloned().collect()
+}
+
+/// Reads the records again whose schema-encoded data exceeded their partition's share of the memory, within a page's budget.
+async fn complete_schema_data(
+    cluster: &Cluster,
+    sources: &[Source],
+    records: &mut [Record],
+    query: &PageQuery,
+) -> Result<(), ClusterError> {
+    let (mut read_bytes, mut kept_bytes) = (0, 0);
+    for record in records {
+        if read_bytes < SEARCH_PARTITIONS * PARTITION_BYTES_MIN
+            && kept_bytes < KEPT_BYTES
+            && record.has_truncated_schema_data(query.schema_bytes)
+            && let Some(source) =
+                sources.iter().find(|it| it.partition.partition == record.partition)
+        {
+            let broker = cluster.broker(source.leader).await?;
+            let span = OffsetRange { from: record.offset, to: record.offset + 1 };
+            let limits = ScanLimits { read_bytes: 1, kept_bytes: 1 };
+            let mut scan = scan_forward(&broker, &source.partition, span, query, limits).await?;
+            read_bytes += scan.bytes;
+            kept_bytes += scan.kept_bytes;
+            if let Some(whole) = scan.records.pop() {
+                *record = whole;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Scans the partitions whose turn it is, and returns empty scans for the others. `sources` is ordered by turn.

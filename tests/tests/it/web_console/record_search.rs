@@ -129,5 +129,29 @@ fn pages_cover_each_record_of_many_partitions_once() {
             seen.sort_unstable();
             assert_eq!(seen, Vec::from_iter(0..i64::from(PARTITIONS)), "{query}");
         }
+        check_run_fills_pages(address, bootstrap);
     });
+}
+
+/// Adds a run of records to one partition that exceeds the partition's share of a page.
+fn check_run_fills_pages(address: &str, bootstrap: &str) {
+    const RUN: usize = 400;
+    let run = vec![json!({"partition": 7, "value": "run"}); RUN];
+    assert_eq!(import(bootstrap, &["--same-partitions"], &run).ok(), "");
+    for (query, parameter, field) in
+        [("from=end&limit=300", "backward", "before"), ("from=start&limit=300", "forward", "after")]
+    {
+        let first = page(address, query, &json!({}));
+        assert_eq!(first["records"].as_array().unwrap().len(), 300, "{query}");
+        let second = page(address, query, &json!({parameter: first[field]}));
+        assert_eq!(second["last"], true, "{query}");
+        let mut offsets: Vec<u64> = [&first, &second]
+            .into_iter()
+            .flat_map(|page| page["records"].as_array().unwrap())
+            .filter(|record| record["partition"] == 7)
+            .map(|record| record["offset"].as_u64().unwrap())
+            .collect();
+        offsets.sort_unstable();
+        assert_eq!(offsets, Vec::from_iter(0..=RUN as u64), "{query}");
+    }
 }
