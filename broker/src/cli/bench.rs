@@ -12,10 +12,13 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker_admin::configs::{self, AlterConfigOp, ConfigTarget};
 use broker_admin::topics;
 use broker_admin::topics::NewTopic;
-use broker_client::cluster::Cluster;
+use broker_client::cluster::{Cluster, ClusterError};
 use clap::{Args, Subcommand};
+use controller::image::configs::DELETION_PROTECTION;
+use protocol_codec::ErrorCode;
 use tokio::time::interval;
 
 use self::consume::ConsumeArgs;
@@ -87,9 +90,16 @@ impl TargetArgs {
             replication_factor: self.replicas,
             ..NewTopic::default()
         };
-        let _created = topics::create(cluster, &topic, false).await?;
+        let _created = topics::create(cluster, &topic, false).await.map_err(|error| {
+            if error.code() != Some(ErrorCode::PolicyViolation) {
+                return Failure::from(error);
+            }
+            let advice =
+                Some("create a topic that the policy allows, and pass its name".to_owned());
+            Failure { advice, ..Failure::from(error) }
+        })?;
         let result = until_interrupted(work(&topic.name)).await;
-        let deleted = topics::delete(cluster, &topic.name).await.map_err(|error| {
+        let deleted = delete_temporary(cluster, &topic.name).await.map_err(|error| {
             let reason = Failure::from(error).message;
             Failure::new(format!("failed to delete topic {}: {reason}", topic.name))
         });
@@ -97,6 +107,19 @@ impl TargetArgs {
         let done = result?;
         deleted.map(|()| done)
     }
+}
+
+/// Deletes the temporary topic, even if the cluster protects topics by default.
+async fn delete_temporary(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
+    let error = match topics::delete(cluster, name).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicDeletionDisabled) => error,
+        result => return result,
+    };
+    let unprotect = [AlterConfigOp::Set(DELETION_PROTECTION.to_owned(), "false".to_owned())];
+    let topic = ConfigTarget::Topic(name.to_owned());
+    // Kafka lacks this config, so the first error is the useful one.
+    configs::alter(cluster, &topic, &unprotect, false).await.or(Err(error))?;
+    topics::delete(cluster, name).await
 }
 
 async fn until_interrupted<T>(

@@ -68,7 +68,8 @@ fn change_move(
             if is_external || expected.as_ref().is_some_and(|ids| *ids != partition.replicas) {
                 return Err(conflict());
             }
-            if queued.reason == MoveReason::Requested {
+            // A drain that changes the target of a requested move keeps its reason, but sets `expected`.
+            if queued.reason == MoveReason::Requested && expected.is_none() {
                 reassignments::check_policies(
                     image,
                     topic,

@@ -126,6 +126,19 @@ fn a_policy_checks_each_way_to_create_or_change_a_topic() {
 }
 
 #[test]
+fn a_forbidden_initial_topic_does_not_prevent_startup() {
+    let node = Node::new();
+    let (broker, bootstrap) = (node.start(), node.bootstrap());
+    set_documented_policy(&bootstrap);
+    broker.stop();
+    let node = node.with("barnabas.create.topics", "typo:1:1,shop.orders:1:1");
+    let broker = node.start();
+    let topics = crate::commands::run_cli_until(&bootstrap, "topic list", "shop.orders");
+    assert!(!topics.contains("typo"), "{topics}");
+    broker.kill();
+}
+
+#[test]
 fn existing_violations_are_reported_and_do_not_block_other_changes() {
     let (node, http) = node_with_console();
     let (broker, bootstrap) = (node.start(), node.bootstrap());
@@ -187,8 +200,10 @@ fn only_an_explicit_change_removes_deletion_protection() {
         let output = cli(&bootstrap, &delete).failed();
         assert!(output.contains(PROTECTED), "{output}");
         configs::set(&mut client, (TOPIC, topic), &[(PROTECTION, "false")]);
-        let _ = cli(&bootstrap, &delete).ok();
+        wait_until("the topic is deleted", || cli(&bootstrap, &delete).success.then_some(()));
     }
+    // The command fails if it cannot delete its temporary topic.
+    let _ = cli(&bootstrap, "bench produce -n 1").ok();
     broker.stop();
 }
 

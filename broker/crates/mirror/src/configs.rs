@@ -8,7 +8,7 @@ use broker_config::registry::VALIDATION_KEYS;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, value};
 use controller::config_rules::ConfigMap;
-use controller::image::configs::{ConfigResourceType, DELIVER_TO};
+use controller::image::configs::{ConfigResourceType, DELETION_PROTECTION, DELIVER_TO};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResult, Request,
@@ -98,6 +98,10 @@ pub(crate) fn translate(
     let defaults = topic_subset(broker, &Overrides::new(), &|name| INHERITED_KEYS.contains(&name));
     let mut translated = Translated::default();
     for config in source.iter().filter(|config| !overrides.contains_key(config.name.as_str())) {
+        // Deleting the source topic must not remove the default protection of its copy.
+        if config.name == DELETION_PROTECTION && config.value == "false" {
+            continue;
+        }
         let default = defaults.iter().find(|entry| entry.name == config.name);
         if default.and_then(|it| it.value.as_deref()).is_some_and(|it| keeps_default(config, it)) {
             continue;

@@ -47,6 +47,14 @@ fn drain_lowers_the_replication_factor_only_on_request() {
     let bootstrap = cluster.bootstrap_of(1);
     wait_for_brokers(&cluster, 1, &NODES);
     create_topic_on(&mut Client::connect(&bootstrap), TOPIC, &NODES);
+    // A topic policy restricts a reassignment, but not a drain.
+    set_for_all_brokers(
+        &mut Client::connect(&bootstrap),
+        "barnabas.policy.p.replication.factor",
+        "3",
+    );
+    let error = run_cli(&bootstrap, "cluster reassign orders --replicas 2 --yes").failed();
+    assert!(error.contains("violates policy p"), "{error}");
     let error = run_cli(&bootstrap, "cluster drain 3 --yes").failed();
     assert!(error.contains("orders-0: too few brokers"), "{error}");
     let plan = run_cli(&bootstrap, "cluster drain 3 --dry-run --allow-fewer-replicas").ok();

@@ -5,11 +5,13 @@ use tests::barnabas::Node;
 use tests::cluster::wait_until;
 use tests::coordinator::retry_transient;
 use tests::mirror::{topic_status, wait_until_identical};
+use tests::ports::free_port;
 use tests::schedule::{PartitionClient, Record, now_ms};
 use tests::transactions::{Producer, produce_request};
 
 use super::{Pair, Site, assert_contains, lines};
-use crate::commands::run_cli_until;
+use crate::commands::{run_cli, run_cli_until};
+use crate::web_console::http_request;
 
 const CREATE_GAPS: &str = "topic create gaps --set cleanup.policy=compact --set segment.ms=1 \
      --set min.cleanable.dirty.ratio=0";
@@ -154,4 +156,38 @@ fn a_compacted_topic_that_may_have_missed_a_tombstone_waits_for_the_operator() {
     assert_eq!(pair.destination.log("gaps").high_watermark, 1);
     pair.mirror.run("alter --config delete.retention.ms=86400000");
     run_cli_until(&pair.destination.address, "consume gaps", "kept");
+}
+
+#[test]
+fn a_mirror_ignores_policies_and_keeps_the_default_protection() {
+    let pair = Pair::start();
+    pair.destination.run(
+        "config set --all-brokers barnabas.policy.p.partitions=9 barnabas.policy.p.config.retention.ms=1 \
+         barnabas.default.deletion.protection=true",
+    );
+    pair.source.run("topic create orders --set barnabas.deletion.protection=false");
+    pair.source.write("orders", 0..1);
+    pair.mirror.run("create");
+    pair.wait_for_copy("orders");
+    let output = run_cli(&pair.destination.address, "topic delete orders --yes").failed();
+    assert_contains(output, "is protected from deletion");
+}
+
+#[test]
+fn the_console_reports_an_unreachable_source() {
+    let http = format!("127.0.0.1:{}", free_port());
+    let destination = Node::new().with("barnabas.http.listeners", &format!("http://{http}"));
+    let mut pair = Pair::of(Node::new(), destination);
+    pair.source.run("topic create orders");
+    pair.source.write("orders", 0..1);
+    pair.mirror.run("create");
+    pair.wait_for_copy("orders");
+    let wait_for = |text: &str| {
+        wait_until(text, || {
+            http_request(&http, "GET /api/overview", "Host: localhost").contains(text).then_some(())
+        });
+    };
+    wait_for(r#""mirror_problems":[]"#);
+    pair.source.kill();
+    wait_for(r#""mirror_problems":["mirror old-cluster: "#);
 }

@@ -135,6 +135,8 @@ fn populate(cluster: &Cluster, secured: &Secured) -> i64 {
         "acl add --user alice --cluster --operation Describe",
         "config set --group billing consumer.session.timeout.ms=50000",
         "config set --all-brokers message.max.bytes=765432",
+        // A topic that violates a policy is restored too.
+        "config set --all-brokers barnabas.policy.p.topics=scratch barnabas.policy.p.partitions=9",
         "group seek billing --topic orders --to 15 --yes",
         "group seek audit --topic recent --topic scratch --to end --yes",
         "group seek shipping --topic orders --to 3 --yes",
@@ -159,6 +161,7 @@ fn assert_restored(bootstrap: &str, orders_end: i64) {
         ("config get --topic scratch --json", "54321"),
         ("config get --group billing --json", "50000"),
         ("config get --all-brokers --json", "765432"),
+        ("config get --all-brokers --json", "barnabas.policy.p.partitions"),
         ("quota list --json", "12345678"),
         ("acl list", "User:alice"),
     ] {

@@ -99,6 +99,8 @@ fn broker_counts(broker: &Broker) -> (usize, usize) {
 /// The result of submitting a topic to the controller.
 enum Attempt {
     Created,
+    /// A topic policy forbids the topic.
+    Skipped,
     /// The attempt failed for this reason, which may be temporary.
     Retry(String),
 }
@@ -131,6 +133,11 @@ async fn create(broker: &Broker, topic: &NewTopic) -> Result<Attempt, StartError
                 || error.code == ErrorCode::InvalidReplicationFactor =>
         {
             Ok(Attempt::Retry(error.to_string()))
+        }
+        // The broker must start, because only a running cluster can change the policy.
+        Err(error) if error.code == ErrorCode::PolicyViolation => {
+            tracing::error!("{}", failed(&error));
+            Ok(Attempt::Skipped)
         }
         Err(error) => Err(failed(&error)),
     }
