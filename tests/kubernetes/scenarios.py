@@ -176,7 +176,6 @@ def invalid_values():
     values = [f"{mount},extraVolumes[0].nfs.path=/a", oidc, ingress, "sasl.enabled=true", "prometheusRule.enabled=true"]
     rendered = run("helm", "template", CHART, *flags(values), "--api-versions=monitoring.coreos.com/v1/PrometheusRule")
     assert_contains(rendered, "alert: BarnabasNodeDown", "redirect.url=https://console.example.com/oidc/callback")
-    assert_contains(rendered, "username.prefix=oidc:\n")
     run("helm", "lint", "--strict", CHART)
     [version] = re.findall(r'^version = "(.*)"$', Path("Cargo.toml").read_text(), re.MULTILINE)
     assert_contains(run("helm", "show", "chart", CHART), f"\nversion: {version}\n", f"appVersion: {version}\n")

@@ -133,8 +133,18 @@ impl SingleSignOn {
         };
         let _permit = self.logins.acquire().await;
         let now_ms = self.broker.clock().wall_ms();
-        blocking::allow(|| self.party.complete(code, verifier, now_ms))
-            .map_err(|error| api_error(&error))
+        let grant = blocking::allow(|| self.party.complete(code, verifier, now_ms))
+            .map_err(|error| api_error(&error))?;
+        let (config, user) = (self.broker.config(), Principal::user(&grant.user.name));
+        if config.http.oidc.as_ref().is_some_and(|it| it.username_prefix.is_empty())
+            && config.authorizer.as_ref().is_some_and(|it| it.super_users.contains(&user))
+        {
+            let message = format!(
+                "{user} is a super user, which requires a non-empty barnabas.console.oidc.username.prefix"
+            );
+            return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+        }
+        Ok(grant)
     }
 
     async fn refresh(&self, grant: &mut Grant) -> Result<Identity, ApiError> {

@@ -18,8 +18,6 @@
   "share.coordinator.state.topic.min.isr" $minIsr
 -}}
 {{- if include "barnabas.hasSasl" $root }}{{ $_ := set $config "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}{{ end -}}
-{{- /* Otherwise a provider's user with the name admin would be a super user. */ -}}
-{{- if and $values.console.oidc.issuerUrl (index . 1).brokers }}{{ $_ := set $config "barnabas.console.oidc.username.prefix" "oidc:" }}{{ end -}}
 
 {{- range $key, $value := $values.config -}}
   {{- if not (regexMatch "^[A-Za-z0-9._-]+$" $key) -}}

@@ -58,15 +58,13 @@ impl OidcConfig {
         let mut scopes = keys.list("barnabas.console.oidc.scopes")?;
         scopes.retain(|scope| scope != "openid");
         scopes.insert(0, "openid".to_owned());
-        let username = keys.text("barnabas.console.oidc.username.claim")?;
         let skew = keys.number("sasl.oauthbearer.clock.skew.seconds")?;
         let rules = ClaimRules {
             expected_audience: vec![client_id.clone()],
             expected_issuer: Some(issuer.clone()),
             clock_skew_seconds: i64::try_from(skew).unwrap_or(i64::MAX),
             scope_claim_name: "scope".to_owned(),
-            sub_claim_name: username
-                .map_or_else(|| required("sasl.oauthbearer.sub.claim.name"), Ok)?,
+            sub_claim_name: required("barnabas.console.oidc.username.claim")?,
             groups: GroupsClaim::read(keys)?,
         };
         let truststore =

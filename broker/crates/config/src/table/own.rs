@@ -44,12 +44,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
          token only for offline_access."),
     string("barnabas.console.oidc.truststore.location").implemented(
         "A PEM file with the CAs that verify the OIDC provider, instead of the default CAs."),
-    string("barnabas.console.oidc.username.claim").implemented(
-        "The claim of the ID token that names the user. Users must not be able to change it. If it is \
-         unset, sasl.oauthbearer.sub.claim.name applies."),
-    string("barnabas.console.oidc.username.prefix").implemented(
+    string("barnabas.console.oidc.username.claim").default("sub").implemented(
+        "The claim of the ID token that names the user. An email address must be verified, and a profile \
+         claim such as preferred_username is followed by # and the subject."),
+    string("barnabas.console.oidc.username.prefix").default("oidc:").implemented(
         "The text that precedes the names of users of the OIDC provider, to distinguish them from other \
-         users."),
+         users. If it is empty, super users cannot use single sign-on."),
     string("barnabas.create.topics").implemented(
         "Topics that this broker creates at startup if they do not exist, as a comma-separated list of \
          name:partitions:replicas or name:partitions:replicas:cleanup.policy. The broker is not ready \

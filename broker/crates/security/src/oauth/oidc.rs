@@ -35,6 +35,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the discovery document and the keys are cached.
 const CACHE_LIFETIME: Duration = Duration::from_secs(300);
 
+/// How long the groups of an expired ID token apply if refreshes return no new one.
+const STALE_GROUPS_MS_MAX: i64 = 3_600_000;
+
+/// The longest time between refreshes that return no ID token.
+const REFRESH_INTERVAL_MS_MAX: i64 = 300_000;
+
+/// The standard claims that are not unique, and that users can often edit (OIDC Core, section 5.7).
+const PROFILE_CLAIMS: &str = "preferred_username name nickname given_name middle_name family_name profile website phone_number";
+
 type Tokens = StandardTokenResponse<IdToken, BasicTokenType>;
 type TokenResult = Result<Tokens, RequestTokenError<OidcError, BasicErrorResponse>>;
 type Client = oauth2::Client<
@@ -86,6 +95,8 @@ pub enum OidcError {
 #[derive(Clone, Debug)]
 pub struct Grant {
     pub user: Bearer,
+    /// The subject and the user of the latest ID token.
+    identified: (String, Bearer),
     refresh_token: Option<RefreshToken>,
 }
 
@@ -137,10 +148,10 @@ impl RelyingParty {
             .exchange_code(AuthorizationCode::new(code.to_owned()))
             .set_pkce_verifier(PkceCodeVerifier::new(verifier.to_owned()))
             .request(&|request: HttpRequest| self.post(request));
-        self.grant(provider, result, now_ms)
+        self.grant(provider, result, None, now_ms)
     }
 
-    /// Returns the successor of `previous`, which has the current groups of the same user.
+    /// Returns the successor of `previous`, for the same user. The ID token is optional (OIDC Core, section 12.2).
     ///
     /// # Errors
     /// As for [`Self::complete`], or the provider issued no refresh token.
@@ -156,17 +167,14 @@ impl RelyingParty {
         let result = client
             .exchange_refresh_token(token)
             .request(&|request: HttpRequest| self.post(request));
-        let Grant { user, refresh_token } = self.grant(provider, result, now_ms)?;
-        if user.name != previous.user.name {
-            return Err(invalid(&"it names another user than the previous one"));
-        }
-        Ok(Grant { user, refresh_token: refresh_token.or_else(|| Some(token.clone())) })
+        self.grant(provider, result, Some(previous), now_ms)
     }
 
     fn grant(
         &self,
         mut provider: Arc<Provider>,
         result: TokenResult,
+        previous: Option<&Grant>,
         now_ms: i64,
     ) -> Result<Grant, OidcError> {
         let tokens = result.map_err(|error| match error {
@@ -181,32 +189,68 @@ impl RelyingParty {
             ),
         })?;
         let id_token = tokens.extra_fields().id_token.as_deref();
-        let id_token =
-            id_token.ok_or_else(|| invalid(&"the provider sent none; allow the scope openid"))?;
-        if provider.verify(id_token).is_err() {
-            // The provider may have rotated its keys.
-            provider = self.discover()?;
-        }
-        let found = provider.verify(id_token).map_err(|error| invalid(&error))?;
-        let rules = &self.config.rules;
-        let mut user = claims::check(rules, &found, now_ms).map_err(|error| invalid(&error))?;
-        if found.get("azp").is_some_and(|party| *party != self.config.client_id) {
-            return Err(invalid(&"it was issued to another client"));
-        }
-        let is_verified =
-            |flag: &Value| flag.as_bool() == Some(true) || flag.as_str() == Some("true");
-        if rules.sub_claim_name == "email" && !found.get("email_verified").is_none_or(is_verified) {
-            return Err(invalid(&"its email address is not verified"));
+        let (mut user, identified) = if let Some(id_token) = id_token {
+            if provider.verify(id_token).is_err() {
+                // The provider may have rotated its keys.
+                provider = self.discover()?;
+            }
+            let found = provider.verify(id_token).map_err(|error| invalid(&error))?;
+            let identified = self.identify(&found, now_ms)?;
+            (identified.1.clone(), identified)
+        } else {
+            let previous = previous
+                .ok_or_else(|| invalid(&"the provider sent none; allow the scope openid"))?;
+            let lifetime_ms = tokens.expires_in().and_then(|it| i64::try_from(it.as_millis()).ok());
+            let expires_ms = now_ms + lifetime_ms.unwrap_or(i64::MAX).min(REFRESH_INTERVAL_MS_MAX);
+            (Bearer { expires_ms, ..previous.user.clone() }, previous.identified.clone())
+        };
+        let (subject, latest) = &identified;
+        if previous.is_some_and(|it| it.identified.0 != *subject || it.user.name != user.name) {
+            return Err(invalid(&"it names another user than the previous one"));
         }
         // By default, Keycloak lists roles only in the access token, where the Kafka listeners read them.
-        if user.groups.is_empty()
+        let claim = self.config.rules.groups.as_ref();
+        if latest.groups.is_empty()
             && let Ok(access) = provider.verify(tokens.access_token().secret())
         {
-            user.groups =
-                claims::groups(rules.groups.as_ref(), &access).map_err(|error| invalid(&error))?;
+            user.groups = claims::groups(claim, &access).map_err(|error| invalid(&error))?;
         }
-        user.name.insert_str(0, &self.config.username_prefix);
-        Ok(Grant { user, refresh_token: tokens.refresh_token().cloned() })
+        let has_current_groups = id_token.is_some() || claim.is_none();
+        if !has_current_groups && now_ms.saturating_sub(latest.expires_ms) > STALE_GROUPS_MS_MAX {
+            return Err(invalid(
+                &"it expired an hour ago, so its groups may be outdated; log in again",
+            ));
+        }
+        let refresh_token =
+            tokens.refresh_token().or(previous.and_then(|it| it.refresh_token.as_ref())).cloned();
+        Ok(Grant { user, identified, refresh_token })
+    }
+
+    /// Validates the claims of an ID token, and returns its subject and its user.
+    fn identify(&self, found: &JsonObject, now_ms: i64) -> Result<(String, Bearer), OidcError> {
+        let OidcConfig { rules, client_id, username_prefix, .. } = &self.config;
+        let mut user = claims::check(rules, found, now_ms).map_err(|error| invalid(&error))?;
+        if found.get("azp").is_some_and(|party| party.as_str() != Some(client_id.as_str())) {
+            return Err(invalid(&"it was issued to another client"));
+        }
+        let subject = found
+            .get("sub")
+            .and_then(Value::as_str)
+            .ok_or_else(|| invalid(&"it has no claim sub"))?;
+        // Microsoft Entra ID has its own claim, and omits both by default, even for unverified addresses.
+        let flag = found.get("email_verified").or(found.get("xms_edov"));
+        let is_verified =
+            flag.is_some_and(|it| it.as_bool() == Some(true) || it.as_str() == Some("true"));
+        if rules.sub_claim_name == "email" && !is_verified {
+            return Err(invalid(
+                &"its email address is not verified; the claim email_verified must be true",
+            ));
+        }
+        if PROFILE_CLAIMS.split(' ').any(|claim| claim == rules.sub_claim_name) {
+            user.name = format!("{}#{subject}", user.name);
+        }
+        user.name.insert_str(0, username_prefix);
+        Ok((subject.to_owned(), user))
     }
 
     fn provider(&self) -> Result<Arc<Provider>, OidcError> {

@@ -44,6 +44,7 @@ struct Issuer {
     /// The only valid refresh token.
     serial: u32,
     is_down: bool,
+    sends_id_token: bool,
 }
 
 impl Issuer {
@@ -75,6 +76,7 @@ impl Issuer {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
         let mut claims = json!({
             "iss": url, "aud": "console", "iat": now, "exp": now, "email": "a@b", "groups": ["developers"],
+            "sub": "7", "email_verified": true,
         });
         claims.as_object_mut().unwrap().extend(self.changes.as_object().unwrap().clone());
         self.serial += 1;
@@ -82,7 +84,7 @@ impl Issuer {
             200,
             json!({
                 "token_type": "Bearer", "access_token": "opaque", "refresh_token": self.serial.to_string(),
-                "id_token": self.signer.sign(&claims.to_string()),
+                "id_token": self.sends_id_token.then(|| self.signer.sign(&claims.to_string())), "expires_in": 0,
             }),
         )
     }
@@ -97,6 +99,7 @@ fn start_issuer() -> (Secured, Arc<Mutex<Issuer>>) {
         changes: json!({}),
         serial: 0,
         is_down: false,
+        sends_id_token: true,
     };
     let issuer = Arc::new(Mutex::new(issuer));
     let shared = issuer.clone();
@@ -110,10 +113,8 @@ fn start_issuer() -> (Secured, Arc<Mutex<Issuer>>) {
     let url = serve(&secured, Arc::new(respond));
     let ca = secured.authority().pem().display().to_string();
     let secured = with_client(secured, &url, "https://localhost/kafka/")
-        .with("sasl.oauthbearer.clock.skew.seconds", "600")
+        .with("sasl.oauthbearer.clock.skew.seconds", "6000")
         .with("barnabas.console.oidc.scopes", "groups")
-        .with("barnabas.console.oidc.username.claim", "email")
-        .with("barnabas.console.oidc.username.prefix", "sso-")
         .with("barnabas.console.oidc.truststore.location", &ca);
     (secured, issuer)
 }
@@ -160,6 +161,9 @@ fn begin(address: &str) -> (String, String) {
 #[test]
 fn a_session_follows_the_provider_on_every_node() {
     let (secured, issuer) = start_issuer();
+    let secured = secured
+        .with("barnabas.console.oidc.username.claim", "email")
+        .with("barnabas.console.oidc.username.prefix", "sso-");
     let consoles = NODES.map(|_| format!("127.0.0.1:{}", free_port()));
     let _cluster = start_cluster(&secured, &consoles);
     let [first, holder, third] = &consoles;
@@ -180,6 +184,9 @@ fn a_session_follows_the_provider_on_every_node() {
     issuer.lock().unwrap().signer.add_key("second");
     issuer.lock().unwrap().is_down = false;
     expect(holder, 200);
+    issuer.lock().unwrap().sends_id_token = false;
+    expect(holder, 200);
+    issuer.lock().unwrap().sends_id_token = true;
     issuer.lock().unwrap().changes = json!({"groups": ["developers", "interns"]});
     expect(holder, 403);
     // The provider revokes the refresh token.
@@ -188,10 +195,32 @@ fn a_session_follows_the_provider_on_every_node() {
 }
 
 #[test]
+fn a_session_has_neither_a_chosen_name_nor_old_groups() {
+    let (secured, issuer) = start_issuer();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = secured
+        .node()
+        .with("barnabas.http.listeners", &format!("http://{address}"))
+        .with("barnabas.console.oidc.username.claim", "preferred_username");
+    let _broker = node.start();
+    let old = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() - 4000;
+    issuer.lock().unwrap().changes = json!({"preferred_username": "admin", "iat": old, "exp": old});
+    let (callback, login) = begin(&address);
+    let response = get(&address, &callback, &login);
+    let session = cookie_of(&response);
+    assert!(get(&address, "/api/session", session).contains("\"oidc:admin#7\""));
+    issuer.lock().unwrap().sends_id_token = false;
+    assert!(get(&address, "/api/topics", session).starts_with("HTTP/1.1 401"));
+}
+
+#[test]
 fn a_failed_login_states_the_reason() {
     let (secured, issuer) = start_issuer();
     let address = format!("127.0.0.1:{}", free_port());
     let node = secured.node().with("barnabas.http.listeners", &format!("http://{address}"));
+    let node = node
+        .with("barnabas.console.oidc.username.claim", "email")
+        .with("barnabas.console.oidc.username.prefix", "");
     let mut broker = node.start();
     let assert_fails = |path: &str, cookie: &str, reason: &str| {
         let response = get(&address, path, cookie);
@@ -209,6 +238,8 @@ fn a_failed_login_states_the_reason() {
         (json!({"azp": "other"}), "another client"),
         (json!({"exp": 1}), "it expired"),
         (json!({"email_verified": false}), "is not verified"),
+        (json!({"email_verified": null}), "is not verified"),
+        (json!({"email": "admin"}), "is a super user"),
     ] {
         issuer.lock().unwrap().changes = changes;
         assert_fails(&callback, &login, reason);
