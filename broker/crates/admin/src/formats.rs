@@ -166,6 +166,7 @@ mod tests {
             ("json", b"\0\0\0\0\x07[1]", "[1]"),
             ("uuid", b"0123456789abcdef", "30313233-3435-3637-3839-616263646566"),
             ("msgpack", b"\x82\xa1\"\xdc\0\x02\xff\xc0\x07\xc3", r#"{"\"":[-1,null],"7":true}"#),
+            ("msgpack", b"\x81\xcb\0\0\0\0\0\0\0\x01\xca\x3d\xcc\xcc\xcd", r#"{"5e-324":0.1}"#),
         ] {
             assert_eq!(convert(format, bytes).as_deref(), Some(expected));
         }
@@ -174,7 +175,14 @@ mod tests {
     #[test]
     fn rejects_data_of_another_format() {
         for format in ["int", "uint", "json", "uuid", "msgpack"] {
-            for bytes in [&b""[..], b"abc", b"\xdd\xff\xff\xff\xff", &[0x91; 100_000]] {
+            for bytes in [
+                &b""[..],
+                b"abc",
+                b"\x92\xc1\xc1",
+                b"\xdb\xff\xff\xff\xff",
+                b"\xdd\xff\xff\xff\xff",
+                &[0x91; 100_000],
+            ] {
                 assert_eq!(convert(format, bytes), None, "{format}");
             }
         }

@@ -26,6 +26,8 @@ fn read_token<'a>(input: &mut &'a [u8]) -> Option<Token<'a>> {
     let (&marker, rest) = bytes.split_first()?;
     let (length, length_bytes) = match marker {
         0x80..=0x9f => (usize::from(marker & 0x0f), 0),
+        // The specification never uses this marker, but the library reads it as nil.
+        0xc1 => return None,
         0xdc | 0xde => (0, 2),
         0xdd | 0xdf => (0, 4),
         _ => return read_value_ref(input).ok().map(Token::Scalar),
@@ -52,6 +54,8 @@ fn convert(input: &mut &[u8], out: &mut JsonWriter, depth_left: usize) -> Option
             for _ in 0..length {
                 match read_token(input)? {
                     Token::Scalar(ValueRef::String(key)) => out.key(key.as_str()?),
+                    // Without an exponent, a number of 9 bytes can have over 300 digits.
+                    Token::Scalar(ValueRef::F64(key)) => out.key(&format!("{key:?}")),
                     Token::Scalar(key) => out.key(&key.to_string()),
                     Token::Array(_) | Token::Map(_) => return None,
                 }
@@ -62,7 +66,8 @@ fn convert(input: &mut &[u8], out: &mut JsonWriter, depth_left: usize) -> Option
         Token::Scalar(ValueRef::Nil) => out.null(),
         Token::Scalar(ValueRef::Boolean(value)) => out.bool(value),
         Token::Scalar(ValueRef::Integer(value)) => out.json(&value.to_string()),
-        Token::Scalar(ValueRef::F32(value)) => out.float(f64::from(value)),
+        // Widening would turn 0.1 into 0.10000000149011612, which a filter for 0.1 misses.
+        Token::Scalar(ValueRef::F32(value)) => out.float(value.to_string().parse().ok()?),
         Token::Scalar(ValueRef::F64(value)) => out.float(value),
         Token::Scalar(ValueRef::String(text)) => out.string(text.as_str()?),
         Token::Scalar(ValueRef::Binary(bytes) | ValueRef::Ext(_, bytes)) => out.base64(bytes),
