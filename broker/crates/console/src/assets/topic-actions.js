@@ -14,6 +14,20 @@ import { dataTable } from "./table.js";
  */
 export const topicPath = (name) => `topics/${encodeURIComponent(name)}`;
 
+const PROTECTION = "barnabas.deletion.protection";
+
+/**
+ * Returns the configs of a topic, or none if the user may not read them.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<Api.Config[]>}
+ */
+export const readConfigs = (name, signal) =>
+  get(`${topicPath(name)}/configs`, {}, signal).catch((error) => (error.status === 403 ? [] : Promise.reject(error)));
+
+/** @param {Api.Config[]} configs */
+export const isProtected = (configs) => configs.some(({ name, value }) => name === PROTECTION && value === "true");
+
 /**
  * @param {string} name
  * @param {AbortSignal} signal
@@ -156,6 +170,8 @@ export function openDeleteTopicDialog(name, signal) {
     confirmText: name,
     toCommand: () => `barnabas topic delete ${shellOperand(name)}`,
     preview: async () => {
+      if (isProtected(await readConfigs(name, signal)))
+        throw new Error(`This topic is protected from deletion. First set ${PROTECTION} to false in its Configs tab.`);
       const [topic, consumers] = await Promise.all([
         get(`${topicPath(name)}/summary`, {}, signal),
         get(`${topicPath(name)}/consumers`, {}, signal),

@@ -10,7 +10,14 @@ import { poll } from "./polling.js";
 import { recordsTab } from "./records.js";
 import { scheduleTab } from "./schedule.js";
 import { dataTable } from "./table.js";
-import { openAddPartitionsDialog, openDeleteRecordsDialog, openDeleteTopicDialog, topicPath } from "./topic-actions.js";
+import {
+  isProtected,
+  openAddPartitionsDialog,
+  openDeleteRecordsDialog,
+  openDeleteTopicDialog,
+  readConfigs,
+  topicPath,
+} from "./topic-actions.js";
 import { formatTotal, healthBadge } from "./topics.js";
 
 const REFRESH_INTERVAL_MS = 5000;
@@ -97,12 +104,11 @@ export async function topicView(context, name, tabId = "records") {
     if (schedule) tabBar.replaceWith(topicTabs(name, activeTab, true));
   };
   const refreshSummary = async () => {
-    // The user may be allowed to read a topic but not its configs.
-    const readConfigs = get(`${topicPath(name)}/configs`, {}, signal).catch((error) =>
-      error.status === 403 ? [] : Promise.reject(error),
-    );
-    const [topic, configs] = await Promise.all([get(`${topicPath(name)}/summary`, {}, signal), readConfigs]);
-    render(health, healthBadge(topic));
+    const [topic, configs] = await Promise.all([
+      get(`${topicPath(name)}/summary`, {}, signal),
+      readConfigs(name, signal),
+    ]);
+    render(health, healthBadge(topic), isProtected(configs) && [" ", badge("protected from deletion")]);
     render(summary, summaryProperties(topic, configs));
   };
   const reloadView = () => dispatchEvent(new HashChangeEvent("hashchange"));
