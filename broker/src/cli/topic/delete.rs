@@ -22,8 +22,8 @@ pub(in crate::cli) struct DeleteArgs {
     /// The topics to delete.
     #[arg(value_name = "TOPIC", required_unless_present = "regex")]
     topics: Vec<String>,
-    /// Delete the topics whose whole name matches this regular expression, except internal topics and _schemas.
-    #[arg(short, long, value_name = "REGEX", value_parser = Pattern::new, conflicts_with = "topics")]
+    /// Delete the topics whose whole name matches this regular expression, except _schemas and names that start with two underscores.
+    #[arg(short, long, value_name = "REGEX", value_parser = Pattern::new, conflicts_with_all = ["topics", "allow_internal"])]
     regex: Option<Pattern>,
     /// Skip topics that do not exist instead of failing.
     #[arg(long)]
@@ -81,9 +81,17 @@ impl DeleteArgs {
 
     async fn names(&self, cluster: &Cluster) -> Result<Vec<String>, Failure> {
         let Some(pattern) = &self.regex else { return Ok(self.topics.clone()) };
+        // A script's "$PREFIX.*" must not delete everything if the variable is unset.
+        if pattern.matches("") {
+            return Err(Failure::new(
+                "--regex matches the empty name, so a part of it may be missing; to delete all \
+                 topics, use '.+'",
+            ));
+        }
         let all = topics::summaries(cluster, None).await?.into_iter().map(|it| it.topic.name);
         let names: Vec<String> = all
-            .filter(|name| pattern.matches(name) && topics::protect_internal(name).is_ok())
+            .filter(|name| !name.starts_with("__") && topics::protect_internal(name).is_ok())
+            .filter(|name| pattern.matches(name))
             .collect();
         if names.is_empty() && !self.if_exists {
             return Err(Failure::new(

@@ -136,13 +136,14 @@ fn topic_patterns_match_whole_names_and_never_delete_the_offsets_topic() {
     let node = Node::new();
     let broker = node.start();
     let cli = |args: &str| run_cli(&node.bootstrap(), args);
-    for topic in ["test-1", "latest-2"] {
+    for topic in ["test-1", "latest-2", "__tool"] {
         let _ = cli(&format!("topic create {topic} -p 1")).ok();
     }
     let _ = cli("group seek billing --topic latest-2 --to start --yes").ok();
     let listed = cli("topic list --regex test-.*").ok();
     assert!(listed.contains("test-1") && !listed.contains("latest-2"), "{listed}");
     assert!(cli("topic delete --regex __.* --yes").stderr.contains("no topic matches"));
+    assert!(cli("topic delete --regex .* --yes").stderr.contains("matches the empty name"));
     let _ = cli("topic delete --regex test-.* --yes").ok();
     let listed = cli("topic list").ok();
     assert!(!listed.contains("test-1") && listed.contains("latest-2"), "{listed}");
