@@ -3,6 +3,7 @@
 //! `apply` parses the file, compares it with the cluster, and lets the cluster validate the resulting plan before the
 //! first change. It keeps no state and uses only Kafka's admin APIs, so a failed run can be repeated.
 
+mod acls;
 mod change;
 mod export;
 mod file;
@@ -15,10 +16,13 @@ mod users;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use broker_client::cluster::Cluster;
+use broker_client::cluster::{Cluster, SendTo, check};
 use broker_common::sort::OrderBy as _;
+use broker_security::Operation;
 use clap::Args;
+use protocol_codec::messages::describe_cluster;
 
+use self::change::Change;
 pub(super) use self::export::ExportArgs;
 use self::file::{Problem, ResourceFile};
 use self::plan::Plan;
@@ -46,6 +50,9 @@ pub(super) struct ApplyArgs {
     /// Allow config changes that can lose records, such as a shorter retention.
     #[arg(long)]
     allow_data_loss: bool,
+    /// Allow ACL changes that can remove your own permission to manage ACLs.
+    #[arg(long)]
+    allow_lockout: bool,
     #[command(flatten)]
     confirm: ConfirmArgs,
     #[command(flatten)]
@@ -72,9 +79,8 @@ impl ApplyArgs {
             let mut plan = Plan::default();
             topics::plan(&cluster, &desired.topics, &mut plan).await?;
             plan.add_quotas(&cluster, &desired.quotas).await?;
-            // An ACL can reserve the cluster for a new user, which must therefore exist first.
             users::plan(&cluster, &desired.users, &mut plan).await?;
-            plan.add_acls(&cluster, &desired, self.prune).await?;
+            acls::plan(&cluster, &desired, self.prune, &mut plan).await?;
             self.report(&mut plan.problems)?;
             self.finish(&cluster, &plan).await
         })
@@ -105,11 +111,23 @@ impl ApplyArgs {
                 format!("the cluster needs {} to match the file", counted(differences, "change"));
             return Err(Failure::of_kind(FailureKind::Unhealthy, message));
         }
-        if !(plan.warnings.is_empty() || self.allow_data_loss || self.confirm.is_dry_run()) {
-            self.output.show(plan)?;
-            return Err(Failure::new(
-                "the plan can lose records, so nothing was changed; correct the file, or pass --allow-data-loss",
-            ));
+        if !self.confirm.is_dry_run() {
+            check_permission(cluster, plan).await?;
+            for (is_blocked, risk, flag) in [
+                (
+                    !plan.warnings.is_empty() && !self.allow_data_loss,
+                    "lose records",
+                    "--allow-data-loss",
+                ),
+                (plan.lockout.is_some() && !self.allow_lockout, "lock you out", "--allow-lockout"),
+            ] {
+                if is_blocked {
+                    self.output.show(plan)?;
+                    return Err(Failure::new(format!(
+                        "the plan can {risk}, so nothing was changed; correct the file, or pass {flag}"
+                    )));
+                }
+            }
         }
         if !self.confirm.confirm(plan, &self.output, "Apply these changes?")? {
             return Ok(());
@@ -126,4 +144,25 @@ impl ApplyArgs {
         print_done(&format!("Applied {}.", counted(differences, "change")));
         Ok(())
     }
+}
+
+/// Checks the permission for the changes to users and ACLs, whose APIs cannot validate a request.
+async fn check_permission(cluster: &Cluster, plan: &Plan) -> Result<(), Failure> {
+    let needs_alter = |change: &Change| {
+        matches!(change, Change::SetPassword(_) | Change::AddAcls(_) | Change::RemoveAcls(_))
+    };
+    if plan.changes.iter().any(needs_alter) {
+        let request = describe_cluster::Request {
+            include_cluster_authorized_operations: true,
+            ..Default::default()
+        };
+        let response = cluster.send(SendTo::Any, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        if response.cluster_authorized_operations & (1_i32 << Operation::Alter.code()) == 0 {
+            return Err(Failure::new(
+                "changing users or ACLs needs the Alter permission on the cluster; nothing was changed",
+            ));
+        }
+    }
+    Ok(())
 }

@@ -74,21 +74,7 @@ pub async fn set_password(
     iterations: NonZeroU32,
     password: &str,
 ) -> Result<(), ClusterError> {
-    set_password_with_salt(cluster, name, mechanism, iterations, password, salt::random()).await
-}
-
-/// Like [`set_password`], with a salt that no other user or cluster may share.
-///
-/// # Errors
-/// The AlterUserScramCredentials request fails.
-pub async fn set_password_with_salt(
-    cluster: &Cluster,
-    name: &str,
-    mechanism: ScramMechanism,
-    iterations: NonZeroU32,
-    password: &str,
-    salt: String,
-) -> Result<(), ClusterError> {
+    let salt = salt::random();
     let salted_password = mechanism.salted_password(password, salt.as_bytes(), iterations);
     let upsertion = ScramCredentialUpsertion {
         name: name.into(),

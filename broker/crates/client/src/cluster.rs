@@ -191,6 +191,11 @@ impl Cluster {
         &self.0.seed
     }
 
+    /// Returns the TLS settings and the SASL credentials of the connections.
+    pub fn security(&self) -> &Security {
+        &self.0.config.security
+    }
+
     /// Opens a separate connection to [`Self::seed`] with the same TLS settings, and with other SASL credentials or none.
     pub fn connect_to_seed_as(&self, login: Option<SaslIdentity>) -> Client {
         let security = Security { tls: self.0.config.security.tls.clone(), ..Security::default() };

@@ -39,7 +39,7 @@ pub mod registry;
 mod report;
 mod rules;
 mod sasl;
-mod schedule;
+pub mod schedule;
 mod secrets;
 pub mod settings;
 pub mod share_group;

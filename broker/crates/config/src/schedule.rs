@@ -13,7 +13,7 @@ use crate::value::{self, Value};
 const DELIVER_MAX_DELAY_MS: &str = "barnabas.deliver.max.delay.ms";
 
 /// The topic configs that only a schedule topic has.
-pub(crate) const TOPIC_KEYS: [&str; 3] = [DELIVER_TO, DELIVER_DELAY_MS, DELIVER_MAX_DELAY_MS];
+pub const TOPIC_KEYS: [&str; 3] = [DELIVER_TO, DELIVER_DELAY_MS, DELIVER_MAX_DELAY_MS];
 
 /// The topic configs that are fixed at creation. The delivery state is a cursor over delivery times, so the time of a
 /// stored record must never change.
@@ -90,7 +90,15 @@ pub(crate) fn restrict(log: &mut LogConfig) {
 }
 
 /// Validates the complete configs of a topic against each other.
-pub(crate) fn validate(configs: &TopicConfigs<'_>) -> Result<(), String> {
+///
+/// # Errors
+/// A value of [`TOPIC_KEYS`] is invalid or contradicts another config.
+pub fn validate(configs: &TopicConfigs<'_>) -> Result<(), String> {
+    for name in TOPIC_KEYS {
+        if let Some((key, text)) = table::find(Scope::Topic, name).zip(configs.get(name)) {
+            value::parse(key, name, text).map_err(|invalid| invalid.message)?;
+        }
+    }
     let Some(schedule) = schedule_config(configs) else {
         return match TOPIC_KEYS.into_iter().find(|name| configs.contains_key(name)) {
             Some(name) => Err(format!(

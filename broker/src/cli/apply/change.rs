@@ -9,7 +9,6 @@ use broker_admin::quotas::{self, Entity};
 use broker_admin::topics::{self, NewTopic};
 use broker_admin::users;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::salt;
 use broker_common::scram::ScramMechanism;
 use controller::acl::AclBinding;
 
@@ -66,7 +65,12 @@ impl Change {
                 quotas::alter_or_validate(cluster, entity, limits, is_dry_run).await
             }
             _ if is_dry_run => Ok(()),
-            Self::SetPassword(change) => change.execute(cluster).await,
+            Self::SetPassword(PasswordChange { user, password, credentials, .. }) => {
+                for &(mechanism, iterations) in credentials {
+                    users::set_password(cluster, user, mechanism, iterations, password).await?;
+                }
+                Ok(())
+            }
             Self::AddAcls(added) => acls::add(cluster, added).await,
             Self::RemoveAcls(removed) => {
                 let filters: Vec<_> = removed.iter().map(acls::exactly).collect();
@@ -135,28 +139,12 @@ impl Change {
     }
 }
 
-impl PasswordChange {
-    /// The salt is unique to the cluster, user and mechanism, but not random. Writing an unchanged password therefore
-    /// leaves the credential as it is, and does not end the user's sessions.
-    async fn execute(&self, cluster: &Cluster) -> Result<(), ClusterError> {
-        let Self { user, password, credentials, .. } = self;
-        for &(mechanism, iterations) in credentials {
-            let derive =
-                |id: String| salt::from_digest(&mechanism.hmac(id.as_bytes(), user.as_bytes()));
-            let salt = cluster.id().map_or_else(salt::random, derive);
-            users::set_password_with_salt(cluster, user, mechanism, iterations, password, salt)
-                .await?;
-        }
-        Ok(())
-    }
-}
-
 fn shown(key: &str, value: Option<&String>) -> String {
     let Some(value) = value else { return "(default)".to_owned() };
     units::readable(key, value).map_or_else(|| value.clone(), |text| format!("{value} ({text})"))
 }
 
-fn acl_line(sign: char, acl: &AclBinding) -> String {
+pub(super) fn acl_line(sign: char, acl: &AclBinding) -> String {
     let Acl { principal, allows, operation, resource, name, is_prefixed, host } = Acl::from(acl);
     let permission = if allows { "allow" } else { "deny" };
     let pattern = if is_prefixed { " prefix" } else { "" };

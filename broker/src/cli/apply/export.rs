@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
-use broker_admin::acls::Acl;
+use broker_admin::acls::{self, Acl};
 use broker_admin::users::{self, User};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::sort::CollectBTree as _;
+use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use clap::{Args, ValueEnum};
 use controller::acl::WILDCARD;
+use protocol_codec::ErrorCode;
 use serde_saphyr::{Location, Spanned};
 
 use super::file::{AclEntry, DEFAULT_ENTITY, QuotaEntry, ResourceFile, TopicEntry, UserEntry};
-use super::plan::{current_acls, current_quotas};
+use super::plan::current_quotas;
 use super::topics;
 use crate::cli::failure::Failure;
 use crate::cli::session::ClusterArgs;
@@ -40,7 +41,9 @@ impl ExportArgs {
         let file = self.cluster.run(async |cluster| Ok(self.read(&cluster).await?))?;
         let text =
             serde_saphyr::to_string(&file).map_err(|error| Failure::new(error.to_string()))?;
-        Ok(io::stdout().write_all(text.as_bytes())?)
+        let note = "# Passwords cannot be exported. To create a user in another cluster, add password_file or password_env.\n";
+        let note = if file.users.is_empty() { "" } else { note };
+        Ok(write!(io::stdout(), "{note}{text}")?)
     }
 
     async fn read(&self, cluster: &Cluster) -> Result<ResourceFile, ClusterError> {
@@ -63,8 +66,12 @@ impl ExportArgs {
             file.users = users::list(cluster, None).await?.into_iter().map(user_entry).collect();
         }
         if includes(Section::Acls) {
-            file.acls =
-                acl_entries(current_acls(cluster, false).await?.iter().map(Acl::from).collect());
+            let mut all = match acls::find(cluster, &acls::any()).await {
+                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+                result => result?,
+            };
+            all.order_by_key(|acl| acl.operation);
+            file.acls = acl_entries(all.iter().map(Acl::from).collect());
         }
         if includes(Section::Quotas) {
             for (entity, values) in current_quotas(cluster).await? {

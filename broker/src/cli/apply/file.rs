@@ -227,8 +227,11 @@ impl AclEntry {
         if self.principal.is_empty() || host.is_empty() || self.operations.is_empty() {
             return Err("the principal, host and operations of an ACL must not be empty".to_owned());
         }
-        if host.contains('/') {
-            HostPattern::range(host).map_err(|error| format!("invalid host {host}: {error}"))?;
+        // A broker accepts a host name, but such an ACL would neither allow nor deny anything.
+        if HostPattern::new(host) == HostPattern::Invalid {
+            return Err(format!(
+                "invalid host {host}; expected an IP address or a range such as 10.0.0.0/8"
+            ));
         }
         let acl = |operation: &String| Acl {
             principal: Principal::parse_or_user(&self.principal).to_string(),

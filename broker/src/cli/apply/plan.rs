@@ -1,26 +1,18 @@
-//! The plan, and the comparison of ACLs and quotas. Only the sections that the file uses are read from the cluster, so
+//! The plan, and the comparison of quotas. Only the sections that the file uses are read from the cluster, so
 //! a file with topics alone needs no permission on the cluster resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_admin::acls;
 use broker_admin::quotas::{self, Entity, Quota};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::principal::Principal;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
-use controller::acl::{AclBinding, DENY};
-use controller::state::RECORDS_PER_USER_OP_MAX;
-use protocol_codec::ErrorCode;
+use broker_common::sort::CollectBTree as _;
 use serde::{Serialize, Serializer};
 
 use super::change::{Change, PasswordReason};
-use super::file::{Desired, Problem};
+use super::file::Problem;
 use crate::cli::failure::Failure;
 use crate::cli::session::Printable;
 use crate::cli::style::Style;
-
-/// The controller limits the product of a request's filters and the stored ACLs.
-const FILTERS_PER_REQUEST: usize = 100;
 
 #[derive(Default, Serialize)]
 pub(super) struct Plan {
@@ -29,6 +21,8 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     /// The ways in which the changes can lose records.
     pub(super) warnings: Vec<String>,
+    /// The ACL change after which the caller may be unable to manage ACLs.
+    pub(super) lockout: Option<String>,
     #[serde(skip)]
     pub(super) problems: Vec<Problem>,
 }
@@ -80,20 +74,6 @@ impl Plan {
         }
         Ok(())
     }
-
-    pub(super) async fn add_acls(
-        &mut self,
-        cluster: &Cluster,
-        desired: &Desired,
-        prunes: bool,
-    ) -> Result<(), ClusterError> {
-        if desired.acls.is_empty() && (!prunes || desired.users.is_empty()) {
-            return Ok(());
-        }
-        let current = current_acls(cluster, !desired.acls.is_empty()).await?;
-        self.changes.extend(acl_changes(desired, &current, prunes));
-        Ok(())
-    }
 }
 
 pub(super) async fn current_quotas(
@@ -103,46 +83,16 @@ pub(super) async fn current_quotas(
     Ok(all.into_iter().map(|quota| (quota.entity, quota.values)).collect_btree())
 }
 
-pub(super) async fn current_acls(
-    cluster: &Cluster,
-    needs_authorizer: bool,
-) -> Result<BTreeSet<AclBinding>, ClusterError> {
-    match acls::find(cluster, &acls::any()).await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) && !needs_authorizer => {
-            Ok(BTreeSet::new())
-        }
-        result => Ok(result?.into_iter().collect_btree()),
-    }
-}
-
-/// Additions precede removals, so that replacing an ACL does not interrupt a client. Deny ACLs are added first and
-/// removed last, so that an interrupted run leaves no allow ACL without its exceptions.
-pub(super) fn acl_changes(
-    desired: &Desired,
-    current: &BTreeSet<AclBinding>,
-    prunes: bool,
-) -> Vec<Change> {
-    let users = desired.users.iter().map(|(_, user)| Principal::user(&user.name).to_string());
-    let principals: BTreeSet<String> =
-        desired.acls.iter().map(|acl| acl.principal.to_string()).chain(users).collect_btree();
-    let mut added: Vec<AclBinding> = desired.acls.difference(current).cloned().collect();
-    let mut removed: Vec<AclBinding> = current.difference(&desired.acls).cloned().collect();
-    removed.retain(|acl| prunes && principals.contains(&*acl.principal));
-    added.order_by_key(|acl| acl.permission_type != DENY);
-    removed.order_by_key(|acl| acl.permission_type == DENY);
-    let additions =
-        added.chunks(RECORDS_PER_USER_OP_MAX).map(|acls| Change::AddAcls(acls.to_vec()));
-    let removals =
-        removed.chunks(FILTERS_PER_REQUEST).map(|acls| Change::RemoveAcls(acls.to_vec()));
-    additions.chain(removals).collect()
-}
-
 impl Printable for Plan {
     fn text(&self) -> String {
         if self.changes.is_empty() {
             return "The cluster matches the file.\n".to_owned();
         }
-        let warnings = self.warnings.iter().map(|text| Style::Warning.paint(format!("! {text}")));
+        let warnings = self
+            .warnings
+            .iter()
+            .chain(&self.lockout)
+            .map(|text| Style::Warning.paint(format!("! {text}")));
         self.changes
             .iter()
             .flat_map(Change::lines)

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use super::acls::AclDiff;
 use super::change::Change;
 use super::file::{Desired, ResourceFile};
-use super::plan::acl_changes;
 use super::topics::{self, CurrentTopic};
 
 fn desired(text: &str) -> Desired {
@@ -39,7 +39,7 @@ users:
 acls:
 - {principal: a, resource: topic, operations: [Read]}
 - {principal: a, resource: cluster, operations: [Any]}
-- {principal: a, resource: cluster, operations: [All], host: 10.0.0.0/99}
+- {principal: a, resource: cluster, operations: [All], host: example.com}
 quotas:
 - limits: {}
 - {user: a, limits: {producer_byte_rate: fast}}";
@@ -117,6 +117,41 @@ fn prunes_only_principals_of_the_file_and_removes_deny_acls_last() {
         "- ACL: allow User:b All on topic t from *",
         "- ACL: deny User:a Read on topic t from *",
     ];
-    assert_eq!(lines(&acl_changes(&file, &current.acls, true)), expected);
-    assert_eq!(lines(&acl_changes(&file, &current.acls, false)), expected[..1]);
+    assert_eq!(lines(&AclDiff::new(&file, &current.acls, true).changes()), expected);
+    assert_eq!(lines(&AclDiff::new(&file, &current.acls, false).changes()), expected[..1]);
+}
+
+fn pruned(old: &str, new: &str) -> AclDiff {
+    let file = |acls: &str| desired(&format!("users: [{{name: a}}]\nacls: [{acls}]"));
+    AclDiff::new(&file(new), &file(old).acls, true)
+}
+
+#[test]
+fn detects_a_lockout_of_the_caller() {
+    let all = "{principal: a, resource: cluster, operations: [All]}";
+    let denied = format!(
+        "{all}, {{principal: 'User:*', resource: cluster, operations: [Alter], deny: true}}"
+    );
+    let (alter, local) = (all.replace("All", "Alter"), all.replace('}', ", host: 10.0.0.1}"));
+    for (old, new, expected) in [
+        (all, "", [true, false, true]),
+        (all, alter.as_str(), [false; 3]),
+        (all, local.as_str(), [true, false, true]),
+        (all, denied.as_str(), [true; 3]),
+        ("", all, [false, true, true]),
+    ] {
+        let diff = pruned(old, new);
+        let actual = [Some("User:a"), Some("User:b"), None]
+            .map(|caller| diff.lockout(caller, true).is_some());
+        assert_eq!(actual, expected, "{old} -> {new}");
+    }
+    assert_eq!(pruned("", all).lockout(None, false), None);
+}
+
+#[test]
+fn detects_a_resource_that_loses_its_last_acl() {
+    let literal = "{principal: a, resource: topic, name: t, operations: [Read]}";
+    let prefixed = literal.replace('}', ", prefixed: true}");
+    assert!(pruned(&prefixed, literal).last_of_resource().is_some());
+    assert!(pruned(literal, &prefixed).last_of_resource().is_none());
 }

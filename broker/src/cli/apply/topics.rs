@@ -9,6 +9,8 @@ use broker_admin::topics::{self, NewTopic};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::shell;
 use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use broker_config::schedule;
+use controller::image::configs::DELETION_PROTECTION;
 use controller::state::schedule::{DEFAULT_CONFIGS, DELIVER_TO, REQUIRED_CONFIGS};
 use protocol_codec::{ErrorCode, TopicPartition};
 
@@ -78,7 +80,7 @@ pub(super) async fn plan(
             target(topic).and_then(|name| by_name.get(name).copied()).filter(|target| {
                 current.get(&target.name).is_none_or(|now| target.partitions > Some(now.partitions))
             });
-        let changes = check_target(topic, pending_target)
+        let changes = check_target(topic, pending_target, !current.contains_key(&topic.name))
             .and_then(|()| changes(topic, current.get(&topic.name)));
         let changes = changes.unwrap_or_else(|message| {
             plan.problems.push(Problem { line: *line, message });
@@ -105,16 +107,38 @@ fn target(topic: &TopicEntry) -> Option<&str> {
 }
 
 /// Checks a schedule topic against a target that the plan has yet to create or enlarge, which the cluster cannot do.
-fn check_target(topic: &TopicEntry, pending: Option<&TopicEntry>) -> Result<(), String> {
+fn check_target(
+    topic: &TopicEntry,
+    pending: Option<&TopicEntry>,
+    is_new: bool,
+) -> Result<(), String> {
     match pending {
         Some(pending) if target(pending).is_some() => Err(format!(
             "the target {} is itself a schedule topic; choose another target",
             pending.name
         )),
-        Some(pending) if topic.partitions > pending.partitions => Err(format!(
-            "the schedule topic {} must not have more partitions than its target {}; set the same count for both",
-            topic.name, pending.name
-        )),
+        Some(pending)
+            if topic.partitions > pending.partitions
+                || (is_new
+                    && topic.partitions.is_some()
+                    && topic.partitions != pending.partitions) =>
+        {
+            Err(format!(
+                "the schedule topic {} must have as many partitions as its target {}; set the same count for both",
+                topic.name, pending.name
+            ))
+        }
+        Some(_) if is_new => {
+            let mut configs: BTreeMap<&str, &str> = REQUIRED_CONFIGS.into_iter().collect_btree();
+            configs.extend(
+                topic
+                    .configs
+                    .iter()
+                    .flatten()
+                    .map(|(key, config)| (key.as_str(), config.value.as_str())),
+            );
+            schedule::validate(&configs)
+        }
         _ => Ok(()),
     }
 }
@@ -129,7 +153,7 @@ async fn validate(
         (Change::CreateTopic(topic), Some(target)) => {
             let mut topic = topic.clone();
             topic.partitions = topic.partitions.or(target.partitions);
-            topic.configs.retain(|key, _| !key.starts_with("barnabas.deliver."));
+            topic.configs.retain(|key, _| !schedule::TOPIC_KEYS.contains(&key.as_str()));
             for (key, value) in REQUIRED_CONFIGS.into_iter().chain(DEFAULT_CONFIGS) {
                 topic.configs.entry(key.to_owned()).or_insert_with(|| value.to_owned());
             }
@@ -214,7 +238,7 @@ fn config_operations(
     }
     for (key, value) in old {
         let needs_explicit_change =
-            ["barnabas.deletion.protection", REMOTE_STORAGE_ENABLE].contains(&key.as_str());
+            [DELETION_PROTECTION, REMOTE_STORAGE_ENABLE].contains(&key.as_str());
         let mut automatic = REQUIRED_CONFIGS.into_iter().chain(DEFAULT_CONFIGS);
         let is_automatic = old.contains_key(DELIVER_TO)
             && automatic.any(|config| config == (key.as_str(), value.as_str()));

@@ -78,6 +78,10 @@ spec:
             - apply
             - /etc/barnabas/apply/resources.json
             - --yes
+            {{- if include "barnabas.authenticates" . }}
+            # The Job is a super user, which the command cannot determine on a TLS listener without SASL.
+            - --allow-lockout
+            {{- end }}
             {{- if .Values.apply.prune }}
             - --prune
             {{- end }}

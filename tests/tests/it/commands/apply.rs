@@ -99,6 +99,14 @@ quotas:
     for part in ["line 3: topic wide", "line 6: topic kept", "line 8: ", "found 3 errors"] {
         assert!(errors.contains(part), "{part}: {errors}");
     }
+    let schedules = "topics:
+- {name: target, partitions: 2}
+- {name: a, partitions: 1, configs: {barnabas.deliver.to: target}}
+- {name: b, configs: {barnabas.deliver.to: target, barnabas.deliver.delay.ms: soon}}
+- {name: c, configs: {barnabas.deliver.to: target, barnabas.deliver.delay: 1}}
+- {name: d, configs: {barnabas.deliver.to: target, cleanup.policy: delete}}";
+    let errors = apply(&address, "--yes", schedules, "").failed();
+    assert!(errors.contains("found 4 errors"), "{errors}");
     let file = |configs: &str| {
         format!("topics: [{{name: valid}}, {{name: kept, partitions: 2, configs: {{{configs}}}}}]")
     };
@@ -129,5 +137,21 @@ fn a_new_password_replaces_the_old_one_for_every_mechanism() {
             format!("topic list --user billing --password new --sasl-mechanism {mechanism}");
         let _ = run_cli(&address, &login).ok();
     }
+    broker.stop();
+}
+
+#[test]
+fn prune_neither_opens_a_resource_nor_locks_out_the_caller() {
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let broker = node.start();
+    let address = broker.bootstrap();
+    let all = "acls: [{principal: ANONYMOUS, resource: cluster, operations: [All]}]";
+    converge(&address, "", all, "");
+    let error = |file: &str| apply(&address, "--prune --yes", file, "").failed();
+    assert!(error(&all.replace("cluster", "topic, name: t")).contains("last ACL of kafka-cluster"));
+    let reduced = all.replace("All", "Describe, ClusterAction");
+    assert!(error(&reduced).contains("--allow-lockout"));
+    converge(&address, "--prune --allow-lockout", &reduced, "");
+    assert!(error(all).contains("Alter permission on the cluster; nothing was changed"));
     broker.stop();
 }
