@@ -1,5 +1,6 @@
 """The scenarios for the Helm chart. Start one with tests/kubernetes/run."""
 
+import http.client
 import json
 import re
 import shutil
@@ -144,6 +145,11 @@ def invalid_values():
         ("topics[0].name=a,topics[0].replicas=4", "there are 3 brokers"),
         (f"{user}=alice", "no listener uses SASL"),
         (f"{user}=barnabas-node,sasl.enabled=true", "disconnect the nodes"),
+        (f"{user}=ANONYMOUS,sasl.enabled=true", "Choose another name"),
+        (f"{external},external.sasl.enabled=true", "would be a super user"),
+        (f"{external},{tls},external.tls.clientCaSecret=a,external.sasl.enabled=true,{ingress}", "Nobody could log in"),
+        (f"{external},{tls},external.tls.clientCaSecret=a,schemaRegistry.enabled=true", "Nobody could log in"),
+        ("podLabels.barnabas/cluster=a", "find each other"),
     ]:
         assert_contains(run("helm", "template", "barnabas", CHART, f"--set={values}", fails=True), *message)
 
@@ -458,6 +464,9 @@ def shared_cluster():
     https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=public / "ca.pem"))
     request = urllib.request.Request(f"https://{console}:9645/", headers={"Host": "console.example.com"})
     assert urllib.request.build_opener(urllib.request.ProxyHandler({}), https).open(request, timeout=60).status == 200
+    anonymous = http.client.HTTPConnection(release.kubelet.pod("barnabas-0").address, 9644, timeout=60)
+    anonymous.request("GET", "/api/topics")
+    assert anonymous.getresponse().status == 401
     assert json.loads(read_data("configmaps", "barnabas-dashboard")["barnabas.json"])["panels"]
     [policy] = items("networkpolicies", "apis/networking.k8s.io/v1")
     peers = {port["port"]: rule["from"] for rule in policy["spec"]["ingress"][1:] for port in rule["ports"]}

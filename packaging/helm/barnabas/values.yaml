@@ -112,6 +112,8 @@ external:
   host: "{nodeIP}"
   # Broker N listens on basePort + N and advertises that port. It is also the port and node port of its Service.
   basePort: 31090
+  # If only this listener authenticates, internal clients are super users. This allows that without a NetworkPolicy.
+  trustInternalClients: false
   service:
     # The type of each pod's Service: NodePort, LoadBalancer, ClusterIP, or None to create no Service.
     type: NodePort

@@ -18,6 +18,9 @@
 {{- if not (regexMatch "^[0-9.]+[MGTP]i?$" .Values.persistence.size) -}}
   {{- fail (printf "persistence.size is %q, but it must be a number with a Kubernetes unit, such as 100Gi." .Values.persistence.size) -}}
 {{- end -}}
+{{- range $key, $_ := pick (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "barnabas/cluster" -}}
+  {{- fail (printf "podLabels contains %s, by which the nodes find each other. Remove it." $key) -}}
+{{- end -}}
 {{- if and .Values.tls.enabled (not .Values.tls.existingSecret) -}}
   {{- fail (printf "tls.enabled needs tls.existingSecret. Set it to a Secret with a certificate for %s and *.%s." (include "barnabas.host" .) (include "barnabas.podDomain" .)) -}}
 {{- end -}}
@@ -32,6 +35,9 @@
 {{- end -}}
 {{- range list "Security" "Console" "Resources" "Tier" }}{{ include (print "barnabas.validate" .) $ }}{{ end -}}
 {{- if .Values.external.enabled }}{{ include "barnabas.validateExternal" . }}{{ end -}}
+{{- if and (include "barnabas.authenticates" .) (not (or .Values.sasl.enabled .Values.networkPolicy.enabled .Values.external.trustInternalClients)) -}}
+  {{- fail "Only the external listener authenticates, so every pod that can reach the nodes would be a super user. Set sasl.enabled, networkPolicy.enabled or external.trustInternalClients to true." -}}
+{{- end -}}
 {{- end }}
 
 {{- define "barnabas.validateExternal" -}}
@@ -88,6 +94,10 @@
     {{- fail (printf "tls.keystoreKey is empty, so the key of the nodes would override %s.keystoreKey. Make both empty, or set both." $section) -}}
   {{- end -}}
 {{- end -}}
+{{- $registryHasCertificates := and .Values.tls.enabled (get .Values.config "listener.name.https.ssl.client.auth") -}}
+{{- if and (.Values.schemaRegistry).enabled .Values.external.tls.clientCaSecret (not .Values.sasl.enabled) (not $registryHasCertificates) -}}
+  {{- fail "Nobody could log in to the schema registry, because it would need a client certificate. Set sasl.enabled=true, or enable tls and set listener.name.https.ssl.client.auth=requested and listener.name.https.ssl.truststore.location=/etc/barnabas/external-ca/ca.crt in config." -}}
+{{- end -}}
 {{- if and .Values.sasl.existingSecret (not (include "barnabas.hasSasl" .)) -}}
   {{- fail "sasl.existingSecret has no effect, because sasl.enabled is false. Set sasl.enabled=true, or remove the Secret's name." -}}
 {{- end -}}
@@ -101,8 +111,8 @@
 {{- if and $ingress.enabled (not (include "barnabas.authenticates" .)) (not $oidc.issuerUrl) (not $ingress.allowAnonymous) -}}
   {{- fail "console.ingress.enabled would let everyone read all records, because no listener authenticates. Set sasl.enabled=true, or console.ingress.allowAnonymous=true if the Ingress restricts access." -}}
 {{- end -}}
-{{- if and $ingress.enabled .Values.external.tls.clientCaSecret (not (include "barnabas.hasSasl" .)) (not $oidc.issuerUrl) -}}
-  {{- fail "Nobody could log in through console.ingress, because an Ingress does not pass client certificates. Set console.oidc, or enable SASL." -}}
+{{- if and $ingress.enabled .Values.external.tls.clientCaSecret (not .Values.sasl.enabled) (not $oidc.issuerUrl) -}}
+  {{- fail "Nobody could log in through console.ingress, because an Ingress does not pass client certificates. Set console.oidc or sasl.enabled." -}}
 {{- end -}}
 {{- if and (values $oidc | compact) (not (and $oidc.issuerUrl $oidc.clientId)) -}}
   {{- fail "console.oidc needs both issuerUrl and clientId. Set them, or remove the other values of console.oidc." -}}
@@ -136,6 +146,8 @@
 {{- range .Values.users -}}
   {{- if eq .name "barnabas-node" -}}
     {{- fail "users contains barnabas-node, but another password would disconnect the nodes from each other. Remove it." -}}
+  {{- else if eq .name "ANONYMOUS" -}}
+    {{- fail "users contains ANONYMOUS, which is the principal of unauthenticated clients and can be a super user. Choose another name." -}}
   {{- end -}}
 {{- end -}}
 {{- if and .Values.users (not (include "barnabas.hasSasl" .)) -}}

@@ -23,6 +23,8 @@ metadata:
   labels: {{- include "barnabas.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    # Argo CD must fail on this Secret before it gives the nodes another quorum.
+    argocd.argoproj.io/sync-wave: "-1"
 immutable: true
 data:
   cluster-id: {{ b64enc $id }}
