@@ -47,6 +47,9 @@ pub(super) struct ApplyArgs {
     /// Remove the ACLs that the file does not list, but only those of its users and principals.
     #[arg(long)]
     prune: bool,
+    /// Create missing users, but neither check nor change the credentials of existing ones.
+    #[arg(long)]
+    keep_passwords: bool,
     /// Allow config changes that can lose records, such as a shorter retention.
     #[arg(long)]
     allow_data_loss: bool,
@@ -79,7 +82,7 @@ impl ApplyArgs {
             let mut plan = Plan::default();
             topics::plan(&cluster, &desired.topics, &mut plan).await?;
             plan.add_quotas(&cluster, &desired.quotas).await?;
-            users::plan(&cluster, &desired.users, &mut plan).await?;
+            users::plan(&cluster, &desired.users, self.keep_passwords, &mut plan).await?;
             acls::plan(&cluster, &desired, self.prune, &mut plan).await?;
             self.report(&mut plan.problems)?;
             self.finish(&cluster, &plan).await
@@ -141,7 +144,8 @@ impl ApplyArgs {
                 return Err(error.into());
             }
         }
-        print_done(&format!("Applied {}.", counted(differences, "change")));
+        let applied = plan.changes.iter().flat_map(Change::lines).count();
+        print_done(&format!("Applied {}.", counted(applied, "change")));
         Ok(())
     }
 }

@@ -129,7 +129,7 @@ impl Change {
                 PasswordReason::Differs => format!("~ user {user}: new credentials"),
                 PasswordReason::Unverified => {
                     format!(
-                        "? user {user}: this listener cannot verify the password, so apply writes it again"
+                        "? user {user}: this listener cannot verify the password, so apply writes it again unless you pass --keep-passwords"
                     )
                 }
             }],

@@ -20,6 +20,7 @@ type Credentials = Vec<(ScramMechanism, NonZeroU32)>;
 pub(super) async fn plan(
     cluster: &Cluster,
     desired: &[(u64, DesiredUser)],
+    keeps_passwords: bool,
     plan: &mut Plan,
 ) -> Result<(), ClusterError> {
     if desired.is_empty() {
@@ -36,6 +37,9 @@ pub(super) async fn plan(
     for (line, user) in desired {
         let old =
             current.iter().find(|known| known.name == user.name).map(stored).unwrap_or_default();
+        if keeps_passwords && !old.is_empty() {
+            continue;
+        }
         let mut credentials = credentials(user, &old);
         let has_same_parameters = credentials.iter().all(|credential| old.contains(credential));
         let Some(password) = &user.password else {

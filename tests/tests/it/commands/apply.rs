@@ -53,12 +53,15 @@ fn export_round_trips_and_check_detects_manual_changes() {
     }
     assert_eq!(apply(&source, "--prune", &exported, "").ok(), MATCHES);
     assert!(apply(&source, "--yes", &file, "secret").ok().starts_with("? user billing"));
+    assert_eq!(apply(&source, "--keep-passwords", &file, "other").ok(), MATCHES);
 
     assert!(
         apply(&copy, "--yes", &exported, "").failed().contains("set password_file or password_env")
     );
     let with_password =
         exported.replace("mechanisms:", "password_env: BILLING_PASSWORD\n  mechanisms:");
+    let plan = apply(&copy, "--keep-passwords --dry-run", &with_password, "secret").ok();
+    assert!(plan.contains("+ user billing"), "{plan}");
     converge(&copy, "", &with_password, "secret");
     assert_eq!(run_cli(&copy, "export").ok(), exported);
 
