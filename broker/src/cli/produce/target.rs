@@ -13,7 +13,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 
 const NOT_CREATED: &str = "the broker did not create it automatically. Either auto.create.topics.enable is false, or \
-     the broker log states the cause, such as the limit barnabas.metadata.max.partitions.per.broker. \
+     the broker log states the cause, such as a topic policy or the limit barnabas.metadata.max.partitions.per.broker. \
      barnabas topic create creates the topic or reports the error";
 
 pub(super) struct TargetTopic<'a> {
