@@ -2,16 +2,16 @@
 //!
 //! A feature implements [`Component`] to take part in startup, metadata updates, metrics and shutdown. If it works on the
 //! partitions that the broker leads, it implements [`LeaderTask`], and [`LeaderTasks`] is its component. If it
-//! restricts the records of a topic or changes their compaction, it implements [`TopicPolicy`].
+//! restricts the records of a topic or changes their compaction, it implements [`TopicExtension`].
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod component;
 mod leader_tasks;
-mod topic_policy;
+mod topic_extension;
 
 pub use component::{Component, Components};
 pub use leader_tasks::{LeaderTask, LeaderTasks};
-pub use topic_policy::{
-    ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicPolicy, apply_policies,
+pub use topic_extension::{
+    ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicExtension, apply_extensions,
     produce_checks,
 };

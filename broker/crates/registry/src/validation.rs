@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use broker_common::prometheus::exposition::Exposition;
 use broker_component::{
-    Component, ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicPolicy,
+    Component, ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicExtension,
 };
 use broker_config::registry::{NameStrategy, ValidationConfig, ValidationMode};
 use broker_schedule::delivered_key;
@@ -32,10 +32,10 @@ use crate::store::Store;
 /// The largest batch that is decompressed for validation.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
-/// The topic policy of schema validation, and the component that exports its metric. Clones share their state.
+/// The topic extension of schema validation, and the component that exports its metric. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Validation {
-    /// It is set later, because policies exist before the registry does.
+    /// It is set later, because extensions exist before the registry does.
     registry: Arc<OnceLock<Weak<Registry>>>,
     /// The number of invalid records by topic.
     invalid: Arc<Mutex<BTreeMap<String, u64>>>,
@@ -64,7 +64,7 @@ impl Validation {
     }
 }
 
-impl TopicPolicy for Validation {
+impl TopicExtension for Validation {
     fn apply(&self, configs: &ResourceConfigs, _: &mut LogConfig, checks: &mut ProduceChecks) {
         let own = ValidationConfig::of(configs).map(Rules::Own);
         let target = configs.get(DELIVER_TO).cloned().map(Rules::Target);

@@ -7,7 +7,7 @@
 //! | `format.rs` | the headers, the reserved keys and the progress record |
 //! | `target.rs` | the target topic, and the conversion of a record for it |
 //! | `check.rs` | validation of produced records |
-//! | `policy.rs` | the produce check, the compaction filter and the log options of a schedule topic |
+//! | `extension.rs` | the produce check, the compaction filter and the log options of a schedule topic |
 //! | `index.rs` | the pending records that are due soonest, in bounded memory |
 //! | `reader.rs` | reading the schedule log |
 //! | `scheduler.rs` | the limits and the status of all partitions of a broker |
@@ -21,11 +21,11 @@ mod backup;
 mod check;
 mod delivery;
 mod error;
+mod extension;
 pub mod format;
 mod index;
 mod leader;
 mod metrics;
-mod policy;
 mod reader;
 mod scheduler;
 mod target;
@@ -33,7 +33,7 @@ mod target;
 pub use backup::{BackupCursor, Replay};
 pub use delivery::{Host, deliver};
 pub use error::DeliveryError;
+pub use extension::ScheduleExtension;
 pub use leader::{BeforeDelivery, DelayedDelivery, Leader, ProducerIds};
-pub use policy::SchedulePolicy;
 pub use scheduler::{PendingRecord, SchedulePartition, Scheduler, Status};
 pub use target::{Target, delivered_key};

@@ -16,8 +16,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::error::DeliveryError;
+use crate::extension::schedule_config;
 use crate::index::{ENTRY_BYTES, Index};
-use crate::policy::schedule_config;
 use crate::reader::FetchedRecords;
 
 /// The number of partitions that read from one log directory at a time. It leaves CPU time for other clients.

@@ -12,7 +12,7 @@ use storage::{
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::policy::tests::log_config;
+use crate::extension::tests::log_config;
 
 const NODE: BrokerId = BrokerId(1);
 const START_MS: i64 = 1_700_000_000_000;

@@ -5,11 +5,11 @@ mod coordinators;
 use std::sync::Arc;
 
 use broker_balancer::BalancerComponent;
-use broker_component::{Component, LeaderTasks, TopicPolicy};
+use broker_component::{Component, LeaderTasks, TopicExtension};
 use broker_registry::validation::Validation;
 use broker_replication::inter_broker::LocalProducer;
 use broker_restore::{Backups, restore_schedules};
-use broker_schedule::{DelayedDelivery, SchedulePolicy};
+use broker_schedule::{DelayedDelivery, ScheduleExtension};
 use controller::BoxFuture;
 
 use self::coordinators::Coordinators;
@@ -18,9 +18,9 @@ use crate::broker::Broker;
 use crate::handlers::init_producer_id::next_producer_id;
 use crate::handlers::produce::handle_internal;
 
-/// Creates the topic policies in the order of their produce checks.
-pub(super) fn topic_policies(validation: &Validation) -> Vec<Box<dyn TopicPolicy>> {
-    vec![Box::new(SchedulePolicy), Box::new(validation.clone())]
+/// Creates the topic extensions in the order of their produce checks.
+pub(super) fn topic_extensions(validation: &Validation) -> Vec<Box<dyn TopicExtension>> {
+    vec![Box::new(ScheduleExtension), Box::new(validation.clone())]
 }
 
 /// Creates the components in the order of their startup.

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use broker_common::clock::Clock;
-use broker_component::{Components, TopicPolicy, apply_policies};
+use broker_component::{Components, TopicExtension, apply_extensions};
 use broker_config::LiveConfig;
 use broker_quorum::QuorumIdentity;
 use broker_quota::Quotas;
@@ -29,7 +29,7 @@ pub(super) struct BrokerMetadataListener {
     pub(super) connectivity: Arc<Connectivity>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) components: Weak<Components>,
-    pub(super) policies: Vec<Box<dyn TopicPolicy>>,
+    pub(super) extensions: Vec<Box<dyn TopicExtension>>,
     pub(super) identity: Arc<QuorumIdentity>,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) authenticator: Arc<Authenticator>,
@@ -91,7 +91,7 @@ impl BrokerMetadataListener {
     fn log_config(&self, image: &MetadataImage, topic: &str) -> LogConfig {
         let mut log = self.config.load().topic_log_config(&image.configs, topic);
         if let Some(configs) = image.configs.get(&ConfigResource::topic(topic)) {
-            apply_policies(&self.policies, configs, &mut log);
+            apply_extensions(&self.extensions, configs, &mut log);
         }
         log
     }

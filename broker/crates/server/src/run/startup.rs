@@ -254,7 +254,7 @@ pub(super) async fn start(
         config: config.clone(),
         replicas: replicas.clone(),
         components: Arc::downgrade(&components),
-        policies: components::topic_policies(&validation),
+        extensions: components::topic_extensions(&validation),
         identity: quorum.identity.clone(),
         authorizer: guards.authorizer.clone(),
         authenticator: authenticator.clone(),

@@ -1,7 +1,7 @@
 //! Resolves a topic's configs to its produce checks, its compaction filter and its log options.
 //!
-//! Policies are separate from components, because they must exist before the first metadata update gives a log its
-//! config. A topic that no policy applies to has no checks, and Produce only tests one field for it.
+//! Extensions are separate from components, because they must exist before the first metadata update gives a log its
+//! config. A topic that no extension applies to has no checks, and Produce only tests one field for it.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use storage::{LogConfig, Opaque, TopicPartition};
 pub type ProduceChecks = Vec<Arc<dyn ProduceCheck>>;
 
 /// The rules that a feature adds to the topics that enable it.
-pub trait TopicPolicy: Debug + Send + Sync {
+pub trait TopicExtension: Debug + Send + Sync {
     /// Adjusts `log` and adds to `checks` if `configs`, which are set on one topic, enable the feature.
     ///
     /// It is called on every replica before the log is used, and after each config change. It must not block or panic.
@@ -76,20 +76,20 @@ impl Rejection {
     pub const STALE: ErrorCode = ErrorCode::NotEnoughReplicas;
 }
 
-/// Applies `policies` in order to the log config of a topic on which `configs` are set.
-pub fn apply_policies(
-    policies: &[Box<dyn TopicPolicy>],
+/// Applies `extensions` in order to the log config of a topic on which `configs` are set.
+pub fn apply_extensions(
+    extensions: &[Box<dyn TopicExtension>],
     configs: &ResourceConfigs,
     log: &mut LogConfig,
 ) {
     let mut checks = ProduceChecks::new();
-    for policy in policies {
-        policy.apply(configs, log, &mut checks);
+    for extension in extensions {
+        extension.apply(configs, log, &mut checks);
     }
     log.produce_checks = (!checks.is_empty()).then(|| Opaque(Arc::new(checks)));
 }
 
-/// Returns the checks that [`apply_policies`] has stored in `log`.
+/// Returns the checks that [`apply_extensions`] has stored in `log`.
 pub fn produce_checks(log: &LogConfig) -> &[Arc<dyn ProduceCheck>] {
     let checks = log.produce_checks.as_ref().and_then(|it| it.0.downcast_ref::<ProduceChecks>());
     checks.map_or(&[], Vec::as_slice)

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use broker_component::{ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicPolicy};
+use broker_component::{ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicExtension};
 use broker_config::ScheduleConfig;
 use controller::image::configs::ResourceConfigs;
 use protocol_codec::Offset;
@@ -13,11 +13,11 @@ use crate::check::check_batch;
 use crate::format::{PROGRESS_KEY, Position, Progress, due_ms, offset_key};
 use crate::target::Target;
 
-/// The policy of the topics that have `barnabas.deliver.to`.
+/// The extension of the topics that have `barnabas.deliver.to`.
 #[derive(Clone, Copy, Debug)]
-pub struct SchedulePolicy;
+pub struct ScheduleExtension;
 
-impl TopicPolicy for SchedulePolicy {
+impl TopicExtension for ScheduleExtension {
     fn apply(&self, configs: &ResourceConfigs, log: &mut LogConfig, checks: &mut ProduceChecks) {
         let Some(config) = ScheduleConfig::of(configs) else { return };
         let topic = Arc::new(ScheduleTopic(config));
@@ -70,7 +70,7 @@ impl CompactionFilter for ScheduleTopic {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use broker_component::{apply_policies, produce_checks};
+    use broker_component::{apply_extensions, produce_checks};
     use controller::state::schedule::DELIVER_TO;
     use protocol_codec::records::{Batch, BatchBuilder, Header};
 
@@ -82,7 +82,7 @@ pub(crate) mod tests {
         let configs: ResourceConfigs =
             configs.iter().map(|&(name, value)| (text(name), text(value))).collect();
         let mut log = LogConfig::default();
-        apply_policies(&[Box::new(SchedulePolicy)], &configs, &mut log);
+        apply_extensions(&[Box::new(ScheduleExtension)], &configs, &mut log);
         log
     }
 
