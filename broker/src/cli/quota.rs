@@ -185,8 +185,9 @@ impl QuotaCommand {
             Self::Set(args) => {
                 let entity = args.target.entity()?;
                 let changes = args.limits.changes();
-                args.cluster
-                    .run(async |cluster| Ok(quotas::alter(&cluster, &entity, &changes).await?))?;
+                args.cluster.run(async |cluster| {
+                    Ok(quotas::alter(&cluster, &entity, &changes, false).await?)
+                })?;
                 print_done(&format!("Set {}.", counted(changes.len(), "quota")));
                 Ok(())
             }
@@ -208,7 +209,7 @@ impl RemoveArgs {
             if self.consent.confirm(&found, &self.output, "Remove these quotas?")? {
                 let keys = found.iter().flat_map(|quota| quota.values.keys());
                 let changes: Vec<_> = keys.map(|key| (key.clone(), None)).collect();
-                quotas::alter(&cluster, &entity, &changes).await?;
+                quotas::alter(&cluster, &entity, &changes, false).await?;
                 print_done(&format!("Removed {}.", counted(changes.len(), "quota")));
             }
             Ok(())

@@ -188,13 +188,7 @@ pub async fn describe_for_topics(
 ) -> Result<HashMap<String, Config>, ClusterError> {
     let mut found = HashMap::new();
     for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-        let resource = |name: &&str| DescribeConfigsResource {
-            resource_type: ConfigResourceType::Topic.code(),
-            resource_name: (*name).into(),
-            configuration_keys: Some(vec![key.into()]),
-        };
-        let resources = chunk.iter().map(resource).collect();
-        let request = describe_configs::Request { resources, ..Default::default() };
+        let request = topics_request(chunk, Some(key));
         let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
         found.extend(response.results.into_iter().filter_map(|mut result| {
             Some((result.resource_name.to_string(), config(result.configs.pop()?)))
@@ -213,13 +207,7 @@ pub async fn topic_overrides(
 ) -> Result<HashMap<String, BTreeMap<String, String>>, ClusterError> {
     let mut found: HashMap<String, BTreeMap<String, String>> = HashMap::new();
     for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-        let resource = |name: &&str| DescribeConfigsResource {
-            resource_type: ConfigResourceType::Topic.code(),
-            resource_name: (*name).into(),
-            configuration_keys: None,
-        };
-        let resources = chunk.iter().map(resource).collect();
-        let request = describe_configs::Request { resources, ..Default::default() };
+        let request = topics_request(chunk, None);
         for result in cluster.retry(|| cluster.send(SendTo::Any, &request)).await?.results {
             let name = result.resource_name.to_string();
             check(result.error_code, result.error_message.as_deref())
@@ -233,6 +221,17 @@ pub async fn topic_overrides(
         }
     }
     Ok(found)
+}
+
+/// Builds the request for one config of each topic, or for all configs if `key` is `None`.
+fn topics_request(topics: &[&str], key: Option<&str>) -> describe_configs::Request {
+    let resource = |name: &&str| DescribeConfigsResource {
+        resource_type: ConfigResourceType::Topic.code(),
+        resource_name: (*name).into(),
+        configuration_keys: key.map(|key| vec![key.into()]),
+    };
+    let resources = topics.iter().map(resource).collect();
+    describe_configs::Request { resources, ..Default::default() }
 }
 
 /// Changes configs of one resource atomically.

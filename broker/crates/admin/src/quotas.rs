@@ -68,23 +68,11 @@ pub async fn find(
     Ok(cluster.retry(attempt).await?.into_iter().map(quota).collect())
 }
 
-/// Sets quotas of an entity. A value of `None` removes the quota.
+/// Sets quotas of an entity. A value of `None` removes the quota. A dry run only validates the changes.
 ///
 /// # Errors
 /// The AlterClientQuotas request fails.
 pub async fn alter(
-    cluster: &Cluster,
-    entity: &Entity,
-    changes: &[(String, Option<f64>)],
-) -> Result<(), ClusterError> {
-    alter_or_validate(cluster, entity, changes, false).await
-}
-
-/// Like [`alter`], but only validates the changes in a dry run.
-///
-/// # Errors
-/// The AlterClientQuotas request fails.
-pub async fn alter_or_validate(
     cluster: &Cluster,
     entity: &Entity,
     changes: &[(String, Option<f64>)],

@@ -62,7 +62,7 @@ impl Change {
                     .await
             }
             Self::AlterQuota { entity, limits } => {
-                quotas::alter_or_validate(cluster, entity, limits, is_dry_run).await
+                quotas::alter(cluster, entity, limits, is_dry_run).await
             }
             _ if is_dry_run => Ok(()),
             Self::SetPassword(PasswordChange { user, password, credentials, .. }) => {

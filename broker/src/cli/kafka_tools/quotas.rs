@@ -68,7 +68,7 @@ async fn alter_quotas(
     let named = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
     let part =
         |(kind, name): &(EntityType, Option<String>)| (type_names(*kind).0.to_owned(), named(name));
-    Ok(quotas::alter(cluster, &entity.iter().map(part).collect(), &all).await?)
+    Ok(quotas::alter(cluster, &entity.iter().map(part).collect(), &all, false).await?)
 }
 
 /// Validates all credentials before changing any.

@@ -9,8 +9,8 @@ use axum::Json;
 use axum::extract::{Query, State};
 use broker_admin::acls::operation_name;
 use broker_admin::topics::protect_internal;
-use broker_common::principal::{Groups, Principal};
-use broker_security::context::{ConnectionInfo, ListenerInfo, RequestContext};
+use broker_common::principal::Principal;
+use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::{Decision, Operation, Resource, ResourceType};
 use broker_server::broker::Broker;
 use protocol_codec::ApiKey;
@@ -64,12 +64,9 @@ pub(super) async fn list(
 /// Returns a context in which the authorizer sees the console user.
 pub(super) fn context_of(user: &ConsoleUser) -> RequestContext {
     let mut context = RequestContext::internal(ApiKey::Metadata, 0);
-    let (kind, protocol) = (context.connection.kind, context.connection.protocol);
-    let listener = ListenerInfo { name: "".into(), kind, protocol };
-    let connection = ConnectionInfo::new(0, &listener, (user.address, 0).into());
-    connection
-        .authenticated_as(user.user.as_deref().map_or_else(Principal::anonymous, Principal::user));
-    connection.set_groups(Groups::new(&user.groups));
+    let principal = user.user.as_deref().map_or_else(Principal::anonymous, Principal::user);
+    let connection =
+        ConnectionInfo::assumed(0, "", (user.address, 0).into(), &principal.name, &user.groups);
     context.connection = Arc::new(connection);
     context
 }

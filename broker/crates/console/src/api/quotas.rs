@@ -55,6 +55,6 @@ pub(super) async fn alter(
         let message = "specify a user, a client ID or an IP address, and at least one limit";
         return Err(ApiError::bad_request(message));
     }
-    let altered = quotas::alter(&cluster, &entity, &Vec::from_iter(values)).await;
+    let altered = quotas::alter(&cluster, &entity, &Vec::from_iter(values), false).await;
     altered.map(Json).map_err(on_cluster(&user, Operation::AlterConfigs))
 }
