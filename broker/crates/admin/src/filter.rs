@@ -137,8 +137,8 @@ fn equals(data: &[u8], expected: &str) -> bool {
     data == expected.as_bytes() || unescaped(data).is_some_and(|text| text == expected.as_bytes())
 }
 
-/// Resolves JSON escapes, or returns `None` if there can be none. Serializers differ in what they escape: Python all
-/// non-ASCII characters, Go `<` and `&`, and PHP `/`.
+/// Resolves JSON escapes, or returns `None` if there can be none. For example, Python escapes all
+/// non-ASCII characters, Go escapes `<` and `&`, and PHP escapes `/`.
 fn unescaped(data: &[u8]) -> Option<Vec<u8>> {
     if !data.contains(&b'\\') || !data.contains(&b'"') {
         return None;

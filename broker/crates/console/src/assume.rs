@@ -20,7 +20,7 @@ use protocol_codec::wire::EncodeError;
 use tokio::net::TcpStream;
 
 #[derive(Debug)]
-struct Person {
+struct UserConnector {
     broker: Arc<Broker>,
     /// The inter-broker address of this node.
     own: Address,
@@ -39,8 +39,9 @@ pub(super) async fn connect(
     let endpoint = image.brokers.get(broker.node_id())?.endpoint(&listener)?;
     let own = Address { host: endpoint.host.clone(), port: endpoint.port };
     let seed = Seed { address: own.clone(), security: broker.inter_broker_security().clone() };
-    let person = Arc::new(Person { broker: broker.clone(), own, identity, address });
-    let config = ClientConfig { handshake: Some(person.clone()), local: Some(person), ..config };
+    let connector = Arc::new(UserConnector { broker: broker.clone(), own, identity, address });
+    let config =
+        ClientConfig { handshake: Some(connector.clone()), local: Some(connector), ..config };
     Some(Cluster::connect(&[seed], Route::Advertised, config).await)
 }
 
@@ -51,7 +52,7 @@ pub(super) fn request(broker: &Broker, action: ConsoleAction) -> Request {
     Request { body: serde_json::json!(body).to_string().into() }
 }
 
-impl Handshake for Person {
+impl Handshake for UserConnector {
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
         let action =
             ConsoleAction::Assume { identity: self.identity.clone(), address: self.address };
@@ -64,7 +65,7 @@ impl Handshake for Person {
     }
 }
 
-impl LocalBroker for Person {
+impl LocalBroker for UserConnector {
     fn connect(&self, address: &Address) -> Option<BoxFuture<io::Result<TcpStream>>> {
         if *address != self.own {
             return None;

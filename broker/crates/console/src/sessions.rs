@@ -1,4 +1,4 @@
-//! Web console sessions. The node that has authenticated a user holds the session, and the other nodes ask it.
+//! Web console sessions. The node that has authenticated a user holds the session, and the other nodes query it.
 //!
 //! The ID of a session is `NODE.SECRET`.
 
@@ -28,13 +28,13 @@ use super::per_user::PerUser;
 /// A session expires after this time without requests.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
-/// How long a node uses the answer of a session's holder, and so how long it may accept a session that has ended.
+/// How long a node caches the response of a session's holder, and so how long it may accept a session that has ended.
 const CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// How long a request waits for a [`Credential`]. Other nodes wait twice as long for the holder.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The requests of another node are answered in order. After a timeout, credentials therefore get only
+/// The requests of another node are processed in order. After a timeout, credentials therefore get only
 /// [`STALLED_TIMEOUT`] for this long, so that an unresponsive identity provider does not block the other sessions.
 const STALL_TIME: Duration = Duration::from_secs(30);
 const STALLED_TIMEOUT: Duration = Duration::from_millis(50);
@@ -92,7 +92,8 @@ impl Sessions {
         if let Some((_, identity)) = cached {
             return Ok(Some(identity));
         }
-        let Some(response) = self.ask(holder, ConsoleAction::Resolve { secret }).await else {
+        let Some(response) = self.call_holder(holder, ConsoleAction::Resolve { secret }).await
+        else {
             return Ok(None);
         };
         let identity: Option<Identity> =
@@ -110,7 +111,7 @@ impl Sessions {
             self.end(&secret);
             return Ok(());
         }
-        let response = self.ask(holder, ConsoleAction::End { secret }).await;
+        let response = self.call_holder(holder, ConsoleAction::End { secret }).await;
         self.cached.lock().remove(id);
         match response {
             Some(response) if response.error_code == 0 => Ok(()),
@@ -120,7 +121,7 @@ impl Sessions {
         }
     }
 
-    async fn ask(&self, holder: BrokerId, action: ConsoleAction) -> Option<Response> {
+    async fn call_holder(&self, holder: BrokerId, action: ConsoleAction) -> Option<Response> {
         let client = client_on(self.broker.node(), holder, Link::Console)?;
         let request = assume::request(&self.broker, action);
         timeout(2 * VERIFY_TIMEOUT, client.call(0, &request)).await.ok()?.ok()

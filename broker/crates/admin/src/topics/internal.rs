@@ -6,7 +6,7 @@ use broker_common::internal_topics::{
 };
 use protocol_codec::ErrorCode;
 
-/// Checks that the cluster keeps its own state if `topic` is deleted, trimmed or given more partitions.
+/// Rejects an internal topic or `_schemas`. Call it before deleting or trimming a topic, or adding partitions.
 ///
 /// # Errors
 /// The topic belongs to a coordinator or to the schema registry.

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::ApiError;
 use super::deadline::within;
 use super::nodes::{self, BrokerState, BrokerSummary, Brokers};
-use super::problems::Obstacles;
+use super::problems::Problems;
 use crate::user::ConsoleUser;
 
 #[derive(Debug, Serialize)]
@@ -35,7 +35,7 @@ pub(super) struct Overview {
     #[serde(flatten)]
     health: PartitionHealth,
     #[serde(flatten)]
-    obstacles: Obstacles,
+    problems: Problems,
     /// The traffic of the node that serves the console, since its startup. It includes all topics, so it requires
     /// Describe permission on the cluster.
     traffic: Option<Traffic>,
@@ -77,7 +77,7 @@ pub(super) async fn overview(
     let unreachable = brokers.iter().filter(|broker| broker.state == BrokerState::Unreachable);
     let unreachable: Vec<i32> = unreachable.map(|broker| broker.id).collect();
     remove_brokers(&mut metadata, &unreachable);
-    let mut obstacles = Obstacles::of(&broker, &metadata);
+    let mut problems = Problems::of(&broker, &metadata);
 
     // If the user may not list reassignments, replicas that are being added count as under-replicated.
     let mut health = PartitionHealth::of(&metadata, &BTreeMap::new());
@@ -104,9 +104,9 @@ pub(super) async fn overview(
     };
     // These requests would wait for an unreachable broker, which is already reported.
     if has_active_controller && unreachable.is_empty() {
-        obstacles.check_deliveries(&user.cluster).await;
+        problems.check_deliveries(&user.cluster).await;
         if may_describe_cluster && !broker.image().mirrors.by_name.is_empty() {
-            obstacles.check_mirrors(&user.cluster).await;
+            problems.check_mirrors(&user.cluster).await;
         }
     }
     let [records_in, bytes_in, bytes_out] = broker.metrics().topics.traffic();
@@ -118,7 +118,7 @@ pub(super) async fn overview(
         may_describe_cluster,
         topics: metadata.topics.iter().filter(|topic| !topic.is_internal).count(),
         health,
-        obstacles,
+        problems,
         traffic: may_describe_cluster.then_some(Traffic { records_in, bytes_in, bytes_out }),
     }))
 }

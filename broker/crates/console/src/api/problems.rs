@@ -1,4 +1,4 @@
-//! The parts of the overview that explain why records do not flow although their partitions have leaders.
+//! Finds rejected writes, blocked delayed deliveries and mirror problems for the overview.
 
 use broker_admin::doctor::delivery_problems;
 use broker_admin::mirror::{self, Summary};
@@ -15,7 +15,7 @@ use super::deadline::within;
 const LISTED_MAX: usize = 20;
 
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Obstacles {
+pub(super) struct Problems {
     /// The partitions that reject writes with `acks=all`. Internal topics are listed by topic name only.
     under_min_isr: Vec<String>,
     under_min_isr_count: usize,
@@ -23,7 +23,7 @@ pub(super) struct Obstacles {
     mirror_problems: Vec<String>,
 }
 
-impl Obstacles {
+impl Problems {
     /// Finds the partitions below their minimum ISR. The limits come from this node's metadata, because a producer
     /// rarely has the DescribeConfigs permission.
     pub(super) fn of(broker: &Broker, metadata: &metadata::Response) -> Self {

@@ -73,8 +73,7 @@ pub(in crate::run) fn collect(broker: &Broker, out: &mut Exposition) {
 
 /// Writes the time lags of the last background sample.
 fn time_lags(broker: &Broker, out: &mut Exposition) {
-    let help =
-        "The age of the oldest record that is next for the group in a partition of the topic.";
+    let help = "The age of the group's first unconsumed record, as the maximum over the topic's partitions.";
     let history = broker.metrics().load.read();
     for group in &history.groups {
         for (topic, time_ms) in &group.time_lags {
