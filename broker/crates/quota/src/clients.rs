@@ -287,12 +287,15 @@ fn cap_to_sample(excess_ms: i64, windows: Windows) -> i64 {
     excess_ms.min(windows.sample_ms)
 }
 
-/// Returns the client ID, or its prefix and SHA-256 digest if it is too long.
+/// Returns the client ID, or its prefix and SHA-256 digest if it is too long or contains a secret.
+///
+/// The result appears in metrics. The ID of a broker's writer ends with its incarnation ID, which authenticates brokers.
 fn shorten(client_id: &str) -> Cow<'_, str> {
-    if client_id.len() <= CLIENT_ID_BYTES_MAX {
+    let secret_at = client_id.starts_with("broker-").then(|| client_id.find("-writer-")).flatten();
+    if client_id.len() <= CLIENT_ID_BYTES_MAX && secret_at.is_none() {
         return Cow::Borrowed(client_id);
     }
-    let mut end = CLIENT_ID_PREFIX_BYTES;
+    let mut end = secret_at.unwrap_or(usize::MAX).min(CLIENT_ID_PREFIX_BYTES);
     while !client_id.is_char_boundary(end) {
         end -= 1;
     }

@@ -4,7 +4,33 @@ use protocol_codec::messages::console::Request;
 use protocol_codec::{ErrorCode, Uuid};
 use serde_json::json;
 use tests::client::Client;
+use tests::cluster::{Cluster, wait_until};
+use tests::metrics::scrape;
+use tests::ports::free_port;
+use tests::schedule::{PartitionClient, Record, SCHEDULE, TARGET};
 use tests::secured::Secured;
+
+use crate::commands::run_cli;
+
+#[test]
+fn quota_metrics_do_not_reveal_an_incarnation_id() {
+    let (mut cluster, http) = (Cluster::new(&[]), format!("127.0.0.1:{}", free_port()));
+    cluster.configure(2, "barnabas.http.listeners", &format!("http://{http}"));
+    cluster.start_all();
+    for command in [
+        "quota set --client-defaults --requests 1000".to_owned(),
+        format!("topic create {TARGET} --replica-assignment 2"),
+        format!("topic create {SCHEDULE} --replica-assignment 1 -c barnabas.deliver.to={TARGET}"),
+    ] {
+        let _ = run_cli(&cluster.bootstrap_of(2), &command).ok();
+    }
+    PartitionClient::new(&cluster.bootstrap(), SCHEDULE).write(&[Record::new("due").delay(1)]);
+    wait_until("the metrics list the writer of broker 1", || {
+        let metrics = scrape(&http);
+        assert!(!metrics.contains("-writer-"), "{metrics}");
+        metrics.contains("client_id=\"broker-1~").then_some(())
+    });
+}
 
 #[test]
 fn not_even_a_super_user_can_assume_an_identity() {
