@@ -17,12 +17,15 @@ use crate::image::controllers::VoterOverride;
 use crate::image::record::MetadataRecord;
 
 /// Returns one result per change. A command must not contain two changes of the same partition.
+///
+/// If one change violates a topic policy, all fail, because the operator has confirmed the plan as a whole.
 pub(super) fn decide(
     image: &MetadataImage,
     changes: &[BalancerChange],
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<Result<(), ApiError>> {
+    let before = out.len();
     let mut results = Vec::with_capacity(changes.len());
     for change in changes {
         let record = match *change {
@@ -40,6 +43,12 @@ pub(super) fn decide(
                 change_move(image, partition, change, context, out)
             }
         };
+        if let Err(error) = &record
+            && error.code == ErrorCode::PolicyViolation
+        {
+            out.truncate(before);
+            return vec![Err(error.clone()); changes.len()];
+        }
         results.push(record.map(|record| out.extend(record.map(MetadataRecord::Balancer))));
     }
     results

@@ -178,6 +178,32 @@ fn a_reassignment_cannot_evade_the_replication_factor() {
 }
 
 #[test]
+fn a_rejected_plan_moves_no_partition() {
+    let cluster = Cluster::start(&[]);
+    let bootstrap = cluster.bootstrap_of(1);
+    let mut client = Client::connect(&bootstrap);
+    for topic in ["clicks", "orders", "visits"] {
+        create_topic_on(&mut client, topic, &[1, 2]);
+    }
+    configs::set_for_all_brokers(&mut client, "barnabas.policy.safe.topics", "orders");
+    configs::set_for_all_brokers(&mut client, "barnabas.policy.safe.replication.factor", "2..");
+    wait_until("the policy rejects the plan", || {
+        let output =
+            cli(&bootstrap, "cluster reassign clicks orders --to 1 --allow-fewer-racks --yes");
+        output.stderr.contains("violates policy safe").then_some(())
+    });
+    // A move of the rejected plan would complete no later than this one.
+    let _ = cli(&bootstrap, "cluster reassign visits --to 1 --allow-fewer-racks --yes --wait").ok();
+    let mut replicas = |name: &str| {
+        let response = client.call(9, &metadata::Request { topics: None, ..Default::default() });
+        let topic = response.topics.iter().find(|topic| topic.name.as_deref() == Some(name));
+        topic.unwrap().partitions[0].replica_nodes.len()
+    };
+    wait_until("the later move is visible", || (replicas("visits") == 1).then_some(()));
+    assert_eq!(replicas("clicks"), 2);
+}
+
+#[test]
 fn only_an_explicit_change_removes_deletion_protection() {
     let (node, http) = node_with_console();
     let (broker, bootstrap) = (node.start(), node.bootstrap());
