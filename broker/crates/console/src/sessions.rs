@@ -39,6 +39,9 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 const STALL_TIME: Duration = Duration::from_secs(30);
 const STALLED_TIMEOUT: Duration = Duration::from_millis(50);
 
+/// How long a node waits for a fenced holder. It may be frozen, and the login page appears only after this time.
+const FENCED_TIMEOUT: Duration = Duration::from_secs(1);
+
 const SECRET_BYTES_MAX: usize = 64;
 
 /// The basis of a session, such as a password or a token.
@@ -124,7 +127,9 @@ impl Sessions {
     async fn call_holder(&self, holder: BrokerId, action: ConsoleAction) -> Option<Response> {
         let client = client_on(self.broker.node(), holder, Link::Console)?;
         let request = assume::request(&self.broker, action);
-        timeout(2 * VERIFY_TIMEOUT, client.call(0, &request)).await.ok()?.ok()
+        let is_fenced = self.broker.image().brokers.get(holder)?.fenced;
+        let limit = if is_fenced { FENCED_TIMEOUT } else { 2 * VERIFY_TIMEOUT };
+        timeout(limit, client.call(0, &request)).await.ok()?.ok()
     }
 }
 
