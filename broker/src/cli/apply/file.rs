@@ -1,6 +1,7 @@
 //! The format of the file, and the checks that need no cluster.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io::{self, Read as _};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -174,6 +175,19 @@ impl TopicEntry {
     }
 }
 
+/// Reads a limited amount, because the path may name an endless device.
+fn read_password_file(path: &Path) -> io::Result<String> {
+    const BYTES_MAX: u64 = 64 << 10;
+    let mut file = std::fs::File::open(path)?.take(BYTES_MAX);
+    let text = io::read_to_string(&mut file)?;
+    if file.limit() == 0 {
+        return Err(io::Error::other(format!(
+            "a password file must be smaller than {BYTES_MAX} bytes"
+        )));
+    }
+    Ok(text)
+}
+
 impl UserEntry {
     fn resolve(self, directory: &Path) -> Result<DesiredUser, String> {
         let password = match (&self.password_file, &self.password_env) {
@@ -182,7 +196,7 @@ impl UserEntry {
             }
             (Some(file), None) => {
                 let file = directory.join(file);
-                let text = std::fs::read_to_string(&file)
+                let text = read_password_file(&file)
                     .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
                 Some(text.lines().next().unwrap_or_default().to_owned())
             }

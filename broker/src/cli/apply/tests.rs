@@ -26,6 +26,14 @@ fn compare(fields: &str, configs: &[(&str, &str)]) -> Result<Vec<String>, String
 }
 
 #[test]
+fn rejects_an_endless_password_file() {
+    let mut problems = Vec::new();
+    let file = ResourceFile::parse("users: [{name: a, password_file: /dev/zero}]").unwrap();
+    file.resolve(Path::new(""), &mut problems);
+    assert!(problems[0].message.contains("must be smaller than"));
+}
+
+#[test]
 fn reports_every_invalid_entry_with_its_line() {
     let text = "topics:
 - name: a.b
