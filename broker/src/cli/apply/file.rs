@@ -112,7 +112,8 @@ impl ResourceFile {
             // Many topics may share one anchor with their configs.
             budget: serde_saphyr::budget! { enforce_alias_anchor_ratio: false },
         };
-        serde_saphyr::from_str_with_options(text, options).map_err(|error| error.to_string())
+        serde_saphyr::from_str_with_options(text, options)
+            .map_err(|error| error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
     }
 
     /// Checks every entry, and adds the invalid ones to `problems`. Password files are relative to `directory`.
