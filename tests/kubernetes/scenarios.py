@@ -98,6 +98,8 @@ def invalid_values():
     for values, *message in [
         ("replicaCount=3", "'replicaCount' not allowed"),
         ("tls.enable=true", "/tls", "'enable' not allowed"),
+        ("console=null", "console is missing", "--reset-then-reuse-values"),
+        ("external.tls=null", "external.tls is missing"),
         ("replicas=three", "/replicas", "want integer"),
         ("replicas=1", "replicas is 1", "set controllers=1"),
         ("controllers=2", "/controllers", "1, 3, 5, 7"),
@@ -178,6 +180,7 @@ def invalid_values():
     registry = template({"schemaRegistry": {"enabled": True}})
     assert_contains(registry, "barnabas.registry.listeners=http://:8081", "port: 8081")
     assert "barnabas.registry" not in template({})
+    assert_contains(template({"topics": [{"name": "a"}], "apply": {"keepPasswords": True}}), "- --keep-passwords")
     assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
     values = [f"{mount},extraVolumes[0].nfs.path=/a", oidc, ingress, "sasl.enabled=true", "prometheusRule.enabled=true"]
     rendered = run("helm", "template", CHART, *flags(values), "--api-versions=monitoring.coreos.com/v1/PrometheusRule")

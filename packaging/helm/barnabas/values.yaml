@@ -42,6 +42,8 @@ apply:
   prune: false
   # Allows config changes that delete records, such as a lower retention.
   allowDataLoss: false
+  # Sets only the passwords of new users.
+  keepPasswords: false
   # The Job fails after this time, which includes waiting for the brokers. Helm's --timeout must be longer.
   timeoutSeconds: 280
   podAnnotations: {}

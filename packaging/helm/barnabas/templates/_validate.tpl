@@ -1,5 +1,12 @@
 {{/* Checks the rules that values.schema.json cannot express. Every template that depends on them includes this one. */}}
 {{- define "barnabas.validate" -}}
+{{- /* The schema does not require the values that older charts lack, because its message could not name the fix. */ -}}
+{{- range $path := list "dedicatedControllers" "apply" "console" "networkPolicy" "prometheusRule" "dashboard" "tls.migration" "external.tls" "external.sasl" -}}
+  {{- $value := $.Values }}{{ range splitList "." $path }}{{ $value = index $value . }}{{ end -}}
+  {{- if kindIs "invalid" $value -}}
+    {{- fail (printf "The value %s is missing or null. --reuse-values ignores the defaults of a newer chart, so upgrade with --reset-then-reuse-values instead." $path) -}}
+  {{- end -}}
+{{- end -}}
 {{- $replicas := int .Values.replicas -}}
 {{- if and (lt $replicas (int .Values.controllers)) (not .Values.dedicatedControllers.enabled) -}}
   {{- fail (printf "replicas is %d, but it must be at least controllers (%d). Raise replicas, or set controllers=1 for a new development cluster." $replicas (int .Values.controllers)) -}}

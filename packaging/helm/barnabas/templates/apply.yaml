@@ -82,6 +82,9 @@ spec:
             # The Job is a super user, which the command cannot determine on a TLS listener without SASL.
             - --allow-lockout
             {{- end }}
+            {{- if .Values.apply.keepPasswords }}
+            - --keep-passwords
+            {{- end }}
             {{- if .Values.apply.prune }}
             - --prune
             {{- end }}
