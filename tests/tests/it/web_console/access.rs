@@ -3,11 +3,13 @@
 use tests::barnabas::Node;
 use tests::browser::Browser;
 use tests::client::Client;
+use tests::cluster::wait_until;
 use tests::ports::free_port;
-use tests::secured::{Secured, password};
+use tests::secured::{AUTHORIZER, Secured, password};
 use tests::topics::create_topic;
 
-use super::{http_request, status};
+use super::{http_request, produce, status};
+use crate::commands::run_cli;
 
 #[test]
 fn rejects_foreign_hosts_cross_site_requests_and_writes() {
@@ -96,6 +98,31 @@ fn navigation_waits_for_the_session() {
          return errors;",
     );
     assert_eq!(errors, serde_json::json!([]));
+    broker.stop();
+}
+
+#[test]
+#[ignore = "needs Chromium; run ./test full"]
+fn topic_tabs_name_the_missing_permission() {
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = Node::new()
+        .with("barnabas.http.listeners", &format!("http://{address}"))
+        .with("authorizer.class.name", AUTHORIZER)
+        .with("allow.everyone.if.no.acl.found", "true");
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut client, "orders", 1, &[]);
+    produce(&mut client, "orders", &["secret"]);
+    let grant = "acl add --user ANONYMOUS --operation Describe --topic orders";
+    let _ = run_cli(&broker.bootstrap(), grant).ok();
+    wait_until("the ACL applies", || {
+        (status(&address, "GET /api/topics/orders/configs", "Host: localhost") == 403).then_some(())
+    });
+    Browser::open(&format!("http://{address}/#/topics/orders/configs")).run(
+        "await having('.notice', 'DescribeConfigs permission');
+         await click('.tabs a', 'Records'); await having('.notice', 'Read permission');
+         await having('button:disabled', 'Export');",
+    );
     broker.stop();
 }
 

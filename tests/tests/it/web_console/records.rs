@@ -61,6 +61,18 @@ fn check_tombstones(browser: &mut Browser, client: &mut Client) {
     );
 }
 
+/// Checks that the list explains an unsuitable format, and shows the fields of internal records first.
+fn check_format_hints(browser: &mut Browser) {
+    browser.run(
+        "location.hash = '#/topics/keyed/records?key=42'; await having('.empty', 'select its key format');
+         location.hash = '#/topics/keyed/records?key_format=uuid'; await having('.record', 'not decoded');",
+    );
+    let key = browser.run(
+        "location.hash = '#/topics/__consumer_offsets'; return (await having('.long-key', 'orders')).textContent;",
+    );
+    assert_eq!(key, r#"{"group":"billing","topic":"orders","partition":0}"#);
+}
+
 /// Checks that a reader positioned during an open transaction sees its records after the commit.
 fn check_committed_transaction(address: &str, client: &mut Client) {
     let _ = create_topic(client, "paid", 1, &[]);
@@ -165,6 +177,7 @@ fn browses_records_groups_and_errors() {
     check_error_dialog(&mut browser);
     check_record_copy(&mut browser, &mut client);
     check_tombstones(&mut browser, &mut client);
+    check_format_hints(&mut browser);
     check_committed_transaction(&address, &mut client);
 
     browser.run(
@@ -184,7 +197,7 @@ fn browses_records_groups_and_errors() {
          type(await until(() => document.querySelector('.search input')), 'din');
          await until(() => all('.results a').length === 1 && all('.results a')[0].textContent.includes('readings'));
          document.querySelector('.results a').click();
-         (await having('.records tr', '42')).click(); await having('.details', '(decoded)');",
+         (await having('.records tr', '42')).click(); await having('.details', '7 B stored, decoded');",
     );
 
     // A live view survives a restart and picks up the changed write permission.

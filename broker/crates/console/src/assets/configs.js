@@ -142,5 +142,9 @@ export async function configsTable({ container, may, signal, query, onChange }, 
   });
   table.element.classList.add("configs");
   render(container, table.element);
-  await load();
+  await load().catch((error) => {
+    if (error.status !== 403) throw error;
+    const resource = overrideSource === "topic" ? "this topic" : "the cluster";
+    render(container, notice("warning", `Viewing configs requires the DescribeConfigs permission on ${resource}.`));
+  });
 }

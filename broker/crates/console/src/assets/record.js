@@ -3,6 +3,7 @@
 // A payload is a key, a value or a header value, in the form that the API returns.
 
 import { getBytes } from "./api.js";
+import { badge } from "./components.js";
 import { h } from "./dom.js";
 import { formatJson, formatSize, formatTime, fromBase64, hexDump } from "./format.js";
 import { topicPath } from "./topic-actions.js";
@@ -21,6 +22,10 @@ const HIGHLIGHTS_MAX = 1000;
 // Browsers draw these control characters as boxes or not at all.
 const UNPRINTABLE = /[^\P{Cc}\t\n\r]/gu;
 const PREVIEW_BYTES = 16;
+// The keys and values of internal topics all start alike, so a row shows only their fields.
+const INTERNAL_ENVELOPE = /^\{"(?:type|version)":"\d+","data":(.*)\}$/s;
+// A longer key widens its column.
+const SHORT_KEY_BYTES_MAX = 18;
 
 /**
  * Returns the API path of a complete key or value, or of its decoded form.
@@ -125,6 +130,22 @@ function payloadPreview(payload, pattern) {
   ];
 }
 
+/**
+ * Returns the preview of a key or value in a row, and marks data that does not have the selected format.
+ * @param {string} topic
+ * @param {Api.Payload | null} payload
+ * @param {RegExp | null} pattern
+ * @param {string} format
+ * @returns {Child}
+ */
+function payloadCell(topic, payload, pattern, format) {
+  const fields = topic.startsWith("__") && payload?.decoded?.text?.match(INTERNAL_ENVELOPE)?.[1];
+  return [
+    format && payload?.decode_error ? [badge("not decoded", "warning", payload.decode_error), " "] : null,
+    payloadPreview(fields ? { text: fields } : payload, pattern),
+  ];
+}
+
 /** @param {Uint8Array} raw */
 function formatBytes(raw) {
   try {
@@ -147,7 +168,13 @@ function formatBytes(raw) {
  */
 function payloadDetails(label, payload, pattern, path) {
   if (payload === null) return h("p", {}, label, " ", h("span", { class: "muted" }, "null"));
-  if (payload.decoded) return payloadDetails([label, " (decoded)"], payload.decoded, pattern, path);
+  if (payload.decoded)
+    return payloadDetails(
+      [label, " ", h("span", { class: "muted" }, `${formatSize(payload.size)} stored, decoded to`)],
+      payload.decoded,
+      pattern,
+      path,
+    );
   const content = h("pre", {});
   /** @param {Uint8Array} raw */
   const show = (raw) => {
@@ -289,20 +316,25 @@ function matchingHeader(record, pattern) {
  */
 export function recordRow(topic, query, record, produceCopy) {
   const pattern = searchPattern(query.search);
+  const keySize = (record.key?.decoded ?? record.key)?.size ?? 0;
   const element = h(
     "tr",
     { class: "record", tabindex: 0, "data-position": `${record.partition}:${record.offset}` },
     h("td", { class: "mono" }, formatTime(record.timestamp)),
     h("td", { class: "number" }, record.partition),
     h("td", { class: "number" }, record.offset),
-    h("td", { class: "mono" }, payloadPreview(record.key, pattern)),
+    h(
+      "td",
+      { class: keySize > SHORT_KEY_BYTES_MAX ? "mono long-key" : "mono" },
+      payloadCell(topic, record.key, pattern, query.key_format),
+    ),
     h(
       "td",
       { class: "mono" },
       matchingHeader(record, pattern),
       record.note && record.value === null
         ? h("span", { class: "critical" }, record.note)
-        : payloadPreview(record.value, pattern),
+        : payloadCell(topic, record.value, pattern, query.value_format),
     ),
   );
   const toggleDetails = () => {

@@ -188,6 +188,8 @@ class RecordList {
 
   get emptyText() {
     if (this.remaining > 0) return "No records found so far.";
+    if (this.query.key && !this.query.key_format)
+      return "No records found. To find a binary key, such as an integer, select its key format.";
     if (hasFilter(this.query) || this.query.uncommitted) return "No records found.";
     return "No records found. Transaction markers and the records of open or aborted transactions are not shown.";
   }
@@ -220,7 +222,10 @@ class RecordList {
     const hidden = this.openTransactions.reduce((sum, transaction) => sum + transaction.hidden, 0);
     /** @type {([Tone, string] | Falsy)[]} */
     const warnings = [
-      this.error && ["critical", this.error.message],
+      this.error && [
+        "critical",
+        this.error.status === 403 ? "Viewing records requires the Read permission on this topic." : this.error.message,
+      ],
       // A transactional producer would make this notice flicker above a live list.
       open &&
         !(this.tailing && this.isReceiving) && [
@@ -268,6 +273,7 @@ export async function recordsTab({ container, may, signal, query: params, onErro
         list.warnings.map(([tone, text]) => notice(tone, text)),
       );
     shownWarnings = latest;
+    liveButton.disabled = exportButton.disabled = list.error?.status === 403;
     const isReady = list.after !== null && !list.loading;
     olderButton.disabled = !isReady || !list.hasOlder || list.isTrimmed;
     newerButton.disabled = !isReady || isLive;
@@ -328,6 +334,7 @@ export async function recordsTab({ container, may, signal, query: params, onErro
     h("div", {}),
   ];
   const liveButton = h("button", { onclick: toggleLive }, "Live");
+  const exportButton = h("button", { onclick: () => openExportDialog(topic, { ...query }, signal) }, "Export…");
   const stopButton = h("button", { class: "link", onclick: stopSearch }, "Stop");
   const olderButton = h("button", { onclick: () => list.load(true) }, "Older");
   const newerButton = h("button", { onclick: () => list.load(false) }, "Newer");
@@ -356,7 +363,7 @@ export async function recordsTab({ container, may, signal, query: params, onErro
       h(
         "div",
         { class: "header-actions" },
-        h("button", { onclick: () => openExportDialog(topic, { ...query }, signal) }, "Export…"),
+        exportButton,
         may("Write") ? h("button", { class: "primary", onclick: () => produce(null) }, "Produce…") : null,
       ),
     ),
