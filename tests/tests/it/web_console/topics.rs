@@ -170,10 +170,17 @@ impl Console {
     }
 
     fn delete_topic(&mut self) {
-        self.shell("barnabas topic create obsolete && barnabas produce obsolete", "last\n");
+        self.shell("barnabas topic create obsolete --set barnabas.deletion.protection=true", "");
+        self.shell("barnabas produce obsolete", "last\n");
         self.shell("barnabas group seek archiver --topic obsolete --to start --yes", "");
         self.browser.run(
-            "location.hash = '#/topics/obsolete'; await having('h1', 'obsolete'); await click('button', 'Delete topic');
+            "location.hash = '#/topics/obsolete'; await having('.badge', 'protected'); await click('button', 'Delete topic');
+             await having('dialog', 'is protected'); await submit(); await until(() => !all('dialog').length);
+             await click('.configs button', 'Edit'); await fill({ value: 'false' }); await submit();
+             await until(() => !all('dialog, .badge').some((one) => one.textContent.includes('protect')));",
+        );
+        self.browser.run(
+            "await click('button', 'Delete topic');
              await having('dialog', '1 partition with 1 record'); await having('dialog', 'archiver');
              await fill({ confirmation: 'obsolete' }); await submit(); await notified('Deleted topic obsolete');",
         );

@@ -3,8 +3,9 @@
 import { get, post } from "./api.js";
 import { notice } from "./components.js";
 import { openFormDialog } from "./dialog.js";
-import { h, shellArguments, shellOperand } from "./dom.js";
+import { h, shellArguments, shellOperand, shellQuote } from "./dom.js";
 import { formatCount, formatNumber, formatSize, isLocalTime, parseTimeInput, timeZoneName } from "./format.js";
+import { topicUrl } from "./links.js";
 import { dataTable } from "./table.js";
 
 /**
@@ -163,15 +164,22 @@ export function openDeleteRecordsDialog(name, signal, onDone) {
  * @param {string} name
  * @param {AbortSignal} signal
  */
-export function openDeleteTopicDialog(name, signal) {
+export async function openDeleteTopicDialog(name, signal) {
+  if (isProtected(await readConfigs(name, signal)))
+    return openFormDialog(`${name} is protected from deletion`, [], {
+      description: `To delete this topic, first set ${PROTECTION} to false. This requires the AlterConfigs permission.`,
+      submitLabel: "Show the config",
+      toCommand: () => `barnabas config set --topic ${shellQuote(name)} ${PROTECTION}=false`,
+      onSubmit: async () => {
+        location.hash = `${topicUrl(name, "configs")}?search=${PROTECTION}`;
+      },
+    });
   openFormDialog(`Delete topic ${name}?`, [], {
     submitLabel: "Delete topic",
     danger: true,
     confirmText: name,
     toCommand: () => `barnabas topic delete ${shellOperand(name)}`,
     preview: async () => {
-      if (isProtected(await readConfigs(name, signal)))
-        throw new Error(`This topic is protected from deletion. First set ${PROTECTION} to false in its Configs tab.`);
       const [topic, consumers] = await Promise.all([
         get(`${topicPath(name)}/summary`, {}, signal),
         get(`${topicPath(name)}/consumers`, {}, signal),

@@ -122,7 +122,11 @@ export async function topicView(context, name, tabId = "records") {
     may("Delete") &&
       h("button", { onclick: () => openDeleteRecordsDialog(name, signal, reloadView) }, "Delete records"),
     may("Delete") &&
-      h("button", { class: "danger", onclick: () => openDeleteTopicDialog(name, signal) }, "Delete topic"),
+      h(
+        "button",
+        { class: "danger", onclick: () => openDeleteTopicDialog(name, signal).catch(onError) },
+        "Delete topic",
+      ),
   ];
   render(
     main,
