@@ -256,7 +256,7 @@ export async function groupView({ main, session, signal, onError }, name) {
         notice("warning", `The lag of ${formatCount(offline, "partition")} is unknown because no leader is available.`),
       tiles(
         statTile("Lag", formatLag(group.lag.lag, offline > 0), { detail: lagTrend(samples) }),
-        statTile("Time lag", formatTimeLag(group.lag), { detail: "Age of the oldest unconsumed record" }),
+        statTile("Time lag", formatTimeLag(group.lag), { detail: "Oldest unread record" }),
         statTile("Members", formatNumber(group.members.length), {
           detail: group.assignor && `Assignor: ${group.assignor}`,
         }),

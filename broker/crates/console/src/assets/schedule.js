@@ -99,7 +99,11 @@ export async function scheduleTab({ container, signal, onError }, name) {
     sort: "partition",
     empty: "No leader has reported a partition.",
   });
-  const records = dataTable({ columns: RECORD_COLUMNS, sort: "delivery_ms", empty: "No record is pending." });
+  const records = dataTable({
+    columns: RECORD_COLUMNS,
+    sort: "delivery_ms",
+    empty: "No further record is scheduled. A record whose delivery has begun is not listed.",
+  });
   const tables = h(
     "div",
     { hidden: true },
