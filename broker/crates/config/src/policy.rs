@@ -25,6 +25,8 @@ const EXEMPT_TOPICS: [&str; 4] =
 const RETENTION_KEYS: [&str; 4] =
     ["local.retention.bytes", "local.retention.ms", "retention.bytes", "retention.ms"];
 
+const VIOLATES: &str = "violates policy";
+
 const KEY_FORM: &str = "expected barnabas.policy.NAME.RULE, where NAME has no dots and RULE is topics, exclude, \
     mode, name.pattern, partitions, replication.factor or config.KEY";
 
@@ -120,7 +122,7 @@ impl Policies {
                 let Some(value) = value_of(rule.subject).filter(|value| !rule.allows(value)) else {
                     continue;
                 };
-                let message = format!("violates policy {name}: {}", rule.explain(&value));
+                let message = format!("{VIOLATES} {name}: {}", rule.explain(&value));
                 violations.push(Violation { is_enforced: !policy.only_warns, message });
             }
         }
@@ -236,6 +238,12 @@ impl Rule {
         };
         format!("{subject} is '{value}'{note}, but the policy allows '{limit}'")
     }
+}
+
+/// Returns whether a topic policy caused `error`. The limits on the size of the metadata use the same error code.
+pub fn is_violation(error: &ApiError) -> bool {
+    error.code == ErrorCode::PolicyViolation
+        && error.message.as_ref().is_some_and(|message| message.contains(VIOLATES))
 }
 
 /// Applies the policies to requested changes, and counts the violations.

@@ -135,7 +135,7 @@ async fn create(broker: &Broker, topic: &NewTopic) -> Result<Attempt, StartError
             Ok(Attempt::Retry(error.to_string()))
         }
         // The broker must start, because only a running cluster can change the policy.
-        Err(error) if error.code == ErrorCode::PolicyViolation => {
+        Err(error) if broker_config::policy::is_violation(&error) => {
             tracing::error!("{}", failed(&error));
             Ok(Attempt::Skipped)
         }
