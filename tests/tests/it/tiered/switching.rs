@@ -11,7 +11,7 @@ use super::*;
 use crate::commands::run_cli;
 
 const ENABLE: &str = "remote.storage.enable=true retention.ms=-1";
-const DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true --yes";
+const DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 
 fn set(cluster: &Cluster, topic: &str, configs: &str) {
     let _ =
