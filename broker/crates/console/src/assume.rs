@@ -47,8 +47,8 @@ pub(super) async fn connect(
 
 /// Builds a request to another broker, which rejects it if this node is not registered.
 pub(super) fn request(broker: &Broker, action: ConsoleAction) -> Request {
-    let own = broker.image().brokers.get(broker.node_id()).map(|it| it.incarnation_id.to_string());
-    let body = ConsoleRequest { incarnation_id: own.unwrap_or_default(), action };
+    let proof = broker.net().console.proof().map(|proof| proof.to_string()).unwrap_or_default();
+    let body = ConsoleRequest { broker_id: broker.node_id().0, proof, action };
     Request { body: serde_json::json!(body).to_string().into() }
 }
 

@@ -106,6 +106,7 @@ pub fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client>
         let purpose = match link {
             Link::Backups => "backups".to_owned(),
             Link::Console => "console".to_owned(),
+            Link::ConsoleProofs => "console-proofs".to_owned(),
             Link::Coordinators => "coordinators".to_owned(),
             Link::Lag => "lag".to_owned(),
             Link::Mirrors => "mirrors".to_owned(),

@@ -70,6 +70,8 @@ pub enum Link {
     Backups,
     /// The sessions of the web console, which can wait for an identity provider.
     Console,
+    /// Verifies the senders of [`Link::Console`] requests. On that link, two brokers could wait for each other.
+    ConsoleProofs,
     Coordinators,
     /// Measurements of consumer lag, which wait for disks and the object store.
     Lag,

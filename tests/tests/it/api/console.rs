@@ -33,6 +33,23 @@ fn quota_metrics_do_not_reveal_an_incarnation_id() {
 }
 
 #[test]
+fn a_proof_that_the_named_broker_does_not_confirm_is_rejected() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.start_all();
+    let mut client = Client::connect(&cluster.bootstrap_of(1));
+    let assume = json!({"identity": {"user": "admin", "groups": []}, "address": "127.0.0.1"});
+    // The receiver, another broker twice in case a failure is cached wrongly, and an unknown broker.
+    for sender in [1, 2, 2, 9] {
+        for action in [json!("confirm"), json!({"assume": assume})] {
+            let body =
+                json!({"broker_id": sender, "proof": Uuid::ONE.to_string(), "action": action});
+            let response = client.call(0, &Request { body: body.to_string().into() });
+            assert_eq!(response.error_code, ErrorCode::ClusterAuthorizationFailed.code(), "{body}");
+        }
+    }
+}
+
+#[test]
 fn not_even_a_super_user_can_assume_an_identity() {
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
     let node = secured.node();
@@ -41,7 +58,7 @@ fn not_even_a_super_user_can_assume_an_identity() {
     for user in ["node", "alice"] {
         let mut client = Client::connect_as(&secured.access(user), &broker.bootstrap());
         for id in [String::new(), Uuid::ZERO.to_string(), Uuid::ONE.to_string()] {
-            let body = json!({"incarnation_id": id, "action": {"assume": assume}});
+            let body = json!({"broker_id": 1, "proof": id, "action": {"assume": assume}});
             let response = client.call(0, &Request { body: body.to_string().into() });
             assert_eq!(
                 response.error_code,

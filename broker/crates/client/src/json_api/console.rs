@@ -20,8 +20,10 @@ pub struct Identity {
 /// A request, with the proof that a broker has sent it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ConsoleRequest {
-    /// The incarnation ID of the sender's registration, which is random and which no client API returns.
-    pub incarnation_id: String,
+    /// The ID of the sender.
+    pub broker_id: i32,
+    /// A random secret of the sender's process. The receiver has it confirmed at that broker's registered address.
+    pub proof: String,
     pub action: ConsoleAction,
 }
 
@@ -31,6 +33,8 @@ pub struct ConsoleRequest {
 pub enum ConsoleAction {
     /// Makes all later requests of the connection those of this user at this address.
     Assume { identity: Identity, address: IpAddr },
+    /// Succeeds if the proof of this request is the receiver's own.
+    Confirm,
     /// Returns the identity of a session, or `None` if the session has ended.
     Resolve { secret: String },
     /// Ends a session.

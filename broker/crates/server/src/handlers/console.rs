@@ -1,18 +1,25 @@
 //! Console: serves the web consoles of other brokers. Kafka has no such API.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use broker_client::json_api::console::{ConsoleAction, ConsoleRequest, Identity};
 use broker_client::json_api::{JsonResponse as _, encode_body, parse_request};
+use broker_replication::inter_broker::client_on;
+use broker_replication::node::Link;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use controller::ApiError;
 use protocol_codec::messages::console::{Request, Response};
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
+use tokio::time::timeout;
 
 use crate::broker::Broker;
 
 /// The size limit of a request, which allows for thousands of groups.
 const BODY_BYTES_MAX: usize = 256 << 10;
+
+/// The longest wait for a broker to confirm its proof.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -35,9 +42,8 @@ async fn execute(
         )));
     }
     let request = parse_request::<ConsoleRequest>(body)?;
-    if !is_broker(broker, connection, &request.incarnation_id) {
-        let message =
-            "only a registered broker may send this request, on the inter-broker listener";
+    if !is_broker(broker, connection, &request).await {
+        let message = "only a registered and reachable broker may send this request, on the inter-broker listener";
         return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, message));
     }
     match (request.action, broker.net().console.sessions.get().and_then(Weak::upgrade)) {
@@ -57,16 +63,35 @@ async fn execute(
             return resolved.map_err(|reason| ApiError::new(ErrorCode::RequestTimedOut, reason));
         }
         (ConsoleAction::End { secret }, Some(sessions)) => sessions.end(&secret),
-        (_, None) => {}
+        (ConsoleAction::Confirm, _) | (_, None) => {}
     }
     Ok(None)
 }
 
 /// `ClusterAction` is not sufficient, because super users have it, and without an authorizer all clients do.
-fn is_broker(broker: &Broker, connection: &ConnectionInfo, incarnation_id: &str) -> bool {
-    let Ok(id) = incarnation_id.parse::<Uuid>() else { return false };
-    !connection.is_assumed()
-        && id != Uuid::ZERO
-        && broker.config().listeners.accepts_brokers(&connection.listener)
-        && broker.image().brokers.iter().any(|registered| registered.incarnation_id == id)
+async fn is_broker(broker: &Broker, connection: &ConnectionInfo, request: &ConsoleRequest) -> bool {
+    let Ok(proof) = request.proof.parse::<Uuid>() else { return false };
+    if connection.is_assumed() || !broker.config().listeners.accepts_brokers(&connection.listener) {
+        return false;
+    }
+    match request.action {
+        ConsoleAction::Confirm => broker.net().console.proof() == Some(proof),
+        _ => confirm(broker, BrokerId(request.broker_id), proof).await.is_some(),
+    }
+}
+
+/// Returns `None` unless the process at the registered address of `sender` has this proof.
+async fn confirm(broker: &Broker, sender: BrokerId, proof: Uuid) -> Option<()> {
+    let confirmed = &broker.net().console.confirmed;
+    let entry = (proof, broker.image().brokers.get(sender)?.incarnation_id);
+    if confirmed.lock().get(&sender) == Some(&entry) {
+        return Some(());
+    }
+    let client = client_on(broker.node(), sender, Link::ConsoleProofs)?;
+    let (broker_id, action) = (broker.node_id().0, ConsoleAction::Confirm);
+    let body = encode_body(&ConsoleRequest { broker_id, proof: proof.to_string(), action }).ok()?;
+    let response = timeout(CONFIRM_TIMEOUT, client.call(0, &Request { body })).await.ok()?.ok()?;
+    response.checked_body().ok()?;
+    confirmed.lock().insert(sender, entry);
+    Some(())
 }

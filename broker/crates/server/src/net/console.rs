@@ -1,10 +1,13 @@
 //! The state that the Kafka server shares with the web console of its node.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use broker_client::json_api::console::Identity;
 use controller::BoxFuture;
+use parking_lot::Mutex;
+use protocol_codec::{BrokerId, Uuid};
 
 /// The console sessions that this node holds.
 pub trait SessionStore: Send + Sync {
@@ -22,4 +25,14 @@ pub struct ConsoleLink {
     pub sessions: OnceLock<Weak<dyn SessionStore>>,
     /// Whether the client listeners have started. The console starts earlier, and must not send requests before then.
     pub(crate) is_accepting: AtomicBool,
+    proof: OnceLock<Option<Uuid>>,
+    /// The last proof that each other broker has confirmed, and the incarnation ID that it had at that time.
+    pub(crate) confirmed: Mutex<BTreeMap<BrokerId, (Uuid, Uuid)>>,
+}
+
+impl ConsoleLink {
+    /// Returns the secret that identifies this process in Console requests, or `None` without a source of randomness.
+    pub fn proof(&self) -> Option<Uuid> {
+        *self.proof.get_or_init(|| storage::random_id::random_uuid().ok())
+    }
 }
