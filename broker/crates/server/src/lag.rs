@@ -28,6 +28,9 @@ const TIMEOUT_MS_MAX: i32 = 5_000;
 /// The number of requests from clients that read local logs at a time. Each occupies a thread.
 const CLIENT_READERS_MAX: usize = 2;
 
+/// The same limit for requests with `ClusterAction`, which all clients have if there is no authorizer.
+const BROKER_READERS_MAX: usize = 8;
+
 /// Limits on the searches of one request in tiered storage. Later requests continue with the remaining offsets.
 const REMOTE_SEARCHES_MAX: usize = 256;
 const CONCURRENT_REMOTE_SEARCHES: usize = 8;
@@ -109,6 +112,7 @@ pub struct LagMeter {
     node: Arc<NodeContext>,
     cache: Mutex<Cache>,
     client_readers: Semaphore,
+    broker_readers: Semaphore,
 }
 
 impl LagMeter {
@@ -118,7 +122,8 @@ impl LagMeter {
         tier: Option<Arc<Tier>>,
     ) -> Self {
         let client_readers = Semaphore::new(CLIENT_READERS_MAX);
-        Self { replicas, tier, node, cache: Mutex::default(), client_readers }
+        let broker_readers = Semaphore::new(BROKER_READERS_MAX);
+        Self { replicas, tier, node, cache: Mutex::default(), client_readers, broker_readers }
     }
 
     /// Returns the connection for DescribeLag requests to another broker, or `None` for this or an unknown broker.
@@ -126,16 +131,13 @@ impl LagMeter {
         client_on(&self.node, id, Link::Lag)
     }
 
-    /// Returns the response to an authorized DescribeLag request. Clients take turns, and one whose turn does not
+    /// Returns the response to an authorized DescribeLag request. Requests take turns, and one whose turn does not
     /// come in time gets only cached results.
     pub async fn measure(&self, request: &Request, is_client: bool) -> Response {
         let timeout_ms = request.timeout_ms.clamp(0, TIMEOUT_MS_MAX).unsigned_abs();
         let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
-        let permit = if is_client {
-            timeout_at(deadline, self.client_readers.acquire()).await.ok()
-        } else {
-            None
-        };
+        let readers = if is_client { &self.client_readers } else { &self.broker_readers };
+        let permit = timeout_at(deadline, readers.acquire()).await.ok();
         let (mut partitions, remote) = blocking::allow(|| self.measure_local(request, deadline));
         drop(permit);
         for searches in remote.chunks(CONCURRENT_REMOTE_SEARCHES) {
