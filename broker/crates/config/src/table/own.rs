@@ -29,6 +29,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.clock.confirm.ms").default("3600000").min(0).cluster_wide().implemented(
         "The time for which a majority of the brokers' clocks must show a new time, after a jump or a long \
          downtime, before data expires by that time. With 0, each broker trusts its own clock, as in Kafka."),
+    string("barnabas.cluster.name").implemented(
+        "The name of the cluster in the web console. The login page also shows it."),
     string("barnabas.console.oidc.client.id").implemented(
         "The client ID of the web console at the OIDC provider."),
     password("barnabas.console.oidc.client.secret").implemented(
@@ -84,8 +86,6 @@ pub(super) const KEYS: &[ConfigKey] = &[
     list("barnabas.http.trusted.proxies").default("").implemented(
         "The IP addresses or CIDR ranges of the reverse proxies in front of the web console. Their \
          X-Forwarded-For header determines the address of a console user for ACLs and the log."),
-    string("barnabas.cluster.name").implemented(
-        "The name of the cluster in the web console. The login page also shows it."),
     password("barnabas.http.registry.url").implemented(
         "The schema registry that the web console uses to decode Avro, Protobuf and JSON Schema \
          records, as http://host:port or https://user:password@host."),
