@@ -83,12 +83,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Additional hostnames under which browsers reach the web console, such as that of a \
          reverse proxy. IP addresses, localhost and the hosts of advertised.listeners are always \
          allowed."),
-    list("barnabas.http.trusted.proxies").default("").implemented(
-        "The IP addresses or CIDR ranges of the reverse proxies in front of the web console. Their \
-         X-Forwarded-For header determines the address of a console user for ACLs and the log."),
     password("barnabas.http.registry.url").implemented(
         "The schema registry that the web console uses to decode Avro, Protobuf and JSON Schema \
          records, as http://host:port or https://user:password@host."),
+    list("barnabas.http.trusted.proxies").default("").implemented(
+        "The IP addresses or CIDR ranges of the reverse proxies in front of the web console. Their \
+         X-Forwarded-For header determines the address of a console user for ACLs and the log."),
     boolean("barnabas.http.write").default("false").implemented(
         "Whether unauthenticated users can make changes in the web console. Authenticated users \
          always have the same permissions as through the Kafka API."),
