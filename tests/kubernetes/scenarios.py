@@ -484,6 +484,30 @@ def shared_cluster():
     assert "delivered" not in rejection(alice)
 
 
+def rendered_templates():
+    """`helm template` cannot reject a change of the quorum, and `kubectl apply` continues after an error."""
+    release = Release()
+
+    def apply(*values, **options):
+        rendered = run("helm", "template", "barnabas", CHART, *flags(["clusterId=MkU3OEVBNTcwNTJENDM2Qg", *values]))
+        return run("kubectl", "apply", "--filename=-", stdin=rendered, **options)
+
+    apply()
+    wait_for("the rollout", release.is_rolled_out)
+    release.create_topic()
+    load = Load(INTERNAL)
+    for change in ["controllers=1", "dedicatedControllers.enabled=true"]:
+        assert_contains(apply(change, fails=True), "immutable")
+        wait_for("the pod to exit", lambda: release.kubelet.pod("barnabas-2").has_crashed)
+        assert_contains(release.kubelet.pod("barnabas-2").log.read_text(), "controllers=3/")
+        run("kubectl", "delete", "statefulset", "barnabas-quorum", "--ignore-not-found", "--cascade=foreground")
+        apply()
+        wait_for("the corrected pod", lambda: not release.kubelet.pod("barnabas-2").has_crashed)
+        wait_for("the rollout", release.is_rolled_out)
+    assert [voter["id"] for voter in release.status()["voters"]] == [0, 1, 2]
+    load.verify()
+
+
 def main():
     try:
         {scenario.__name__: scenario for scenario in SCENARIOS}[sys.argv[3]]()
@@ -497,5 +521,6 @@ def main():
     return 0
 
 
-SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node, tls_migration, shared_cluster]
+SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node, tls_migration]
+SCENARIOS += [shared_cluster, rendered_templates]
 sys.exit(main())

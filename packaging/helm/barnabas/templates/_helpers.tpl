@@ -77,6 +77,11 @@ console-tls: {{ quote .Values.console.tls.existingSecret }}
 {{ .Values.console.tls.enabled | ternary 9645 9644 }}
 {{- end }}
 
+{{/* The layout of the metadata quorum, which cannot change after the cluster is created. */}}
+{{- define "barnabas.controllers" -}}
+{{ int .Values.controllers }}{{ if .Values.dedicatedControllers.enabled }} with dedicatedControllers{{ end }}
+{{- end }}
+
 {{- define "barnabas.saslSecret" -}}
 {{ .Values.sasl.existingSecret | default (print (include "barnabas.name" .) "-sasl") }}
 {{- end }}

@@ -6,7 +6,7 @@ immutable, so that applying the output of `helm template` again fails instead of
 {{- $stored := lookup "v1" "Secret" .Release.Namespace $name | dig "data" dict -}}
 {{- $storedId := get $stored "cluster-id" | b64dec -}}
 {{- $storedControllers := get $stored "controllers" | b64dec -}}
-{{- $controllers := print (int .Values.controllers) (.Values.dedicatedControllers.enabled | ternary " with dedicatedControllers" "") -}}
+{{- $controllers := include "barnabas.controllers" . -}}
 {{- $randomId := randBytes 16 | trimSuffix "==" | replace "+" "A" | replace "/" "_" -}}
 {{- $id := coalesce .Values.clusterId $storedId $randomId -}}
 {{- $fix := printf "Restore the value, or delete the release, its volumes and the Secret %s to create a new cluster." $name -}}

@@ -29,7 +29,7 @@ spec:
     metadata:
       labels:
         {{- toYaml $set.selector | nindent 8 }}
-        {{- if .Values.dedicatedControllers.enabled }}{{ include "barnabas.nodeSelector" . | nindent 8 }}{{ end }}
+        barnabas/cluster: {{ $name }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         {{- /* The checksum omits the other nodes' files, so that adding a pod does not restart the existing ones. */}}
@@ -81,7 +81,9 @@ spec:
         - name: barnabas
           image: {{ include "barnabas.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [server, /etc/barnabas/config/node-$(POD_INDEX).properties]
+          # This path exists only if the values have the quorum with which the cluster was created. A node therefore cannot
+          # start with other voters after `kubectl apply` has skipped the immutable Secret.
+          args: [server, /etc/barnabas/config/controllers=$(CONTROLLERS)/node-$(POD_INDEX).properties]
           env:
             - name: POD_INDEX
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
@@ -93,6 +95,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: CLUSTER_ID
               valueFrom: {secretKeyRef: {name: {{ $name }}-cluster, key: cluster-id}}
+            - name: CONTROLLERS
+              valueFrom: {secretKeyRef: {name: {{ $name }}-cluster, key: controllers}}
             {{- if include "barnabas.hasSasl" . }}
             - name: ADMIN_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: admin-password}}
@@ -139,7 +143,7 @@ spec:
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/barnabas}
-            - {name: config, mountPath: /etc/barnabas/config, readOnly: true}
+            - {name: config, mountPath: "/etc/barnabas/config/controllers={{ include "barnabas.controllers" . }}", readOnly: true}
             - {name: tmp, mountPath: /tmp}
             {{- range $volume, $secret := $secrets }}{{ if $secret }}
             - {name: {{ $volume }}, mountPath: /etc/barnabas/{{ $volume }}, readOnly: true}

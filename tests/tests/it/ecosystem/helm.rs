@@ -58,3 +58,9 @@ fn enabling_tls_fails_no_write() {
 fn values_define_a_shared_cluster() {
     run("shared_cluster");
 }
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn kubectl_apply_cannot_change_the_quorum() {
+    run("rendered_templates");
+}
