@@ -123,8 +123,8 @@ pub(super) struct StatusArgs {
     /// Wait until node N can be stopped safely.
     #[arg(long, requires = "can_stop")]
     wait: bool,
-    /// Exit with code 3 unless a controller is active, all nodes are online and all partitions are fully replicated.
-    /// barnabas cluster health is the same command.
+    /// Exit with code 3 unless a controller is active, all nodes are online, all partitions are fully replicated and no
+    /// log directory is full, hung or offline. barnabas cluster health is the same command.
     #[arg(long, conflicts_with = "can_stop")]
     check: bool,
     /// Refresh the status every second.
@@ -173,14 +173,13 @@ impl StatusArgs {
         loop {
             let timeout = Duration::from_millis(self.timeout);
             let status = block_on(async || query::fetch_status(&self.reach, timeout).await);
-            let is_unhealthy = status.as_ref().is_ok_and(|(view, _)| !view.is_healthy());
+            let is_unhealthy = status.as_ref().is_ok_and(|status| !status.is_healthy());
             let output = match status {
-                Ok((view, tier)) if self.is_json() => json::status(&view, tier.as_ref())
-                    .map(|json| json + "\n")
-                    .map_err(|error| error.to_string()),
-                Ok((view, tier)) => {
-                    Ok(text::status(&view) + &tier.as_ref().map(tier::text).unwrap_or_default())
+                Ok(status) if self.is_json() => {
+                    json::status(&status).map(|json| json + "\n").map_err(|error| error.to_string())
                 }
+                Ok(status) => Ok(text::status(&status)
+                    + &status.tier.as_ref().map(tier::text).unwrap_or_default()),
                 Err(failure) => Err(failure.to_string()),
             };
             let printed = match &output {

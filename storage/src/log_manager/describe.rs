@@ -24,6 +24,8 @@ pub struct LogDirDescription {
     pub offline_reason: Option<String>,
     /// Its disk does not respond.
     pub is_hung: bool,
+    /// It rejects the records of producers for lack of space.
+    pub is_full: bool,
     /// It is in `cordoned.log.dirs`.
     pub is_cordoned: bool,
     /// Size of its file system in bytes, -1 if unknown.
@@ -124,6 +126,7 @@ impl ManagedDir {
             directory_id: self.directory_id,
             offline_reason,
             is_hung,
+            is_full: self.log_dir().is_full(),
             is_cordoned: self.log_dir().is_cordoned(),
             total_bytes: space.map_or(-1, |space| bytes(space.total)),
             usable_bytes: space.map_or(-1, |space| bytes(space.usable)),

@@ -15,6 +15,7 @@ pub struct Disk {
     pub directory: String,
     /// `None` for brokers older than Kafka 3.3.
     pub total_bytes: Option<i64>,
+    /// Zero while the directory is full.
     pub usable_bytes: Option<i64>,
     /// The directory has failed, and its replicas are offline.
     #[serde(rename = "offline")]
@@ -25,6 +26,15 @@ pub struct Disk {
     /// The directory is in `cordoned.log.dirs`, so it receives no new replicas (KIP-1066).
     #[serde(rename = "cordoned")]
     pub is_cordoned: bool,
+}
+
+impl Disk {
+    /// Returns `offline`, `hung` or `full` if the directory cannot store new records.
+    pub fn unwritable_state(&self) -> Option<&'static str> {
+        let is_full = self.usable_bytes == Some(0);
+        let states = [(self.is_offline, "offline"), (self.is_hung, "hung"), (is_full, "full")];
+        states.into_iter().find_map(|(is_set, state)| is_set.then_some(state))
+    }
 }
 
 impl From<&describe_log_dirs::DescribeLogDirsResult> for Disk {

@@ -1,10 +1,12 @@
 //! Formats the cluster status as one JSON object, including every offline or under-replicated partition, worst first.
 
 use broker_admin::quorum::QuorumMember;
-use broker_admin::status::{BrokerView, ClusterView, PartitionView};
+use broker_admin::status::{BrokerView, PartitionView};
 use broker_admin::tier::status::TierStatus;
 use serde::Serialize;
 use serde_json::{Value, json};
+
+use super::query::{ClusterStatus, UnwritableLogDir};
 
 #[derive(Serialize)]
 struct Status<'a> {
@@ -19,12 +21,14 @@ struct Status<'a> {
     under_min_isr_partitions: usize,
     under_replicated_partitions: usize,
     unhealthy_partitions: Value,
+    unwritable_log_dirs: &'a [UnwritableLogDir],
     advice: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tiered_storage: Option<&'a TierStatus>,
 }
 
-pub(super) fn status(view: &ClusterView, tier: Option<&TierStatus>) -> serde_json::Result<String> {
+pub(super) fn status(status: &ClusterStatus) -> serde_json::Result<String> {
+    let ClusterStatus { view, unwritable_log_dirs, tier } = status;
     let of = |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(move |entry| is(entry));
     serde_json::to_string(&Status {
         cluster_id: &view.cluster_id,
@@ -38,8 +42,9 @@ pub(super) fn status(view: &ClusterView, tier: Option<&TierStatus>) -> serde_jso
         under_min_isr_partitions: of(PartitionView::is_under_min_isr).count(),
         under_replicated_partitions: of(PartitionView::is_under_replicated).count(),
         unhealthy_partitions: view.unhealthy_partitions().into_iter().map(partition).collect(),
+        unwritable_log_dirs,
         advice: view.advice(),
-        tiered_storage: tier,
+        tiered_storage: tier.as_ref(),
     })
 }
 

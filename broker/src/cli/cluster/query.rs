@@ -3,15 +3,41 @@
 use std::time::Duration;
 
 use broker_admin::status::{ClusterView, describe};
-use broker_admin::tier;
 use broker_admin::tier::status::{BrokerStatus, TierStatus};
+use broker_admin::{disks, tier};
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api;
 use broker_client::json_api::tier::TierRequest;
+use serde::Serialize;
 
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::session::ConnectArgs;
+
+/// A broker that takes longer to list its log directories is skipped, because its advertised address may be wrong.
+const LOG_DIRS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Everything that `cluster status` reports.
+pub(super) struct ClusterStatus {
+    pub(super) view: ClusterView,
+    pub(super) unwritable_log_dirs: Vec<UnwritableLogDir>,
+    /// `None` unless the bootstrap node uses tiered storage.
+    pub(super) tier: Option<TierStatus>,
+}
+
+impl ClusterStatus {
+    pub(super) fn is_healthy(&self) -> bool {
+        self.view.is_healthy() && self.unwritable_log_dirs.is_empty()
+    }
+}
+
+/// A log directory that cannot store new records. Its partitions can still have a leader and a full ISR.
+#[derive(Serialize)]
+pub(super) struct UnwritableLogDir {
+    pub(super) broker: i32,
+    pub(super) directory: String,
+    pub(super) state: &'static str,
+}
 
 /// Returns the view of the first node that can describe the cluster.
 pub(in crate::cli) async fn fetch_view(
@@ -21,16 +47,16 @@ pub(in crate::cli) async fn fetch_view(
     Ok(connect(reach, timeout).await?.1)
 }
 
-/// Like [`fetch_view`], and also returns the state of tiered storage if the bootstrap node uses it.
+/// Like [`fetch_view`], and also returns the state of the log directories and of tiered storage.
 pub(super) async fn fetch_status(
     reach: &ConnectArgs,
     timeout: Duration,
-) -> Result<(ClusterView, Option<TierStatus>), Failure> {
+) -> Result<ClusterStatus, Failure> {
     let (cluster, view) = connect(reach, timeout).await?;
-    // Without tiered storage, the command does not wait for any other broker.
     let first: Result<Option<BrokerStatus>, _> =
         json_api::call(&cluster, SendTo::Any, &TierRequest::Status).await;
     let online = view.brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.id);
+    let unwritable_log_dirs = unwritable_log_dirs(&cluster, online.clone()).await;
     let tier = match first {
         Ok(None) | Err(ClusterError::Unsupported { .. }) => Ok(None),
         Ok(Some(_)) => tier::status::describe(&cluster, online).await,
@@ -40,7 +66,28 @@ pub(super) async fn fetch_status(
         print_stderr(&format!("cannot describe tiered storage: {error}"));
         None
     });
-    Ok((view, tier))
+    Ok(ClusterStatus { view, unwritable_log_dirs, tier })
+}
+
+async fn unwritable_log_dirs(
+    cluster: &Cluster,
+    brokers: impl Iterator<Item = i32>,
+) -> Vec<UnwritableLogDir> {
+    let mut found = Vec::new();
+    for (broker, result) in disks::describe(cluster, brokers, LOG_DIRS_TIMEOUT).await {
+        match result {
+            Ok(disks) => found.extend(disks.into_iter().filter_map(|disk| {
+                let state = disk.unwritable_state()?;
+                Some(UnwritableLogDir { broker, directory: disk.directory, state })
+            })),
+            Err(error) => {
+                print_stderr(&format!(
+                    "cannot list the log directories of broker {broker}: {error}"
+                ));
+            }
+        }
+    }
+    found
 }
 
 /// Finds the first node that can describe the cluster. A node can respond but be cut off from the others.

@@ -7,6 +7,7 @@ use broker_admin::quorum::QuorumMember;
 use broker_admin::status::{ClusterView, PartitionView};
 use broker_common::sort::CollectBTree as _;
 
+use super::query::{ClusterStatus, UnwritableLogDir};
 use crate::cli::style::Style;
 use crate::cli::table::{Row, heading, table};
 
@@ -21,16 +22,18 @@ pub(super) fn listed(mut names: impl Iterator<Item = String>) -> Option<String> 
     (!named.is_empty()).then(|| named.join(", ") + &rest)
 }
 
-pub(super) fn status(view: &ClusterView) -> String {
+pub(super) fn status(status: &ClusterStatus) -> String {
+    let ClusterStatus { view, unwritable_log_dirs, .. } = status;
     let unhealthy = view.unhealthy_partitions();
     let style = match unhealthy.first() {
-        _ if view.quorum.leader.is_none() => Style::Bad,
+        _ if view.quorum.leader.is_none() || !unwritable_log_dirs.is_empty() => Style::Bad,
         Some(worst) => problem_style(worst),
         None => Style::Good,
     };
+    let summary = style.paint(summary(view, unwritable_log_dirs));
     let mut out = String::new();
     // Writing to a string cannot fail.
-    let _ = write!(out, "Cluster {}: {}\n\n", view.cluster_id, style.paint(summary(view)));
+    let _ = write!(out, "Cluster {}: {summary}\n\n", view.cluster_id);
     table(&mut out, &nodes(view));
     if !unhealthy.is_empty() {
         out.push('\n');
@@ -52,7 +55,7 @@ fn problem_style(partition: &PartitionView) -> Style {
 }
 
 /// Summarizes the cluster's health in one line, worst problem first.
-fn summary(view: &ClusterView) -> String {
+fn summary(view: &ClusterView, unwritable_log_dirs: &[UnwritableLogDir]) -> String {
     let count =
         |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(|entry| is(entry)).count();
     let total = view.partitions.len();
@@ -67,6 +70,10 @@ fn summary(view: &ClusterView) -> String {
     }
     let bad = counts.iter().filter(|(count, _)| *count > 0);
     problems.extend(bad.map(|(count, problem)| format!("{count} of {total} partitions {problem}")));
+    let describe = |UnwritableLogDir { broker, directory, state }: &UnwritableLogDir| {
+        format!("{directory} on broker {broker} is {state}")
+    };
+    problems.extend(listed(unwritable_log_dirs.iter().map(describe)));
     match (problems.is_empty(), total) {
         (false, _) => problems.join(", "),
         (true, 0) => "no partitions yet".to_owned(),

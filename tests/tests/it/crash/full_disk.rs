@@ -17,13 +17,17 @@ use protocol_codec::wire::Records;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use tests::barnabas::Node;
+use tests::browser::Browser;
 use tests::client::Client;
+use tests::cluster::wait_until;
 use tests::disk::LoopDisk;
 use tests::load::produce::Load;
 use tests::numbered::NumberedProducer;
 use tests::process::TEST_TIMEOUT;
 use tests::runbook::{check_on_every_replica, read_all};
 use tests::topics::{create_topic, try_create_topic};
+
+use crate::commands::run_cli;
 
 #[test]
 #[ignore = "needs root; run ./test full"]
@@ -54,6 +58,34 @@ fn recovers_from_a_full_disk_without_a_restart() {
     let topic_exists = try_create(&node.bootstrap(), "while-full") == exists;
     assert_eq!(topic_exists, created == ErrorCode::None.code(), "CreateTopics returned {created}");
     broker.stop();
+}
+
+/// The only replica stays in sync, so the state of the partition does not reveal that writes are rejected.
+#[test]
+#[ignore = "needs root and Chromium; run ./test full"]
+fn the_cli_and_the_console_report_a_full_disk() {
+    let disk = LoopDisk::new(256);
+    let node = Node::new().on(&disk.path()).with("barnabas.http.listeners", "http://127.0.0.1:0");
+    let mut broker = node.start();
+    let console = broker.process().wait_for_line("Web console: ");
+    let mut load = NumberedProducer::new(&node.bootstrap(), "full", 1);
+    load.produce_until_acked(10);
+    let health = || run_cli(&node.bootstrap(), "cluster health");
+    let _ = health().ok();
+
+    // The file system still has free space, but less than the broker's headroom.
+    let space = rustix::fs::statvfs(disk.path()).unwrap();
+    let ballast = disk.path().join("ballast");
+    let bytes = space.f_bavail * space.f_frsize - (6 << 20);
+    fs::write(&ballast, vec![0; usize::try_from(bytes).unwrap()]).unwrap();
+    let status = wait_until("the check fails", || Some(health()).filter(|status| !status.success));
+    assert!(status.stdout.contains("on broker 1 is full"), "{}", status.stdout);
+    let mut browser = Browser::open(console.split_once("Web console: ").unwrap().1);
+    browser.run("await having('#alerts', 'New records are rejected');");
+
+    fs::remove_file(&ballast).unwrap();
+    wait_until("the check passes", || health().success.then_some(()));
+    browser.run("await having('#health', 'Healthy');");
 }
 
 /// Creates a topic and returns the error code.

@@ -60,10 +60,11 @@ const BROKER_COLUMNS = [
 ];
 
 /** @param {Api.Disk} disk */
-function directoryState({ offline, hung, cordoned }) {
+function directoryState({ offline, hung, cordoned, usable_bytes }) {
   if (offline) return badge("failed", "critical", "The replicas in this directory are offline.");
   if (hung)
     return badge("hung", "critical", "The disk does not respond. The directory returns to service when it does.");
+  if (usable_bytes === 0) return badge("full", "critical", "The directory rejects new records until space is freed.");
   return cordoned ? badge("cordoned", "warning", "The directory receives no new replicas.") : badge("online", "ok");
 }
 

@@ -54,16 +54,17 @@ function firstOf(summary, [first, ...others]) {
 export function findProblems(cluster) {
   /** @param {Api.Broker["state"]} state */
   const brokersIn = (state) => cluster.brokers.filter((broker) => broker.state === state).map(({ id }) => id);
-  /** @param {"offline" | "hung"} flag */
-  const disks = (flag) =>
+  /** @param {(disk: Api.Disk) => boolean} matches */
+  const disks = (matches) =>
     cluster.brokers.flatMap((broker) =>
-      broker.disks.filter((disk) => disk[flag]).map((disk) => `${disk.directory} on broker ${broker.id}`),
+      broker.disks.filter(matches).map((disk) => `${disk.directory} on broker ${broker.id}`),
     );
-  const [unreachable, fenced, failed, hung] = [
+  const [unreachable, fenced, failed, hung, full] = [
     brokersIn("unreachable"),
     brokersIn("fenced"),
-    disks("offline"),
-    disks("hung"),
+    disks((disk) => disk.offline),
+    disks((disk) => disk.hung),
+    disks((disk) => disk.usable_bytes === 0),
   ];
   const controllers = cluster.offline_controllers.filter((id) => !unreachable.includes(id) && !fenced.includes(id));
   /** @type {(Problem | Falsy)[]} */
@@ -87,6 +88,11 @@ export function findProblems(cluster) {
       "critical",
       `${formatCount(failed.length, "failed disk")}.`,
       `Check the broker log for the cause: ${failed.join(", ")}.`,
+    ],
+    full.length && [
+      "critical",
+      `${formatCount(full.length, "full disk")}.`,
+      `New records are rejected in ${full.join(", ")}. Add space, or lower the retention of large topics.`,
     ],
     unreachable.length && [
       "warning",

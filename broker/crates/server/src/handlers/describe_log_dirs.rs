@@ -53,7 +53,8 @@ fn describe(
         log_dir: StrBytes::from(path.components().as_path().display().to_string()),
         topics: topics.into_iter().map(topic).collect(),
         total_bytes: dir.total_bytes,
-        usable_bytes: dir.usable_bytes,
+        // Producers cannot use the headroom that a full directory keeps. An unknown size stays -1.
+        usable_bytes: if dir.is_full { dir.usable_bytes.min(0) } else { dir.usable_bytes },
         is_cordoned: dir.is_cordoned,
     }
 }

@@ -174,10 +174,7 @@ pub(super) fn find<'a>(
 
 /// Returns the state that prevents a directory from receiving replicas.
 pub(super) fn unusable_state(dir: &LogDirectory) -> Option<&'static str> {
-    let disk = &dir.disk;
-    let states =
-        [(disk.is_offline, "offline"), (disk.is_hung, "hung"), (disk.is_cordoned, "cordoned")];
-    states.into_iter().find_map(|(is_set, state)| is_set.then_some(state))
+    dir.disk.unwritable_state().or_else(|| dir.disk.is_cordoned.then_some("cordoned"))
 }
 
 pub(super) fn is_selected(selected: &[TopicPartition], topic: &str, partition: i32) -> bool {

@@ -54,7 +54,7 @@ impl Printable for Listing {
             let disk = &usage.disk;
             let space = disk.total_bytes.zip(disk.usable_bytes).filter(|(total, _)| *total > 0);
             let used = space.map(|(total, usable)| 100.0 - usable as f64 * 100.0 / total as f64);
-            let style = match (disk.is_offline || disk.is_hung, disk.is_cordoned) {
+            let style = match (disk.unwritable_state().is_some(), disk.is_cordoned) {
                 (true, _) => Style::Bad,
                 (false, true) => Style::Warning,
                 (false, false) => Style::Good,
