@@ -28,6 +28,9 @@ const HEADROOM_BYTES_MAX: u64 = 128 << 20;
 /// Appends that can wait leave this multiple of the headroom, so that they never make the disk full for producers.
 const DEFERRABLE_HEADROOMS: u64 = 3;
 
+/// They leave at least this much on a small disk, because fetches of several MiB are in flight when they start to wait.
+const DEFERRABLE_FREE_BYTES_MIN: u64 = 24 << 20;
+
 /// The space that appends leave for checkpoints, truncations and the clean shutdown marker.
 const MAINTENANCE_BYTES: u64 = 1 << 20;
 
@@ -54,7 +57,7 @@ pub(crate) struct SpaceBudget {
     /// The unused part of the released reserve. The file system does not report it as free while the blocks that it
     /// keeps for root are in use.
     released: AtomicU64,
-    /// Whether less than [`DEFERRABLE_HEADROOMS`] were free at the last check.
+    /// Whether too little was free for deferrable appends at the last check.
     is_low: AtomicBool,
     /// Whether an append has been deferred since the space became low.
     is_awaited: AtomicBool,
@@ -195,7 +198,8 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
 pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let path = dir.path().join(RESERVE_FILE);
     let (space, has_reserve) = (fs.space(dir.path())?, fs.exists(&path)?);
-    dir.space_budget().set_low(space.usable < DEFERRABLE_HEADROOMS * headroom(space));
+    let low = (DEFERRABLE_HEADROOMS * headroom(space)).max(DEFERRABLE_FREE_BYTES_MIN);
+    dir.space_budget().set_low(space.usable < low);
     // The margin keeps a new reserve from filling the disk again.
     let margin = if has_reserve && !dir.is_full() { 0 } else { 2 * RESERVE_BYTES };
     let Some(spare) = space.usable.checked_sub(headroom(space) + margin) else {
