@@ -29,8 +29,8 @@ const VARIES: &[&str] = &[
     "usable_bytes",
 ];
 
-/// The controller listener names of the two brokers.
-const LISTENERS: [&str; 2] = ["\"PLAINTEXT\"", "\"CONTROLLER\""];
+/// The listener names that DescribeQuorum reports. A node without a controller listener reports that of the request.
+const LISTENERS: [&str; 3] = ["\"SASL_PLAINTEXT\"", "\"PLAINTEXT\"", "\"CONTROLLER\""];
 
 /// Values that reveal nothing.
 const EMPTY_VALUES: &[&str] = &["-1", "0", "\"\"", "None", "AAAAAAAAAAAAAAAAAAAAAA"];
