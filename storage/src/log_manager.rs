@@ -36,6 +36,7 @@ mod create;
 mod delete;
 mod describe;
 pub(crate) mod dir_names;
+mod duplicates;
 pub(crate) mod lost;
 mod moves;
 mod open;
@@ -218,6 +219,8 @@ impl ManagedDir {
 struct LogTable {
     by_partition: HashMap<TopicPartition, LogEntry>,
     failed: HashMap<TopicPartition, FailedLog>,
+    /// Both logs of each `failed` partition that is in two log directories, until the broker requests it.
+    duplicates: HashMap<TopicPartition, [LogEntry; 2]>,
     /// Partition directories that were missing at startup and have not been requested since.
     lost: HashMap<TopicPartition, Vec<LostLog>>,
     /// Partitions whose deletion waits for a hung directory, with the index of that directory.

@@ -86,6 +86,7 @@ impl LogManager {
         config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
+        self.resolve_duplicates(partition, topic_id, placement)?;
         if !self.contains(partition) {
             self.discard_leftovers(partition, placement)?;
             (0..self.dirs.len())
@@ -106,6 +107,7 @@ impl LogManager {
         config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
+        self.resolve_duplicates(partition, topic_id, placement)?;
         let is_new = !self.contains(partition);
         if is_new {
             self.discard_leftovers(partition, placement)?;
@@ -221,7 +223,7 @@ impl LogManager {
 
     /// Removes an earlier log with this name from the checkpoint files and the journal of the log directory at `index`.
     /// Otherwise the next startup would apply its offsets and its journaled bytes to the new log.
-    fn purge_earlier_log(
+    pub(super) fn purge_earlier_log(
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,

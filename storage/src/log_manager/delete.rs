@@ -184,6 +184,7 @@ impl LogManager {
         let location = self.locate(logs, partition)?;
         logs.remove(partition);
         logs.failed.remove(partition);
+        logs.duplicates.remove(partition);
         Some(location)
     }
 

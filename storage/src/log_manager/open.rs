@@ -172,8 +172,8 @@ fn is_clean(dir: &DataDir) -> bool {
     dir.clean_shutdown.is_some() || dir.is_new
 }
 
-/// Builds the table of logs. A partition that is in two log directories is marked as failed, because the correct copy
-/// cannot be determined here.
+/// Builds the table of logs. A partition that is in two log directories is marked as failed, until the metadata
+/// selects one copy.
 fn build_log_table(
     opened: Vec<(TopicPartition, Result<LogEntry, FailedLog>)>,
     dirs: &[ManagedDir],
@@ -195,9 +195,19 @@ fn build_log_table(
             },
             (None, Err(failed)) => failed,
             (Some(other), result) => {
-                let path = result.map_or_else(|failed| failed.path, |e| e.log.path().to_owned());
-                let reason = format!("it is also in {}", other.display());
-                logs.remove(&partition);
+                let path = match &result {
+                    Ok(entry) => entry.log.path().to_owned(),
+                    Err(failed) => failed.path.clone(),
+                };
+                let reason = format!(
+                    "it is also in {}; if the partition stays offline, stop the broker and move \
+                     the older copy out of its log directory",
+                    other.display()
+                );
+                match logs.remove(&partition).zip(result.ok()) {
+                    Some(both) => logs.duplicates.insert(partition.clone(), both.into()),
+                    None => logs.duplicates.remove(&partition),
+                };
                 FailedLog { path, reason, topic_id: None }
             }
         };

@@ -141,6 +141,36 @@ fn a_partition_in_two_directories_is_not_served_from_either() {
 }
 
 #[test]
+fn a_log_that_was_replaced_while_its_directory_was_offline_becomes_a_stray() {
+    // Each case has the new log's topic and records, the assigned directory, and the expected result.
+    for (topic, records, assigned, is_served) in
+        [(1, 2, 1, true), (1, 3, 1, true), (2, 1, 1, true), (1, 1, 1, false), (1, 3, 0, false)]
+    {
+        let machine = Machine::new(&["/a", "/b"]);
+        let (manager, _) = machine.start();
+        let ids = [0, 1].map(|index| manager.dirs[index].directory_id.unwrap());
+        let open = |manager: &LogManager, topic, dir: usize| {
+            let placement = Placement::In(ids[dir]);
+            manager.get_or_create(&partition(0), topic_id(topic), LogConfig::default(), placement)
+        };
+        append_durably(&open(&manager, 1, 0).unwrap(), 2);
+        manager.dirs[0].log_dir().take_offline("the disk has failed");
+        manager.delete(&partition(0), 0).unwrap();
+        append_durably(&open(&manager, topic, 1).unwrap(), records);
+        let end = manager.get(&partition(0)).unwrap().log_end_offset();
+        drop(manager);
+
+        for _ in 0..2 {
+            let (manager, _) = machine.start();
+            let served = open(&manager, topic, assigned).ok().map(|log| log.log_end_offset());
+            assert_eq!(served, is_served.then_some(end), "topic {topic}, {records} records");
+            let entries = machine.mem.list(Path::new("/a")).unwrap();
+            assert_eq!(entries.iter().any(|entry| entry.name.ends_with("-stray")), is_served);
+        }
+    }
+}
+
+#[test]
 fn directories_are_described() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
