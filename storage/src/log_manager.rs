@@ -219,7 +219,7 @@ impl ManagedDir {
 struct LogTable {
     by_partition: HashMap<TopicPartition, LogEntry>,
     failed: HashMap<TopicPartition, FailedLog>,
-    /// Both logs of each `failed` partition that is in two log directories, until the broker requests it.
+    /// Both logs of each `failed` partition that is in two log directories, until the metadata selects one.
     duplicates: HashMap<TopicPartition, [LogEntry; 2]>,
     /// Partition directories that were missing at startup and have not been requested since.
     lost: HashMap<TopicPartition, Vec<LostLog>>,

@@ -86,7 +86,6 @@ impl LogManager {
         config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
-        self.resolve_duplicates(partition, topic_id, placement)?;
         if !self.contains(partition) {
             self.discard_leftovers(partition, placement)?;
             (0..self.dirs.len())
@@ -107,7 +106,6 @@ impl LogManager {
         config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
-        self.resolve_duplicates(partition, topic_id, placement)?;
         let is_new = !self.contains(partition);
         if is_new {
             self.discard_leftovers(partition, placement)?;

@@ -194,6 +194,10 @@ impl LogManager {
             let has_topic_id = entry.topic_id.is_some();
             return Some(LogLocation { path, dir: Some(entry.dir), log, has_topic_id });
         }
+        // A name does not identify a log if two topics have one, so neither may be deleted.
+        if logs.duplicates.get(partition).is_some_and(|[a, b]| a.topic_id != b.topic_id) {
+            return None;
+        }
         let path = logs.failed.get(partition)?.path.clone();
         let dir = self.dirs.iter().position(|dir| path.starts_with(dir.log_dir().path()));
         Some(LogLocation { path, dir, log: None, has_topic_id: false })

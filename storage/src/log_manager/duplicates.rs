@@ -6,55 +6,70 @@
 use protocol_codec::{Offset, Uuid};
 
 use super::dir_names::stray_name;
-use super::{CreateLogError, LogEntry, LogManager, Placement};
+use super::{LogEntry, LogManager, ManagedDir, Placement};
 use crate::TopicPartition;
 use crate::log::Log;
 
 impl LogManager {
-    /// Registers the log that the metadata names, and renames the other one as a stray. The partition stays offline if
-    /// the other log is ahead, because the metadata may be stale.
-    pub(super) fn resolve_duplicates(
+    /// If `partition` has two logs, registers the one that the metadata names, and renames the other one as a stray.
+    ///
+    /// The metadata may be stale. The partition therefore stays offline if the other log is ahead, or belongs to another
+    /// topic for which `was_deleted` is false.
+    pub fn resolve_duplicates(
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,
         placement: Placement,
-    ) -> Result<(), CreateLogError> {
+        was_deleted: impl Fn(Uuid) -> bool,
+    ) {
         if !self.logs.read().duplicates.contains_key(partition) {
-            return Ok(());
+            return;
         }
         let found = self.logs.write().duplicates.remove(partition);
-        let Some([first, second]) = found else { return Ok(()) };
-        let dir_of = |entry: &LogEntry| {
-            self.dirs.get(entry.dir).filter(|dir| dir.is_online() && !dir.log_dir().is_hung())
-        };
+        let Some([first, second]) = found else { return };
         let is_assigned = |entry: &LogEntry| {
-            let directory_id = dir_of(entry).and_then(|dir| dir.directory_id);
+            let directory_id = self.working_dir(entry).and_then(|dir| dir.directory_id);
             entry.topic_id == Some(topic_id) && directory_id.map(Placement::In) == Some(placement)
         };
         let (kept, other) = if is_assigned(&first) { (first, second) } else { (second, first) };
-        let is_obsolete =
-            other.topic_id.is_some_and(|id| id != topic_id) || !is_ahead(&other.log, &kept.log);
-        let Some(dir) = dir_of(&other).filter(|_| is_assigned(&kept) && is_obsolete) else {
-            return Ok(());
+        let is_obsolete = match other.topic_id {
+            Some(id) if id == topic_id => !is_ahead(&other.log, &kept.log),
+            id => id.is_some_and(was_deleted),
         };
-        other.log.mark_deleted();
-        match dir.rename(other.log.path(), |id| stray_name(partition, id)) {
-            Ok(Some(path)) => tracing::warn!(
-                %partition, path = %path.display(),
-                "Renamed the older of two logs as a stray; delete it to free its space"
-            ),
-            Ok(None) => return Ok(()),
-            Err(error) => {
-                tracing::error!(%partition, %error, "Cannot rename the older of two logs");
-                return Ok(());
-            }
+        if !(is_assigned(&kept) && is_obsolete && self.rename_duplicate(&other)) {
+            self.logs.write().duplicates.insert(partition.clone(), [kept, other]);
+            return;
         }
+        other.log.mark_deleted();
         let mut logs = self.logs.write();
         if logs.failed.remove(partition).is_some() {
+            // A tick may have dropped the unregistered log from the changed logs. Claiming it adds it again.
+            kept.log.clear_changed();
             logs.insert(partition.clone(), kept);
         }
         drop(logs);
-        self.purge_earlier_log(partition, topic_id, other.dir)
+        // The creation of a later log repeats this.
+        if let Err(error) = self.purge_earlier_log(partition, topic_id, other.dir) {
+            tracing::warn!(%partition, %error, "Cannot remove the entries of a stray log");
+        }
+    }
+
+    fn working_dir(&self, entry: &LogEntry) -> Option<&ManagedDir> {
+        self.dirs.get(entry.dir).filter(|dir| dir.is_online() && !dir.log_dir().is_hung())
+    }
+
+    /// Renames an unregistered log as a stray, and returns whether that succeeded.
+    fn rename_duplicate(&self, entry: &LogEntry) -> bool {
+        let Some(dir) = self.working_dir(entry) else { return false };
+        let partition = entry.log.topic_partition();
+        let renamed = dir.rename(entry.log.path(), |id| stray_name(partition, id));
+        let renamed = renamed.inspect_err(|error| tracing::error!(%partition, "{error}"));
+        let Ok(Some(path)) = renamed else { return false };
+        tracing::warn!(
+            %partition, path = %path.display(),
+            "Renamed the older of two logs as a stray; delete it to free its space"
+        );
+        true
     }
 }
 

@@ -79,7 +79,8 @@ pub struct ReplicaManager {
 
 /// The information needed to open the log of a replica.
 #[derive(Clone, Copy, Debug)]
-struct PlacementContext {
+struct PlacementContext<'a> {
+    image: &'a MetadataImage,
     /// Whether the partition existed before this startup.
     is_startup: bool,
     /// The placement to use if the metadata assigns no directory.
@@ -261,7 +262,8 @@ impl ReplicaManager {
                 let previous = before.and_then(|old| old.directory(self.shared.node_id));
                 let remote = remote::remote_range(image, (*id, *index));
                 let mode = WriteMode::of(image, (*id, *index));
-                let context = PlacementContext { is_startup, unassigned, previous, remote, mode };
+                let context =
+                    PlacementContext { image, is_startup, unassigned, previous, remote, mode };
                 catch_panic(format_args!("updating replica {}-{index}", topic.name), || {
                     self.update(&mut replicas, topic, *index, &config, context, &mut changes);
                 });
@@ -312,7 +314,7 @@ impl ReplicaManager {
         topic: &TopicImage,
         partition_id: i32,
         config: &Arc<LogConfig>,
-        context: PlacementContext,
+        context: PlacementContext<'_>,
         changes: &mut LocalChanges,
     ) {
         let Some(registration) = topic.partition(partition_id) else { return };
@@ -358,8 +360,8 @@ impl ReplicaManager {
         } else {
             Ok(())
         };
-        let opened =
-            not_lost.and_then(|()| self.open_log(&topic_partition, topic.id, placement, config));
+        let open = |()| self.open_log(&topic_partition, topic.id, placement, config, context.image);
+        let opened = not_lost.and_then(open);
         let found = match &opened {
             Ok(_) => self.logs.directory_id(&topic_partition),
             Err(CreateLogError::DirectoryOffline { directory_id, .. }) => {
@@ -416,7 +418,7 @@ impl ReplicaManager {
 
     /// Returns whether the metadata has just assigned a replica to another, online directory. A request of
     /// the previous process can do that after this process has marked the replica offline.
-    fn is_moved_to_online_directory(&self, context: PlacementContext, assigned: Uuid) -> bool {
+    fn is_moved_to_online_directory(&self, context: PlacementContext<'_>, assigned: Uuid) -> bool {
         context.previous.is_some_and(|previous| previous != assigned)
             && self.logs.online_directory_ids().contains(&assigned)
     }
@@ -440,7 +442,10 @@ impl ReplicaManager {
         topic_id: Uuid,
         placement: Placement,
         config: &Arc<LogConfig>,
+        image: &MetadataImage,
     ) -> Result<Arc<Log>, CreateLogError> {
+        let was_deleted = |id| image.topics.was_deleted(&id);
+        self.logs.resolve_duplicates(partition, topic_id, placement, was_deleted);
         let create =
             || self.logs.get_or_create_unless_hung(partition, topic_id, config.clone(), placement);
         match create() {

@@ -151,6 +151,8 @@ fn a_log_that_was_replaced_while_its_directory_was_offline_becomes_a_stray() {
         let ids = [0, 1].map(|index| manager.dirs[index].directory_id.unwrap());
         let open = |manager: &LogManager, topic, dir: usize| {
             let placement = Placement::In(ids[dir]);
+            let was_deleted = |id| topic == 2 && id == topic_id(1);
+            manager.resolve_duplicates(&partition(0), topic_id(topic), placement, was_deleted);
             manager.get_or_create(&partition(0), topic_id(topic), LogConfig::default(), placement)
         };
         append_durably(&open(&manager, 1, 0).unwrap(), 2);
@@ -160,8 +162,13 @@ fn a_log_that_was_replaced_while_its_directory_was_offline_becomes_a_stray() {
         let end = manager.get(&partition(0)).unwrap().log_end_offset();
         drop(manager);
 
-        for _ in 0..2 {
+        for is_first_restart in [true, false] {
             let (manager, _) = machine.start();
+            if topic == 2 && is_first_restart {
+                // Stale metadata names the old topic, and then deletes it.
+                assert!(open(&manager, 1, 0).is_err());
+                assert!(!manager.delete(&partition(0), 0).unwrap());
+            }
             let served = open(&manager, topic, assigned).ok().map(|log| log.log_end_offset());
             assert_eq!(served, is_served.then_some(end), "topic {topic}, {records} records");
             let entries = machine.mem.list(Path::new("/a")).unwrap();
