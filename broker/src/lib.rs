@@ -1,6 +1,6 @@
 //! The `barnabas` command line: the admin commands and the replacements for the `kafka-*.sh` tools.
 //!
-//! The server itself is in the crates below `broker/crates/`. ARCHITECTURE.md describes them.
+//! The server itself is in the other crates below `broker/`. ARCHITECTURE.md describes them.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 #[cfg(target_os = "linux")]

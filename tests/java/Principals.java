@@ -17,7 +17,7 @@ import org.apache.kafka.common.security.ssl.SslPrincipalMapper;
  *   rules TAB ssl.principal.mapping.rules
  *   = TAB the index of a name TAB its principal under the preceding rules (no line if the mapping fails)
  *
- * Run: java -cp 'target/kafka-libs/*' tests/java/Principals.java broker/crates/security/src/tls/principals.txt
+ * Run: java -cp 'target/kafka-libs/*' tests/java/Principals.java broker/network/security/src/tls/principals.txt
  */
 public final class Principals {
     private static final String CN = "2.5.4.3", C = "2.5.4.6", L = "2.5.4.7", ST = "2.5.4.8", STREET = "2.5.4.9";

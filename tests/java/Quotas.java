@@ -26,7 +26,7 @@ import org.apache.kafka.server.quota.QuotaUtils;
  *   quotas SET LIMIT...               the quota that applies to each of four clients, or 0 if none applies
  *
  * To regenerate the file:
- *   java -cp 'target/kafka-libs/*' tests/java/Quotas.java broker/crates/quota/src/tests/kafka.txt
+ *   java -cp 'target/kafka-libs/*' tests/java/Quotas.java broker/network/quota/src/tests/kafka.txt
  */
 public final class Quotas {
     private static final int HISTORIES = 40;

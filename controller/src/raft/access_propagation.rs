@@ -1,7 +1,7 @@
 //! Delays the replies to ACL, SCRAM and delegation token changes until all brokers have applied them, because the
 //! client may connect to any broker next.
 //!
-//! Brokers send a heartbeat immediately after they apply such a change (`broker/crates/server/src/run/lifecycle.rs`).
+//! Brokers send a heartbeat immediately after they apply such a change (`broker/server/src/run/lifecycle.rs`).
 
 use super::node::{Proposal, RaftNode};
 use crate::command::CommandOutcome;

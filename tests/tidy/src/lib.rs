@@ -24,16 +24,16 @@ const PURE: [&str; 14] = [
     "protocol-codec/src",
     "controller/src/state",
     "controller/src/image",
-    "broker/crates/balancer/src/machine",
-    "broker/crates/balancer/src/planner",
-    "broker/crates/coordinator/src/group/classic",
-    "broker/crates/coordinator/src/group/consumer",
-    "broker/crates/coordinator/src/group/modern",
-    "broker/crates/coordinator/src/group/offsets",
-    "broker/crates/coordinator/src/group/share",
-    "broker/crates/coordinator/src/group/streams",
-    "broker/crates/coordinator/src/share/partition",
-    "broker/crates/coordinator/src/transaction/machine",
+    "broker/features/balancer/src/machine",
+    "broker/features/balancer/src/planner",
+    "broker/core/coordinator/src/group/classic",
+    "broker/core/coordinator/src/group/consumer",
+    "broker/core/coordinator/src/group/modern",
+    "broker/core/coordinator/src/group/offsets",
+    "broker/core/coordinator/src/group/share",
+    "broker/core/coordinator/src/group/streams",
+    "broker/core/coordinator/src/share/partition",
+    "broker/core/coordinator/src/transaction/machine",
     "storage/src/log/producer_state",
 ];
 
@@ -154,9 +154,9 @@ fn the_data_path_does_not_mention_schedule_topics() {
     let mut offenders = Vec::new();
     for prefix in [
         "storage/",
-        "broker/crates/replication/",
-        "broker/crates/server/src/handlers/produce",
-        "broker/crates/server/src/handlers/fetch",
+        "broker/core/replication/",
+        "broker/server/src/handlers/produce",
+        "broker/server/src/handlers/fetch",
     ] {
         let files: Vec<_> = sources().iter().filter(|(path, _)| path.starts_with(prefix)).collect();
         assert!(!files.is_empty(), "{prefix} does not exist: update this test");
@@ -193,7 +193,7 @@ fn codec_and_storage_deny_panics() {
 /// Each API has a schema, a handler and a test file that are named after it.
 #[test]
 fn every_served_api_has_its_three_files() {
-    let dispatch = read("broker/crates/server/src/api.rs");
+    let dispatch = read("broker/server/src/api.rs");
     let table = dispatch.split("=> { $generate! {").nth(1).unwrap().split("\n}").next().unwrap();
     let modules: Vec<&str> = table
         .lines()
@@ -203,7 +203,7 @@ fn every_served_api_has_its_three_files() {
     assert!(modules.len() >= 32, "only {} rows were read", modules.len());
     let locations = [
         ("protocol-codec/schema/api", "txt"),
-        ("broker/crates/server/src/handlers", "rs"),
+        ("broker/server/src/handlers", "rs"),
         ("tests/tests/it/api", "rs"),
     ];
     let mut missing = Vec::new();

@@ -201,7 +201,7 @@ fn sources_have_no_camel_case_json_names() {
     }
     let mut offenders = Vec::new();
     for directory in
-        ["broker/src/cli", "broker/crates/admin/src", "broker/crates/client/src/json_api"]
+        ["broker/src/cli", "broker/tools/admin/src", "broker/network/client/src/json_api"]
     {
         check(&workspace().join(directory), &mut offenders);
     }

@@ -13,7 +13,7 @@ fn golden_messages_match_kafka() {
 #[test]
 #[ignore = "run ./test ecosystem"]
 fn golden_principals_match_kafka() {
-    assert_generated_by("Principals.java", "broker/crates/security/src/tls/principals.txt");
+    assert_generated_by("Principals.java", "broker/network/security/src/tls/principals.txt");
 }
 
 fn assert_generated_by(program: &str, golden: &str) {
@@ -40,7 +40,7 @@ fn assert_generated_by(program: &str, golden: &str) {
 fn jaas_parsing_matches_kafka() {
     let directory = tempfile::tempdir().unwrap();
     let generated = directory.path().join("cases.txt");
-    let golden = workspace().join("broker/crates/config/src/jaas/tests/cases.txt");
+    let golden = workspace().join("broker/config/src/jaas/tests/cases.txt");
     let status = Command::new("java")
         .args(["-cp", &kafka_libs()])
         .arg(workspace().join("tests/java/Jaas.java"))

@@ -74,7 +74,7 @@ fn serializers_exchange_all_formats_while_the_leader_is_killed() {
 #[ignore = "run ./test ecosystem"]
 fn protoc_compiles_the_returned_text_to_the_original_descriptor() {
     let (_node, broker, registry) = super::start();
-    let fixtures = workspace().join("broker/crates/schema/src/proto_file/fixtures");
+    let fixtures = workspace().join("broker/features/schema/src/proto_file/fixtures");
     let input = format!("compare {0}/order.proto\ncompare {0}/legacy.proto\n", fixtures.display());
     let mut command = Command::new(workspace().join("tests/clients/run"));
     command.arg("registry-python").arg(broker.bootstrap()).arg(registry.url());

@@ -1,4 +1,4 @@
-//! Quotas, as operators set them and as clients experience them. `broker/crates/quota/src/tests.rs` checks throttle
+//! Quotas, as operators set them and as clients experience them. `broker/network/quota/src/tests.rs` checks throttle
 //! times with a simulated clock. These tests use real time, about half a minute in the long form.
 
 use std::process::Command;
@@ -292,7 +292,7 @@ mod ecosystem {
             .status()
             .expect("java is installed");
         assert!(status.success());
-        let golden = workspace().join("broker/crates/quota/src/tests/kafka.txt");
+        let golden = workspace().join("broker/network/quota/src/tests/kafka.txt");
         let [generated, golden] =
             [generated, golden].map(|path| std::fs::read_to_string(path).unwrap());
         assert!(generated == golden, "see tests/java/Quotas.java for how to regenerate the file");

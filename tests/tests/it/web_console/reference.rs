@@ -233,7 +233,7 @@ fn post_routes_reject_unknown_fields() {
 
 /// Returns the path below `src` and the content of each Rust file of the console.
 fn console_sources() -> Vec<(String, String)> {
-    let root = workspace().join("broker/crates/console/src");
+    let root = workspace().join("broker/tools/console/src");
     let (mut pending, mut sources) = (vec![root.clone()], Vec::new());
     while let Some(path) = pending.pop() {
         if path.is_dir() {
