@@ -17,11 +17,7 @@ use std::time::Duration;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use broker_common::principal::{Groups, Principal};
-use broker_common::scram::{ScramKeys, ScramMechanism};
-use broker_common::test_seeds::{first_failure, short_or_long};
 use broker_config::LoginModules;
-use broker_rng::SeededRng;
 use broker_security::oauth::initial_response::InitialResponse;
 use broker_security::oauth::jwks::Jwks;
 use broker_security::oauth::jwt::Jwt;
@@ -30,11 +26,15 @@ use broker_security::sasl::scram::{ScramClient, ScramServer, ScramUsers};
 use broker_security::sasl::{Credential, Login, Mechanism as _, SaslStep};
 use broker_security::tls::verify_client_chain;
 use broker_server::run::testing::TestNode;
+use node_common::principal::{Groups, Principal};
+use node_common::scram::{ScramKeys, ScramMechanism};
+use node_common::test_seeds::{first_failure, short_or_long};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair,
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
+use seeded_rng::SeededRng;
 
 /// Bytes that are significant to one of the parsers.
 const SPECIAL: &[u8] = b"\0\x01,=.\"\\{}[]; \n\x30\x82\x80\xff";

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use broker::cli::{self, Invocation};
-use broker_common::logging;
-use broker_common::logging::{LogFormat, LoggingError};
 use broker_config::jvm::SystemProperties;
 use broker_config::{BrokerConfig, LoadedConfig};
 use broker_server::run;
+use node_common::logging;
+use node_common::logging::{LogFormat, LoggingError};
 
 #[cfg(target_os = "linux")]
 #[global_allocator]

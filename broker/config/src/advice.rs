@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::internal_topics::replication_warnings;
+use node_common::internal_topics::replication_warnings;
 
 use super::BrokerConfig;
 use super::listeners::{HTTPS, is_loopback};

@@ -25,8 +25,8 @@ pub enum AlterConfigError {
 }
 
 use AlterConfigError::{InvalidConfig, InvalidRequest};
-use broker_common::logging::AlterLevelError;
-use broker_common::pattern::Pattern;
+use node_common::logging::AlterLevelError;
+use node_common::pattern::Pattern;
 use protocol_codec::BrokerId;
 
 impl BrokerConfig {

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use broker_common::java_text;
-use broker_common::principal::Principal;
+use node_common::java_text;
+use node_common::principal::Principal;
 
 use super::error::ConfigError;
 use super::listeners::Listeners;

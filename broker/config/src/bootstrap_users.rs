@@ -7,9 +7,9 @@ use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_common::salt;
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use controller::image::security::ScramCredential;
+use node_common::salt;
+use node_common::scram::{ScramKeys, ScramMechanism};
 
 /// The allowed iteration counts. The default is the minimum.
 const ITERATIONS: RangeInclusive<u32> =

@@ -1,8 +1,8 @@
 //! The topics that a broker creates at startup: `barnabas.create.topics`, or `KAFKA_CREATE_TOPICS`.
 
-use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use controller::command::NewTopic;
 use controller::state::topic_name;
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::BrokerConfig;
 use super::error::ConfigError;

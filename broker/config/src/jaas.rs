@@ -9,7 +9,7 @@ mod tokens;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use broker_common::sasl_mechanism::SaslMechanism;
+use node_common::sasl_mechanism::SaslMechanism;
 
 use self::tokens::{Token, Tokens};
 

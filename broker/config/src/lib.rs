@@ -53,7 +53,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_common::logging::LogFormat;
+use node_common::logging::LogFormat;
 use protocol_codec::BrokerId;
 use storage_types::CleanerConfig;
 

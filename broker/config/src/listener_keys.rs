@@ -3,7 +3,7 @@
 
 use std::fmt::Display;
 
-use broker_common::sasl_mechanism::SaslMechanism;
+use node_common::sasl_mechanism::SaslMechanism;
 
 use super::error::ConfigError;
 use super::secret::Secret;

@@ -4,8 +4,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_common::java_text;
-use broker_common::logging::LogFormat;
+use node_common::java_text;
+use node_common::logging::LogFormat;
 
 use super::aiven;
 use super::env::{self, Environment};
@@ -162,7 +162,7 @@ impl Sources {
 
 /// Reads a properties file as ISO-8859-1, as Kafka does, so every byte is valid. A UTF-8 byte order mark is skipped.
 fn read(path: &Path) -> Result<String, ConfigError> {
-    let bytes = broker_common::bounded_file::read_argument(path)
+    let bytes = node_common::bounded_file::read_argument(path)
         .map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return Err(ConfigError::Utf16 { path: path.to_owned() });

@@ -11,8 +11,8 @@ mod strimzi;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker_common::java_text;
-use broker_common::sasl_mechanism::SaslMechanism;
+use node_common::java_text;
+use node_common::sasl_mechanism::SaslMechanism;
 
 use self::options::{Options, file_path};
 use super::error::ConfigError;

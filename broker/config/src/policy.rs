@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_common::internal_topics::{
-    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
-};
-use broker_common::pattern::Pattern;
-use broker_common::prometheus::exposition::Exposition;
 use controller::error::ApiError;
 use controller::image::configs::{DEFAULT_DELETION_PROTECTION, ResourceConfigs};
+use node_common::internal_topics::{
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
+use node_common::pattern::Pattern;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 
@@ -280,7 +280,7 @@ impl PolicyEnforcer {
         }
         Err(ApiError::new(
             ErrorCode::PolicyViolation,
-            broker_common::logging::truncated(reasons.join(" ")),
+            node_common::logging::truncated(reasons.join(" ")),
         ))
     }
 

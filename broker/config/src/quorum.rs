@@ -1,6 +1,6 @@
 //! The configured metadata quorum: the node's roles, the voters and their addresses.
 
-use broker_common::address::Address;
+use node_common::address::Address;
 use protocol_codec::BrokerId;
 
 use super::ProcessRoles;

@@ -10,8 +10,8 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker_common::logging::LogFormat;
 use controller::config_rules::{LeaderBalance, MetadataLimits};
+use node_common::logging::LogFormat;
 use storage_types::CleanerConfig;
 
 use super::error::ConfigError;

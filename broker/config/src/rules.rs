@@ -3,9 +3,6 @@
 
 use std::cell::LazyCell;
 
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use controller::MetadataImage;
 use controller::command::ConfigChange;
 use controller::config_rules::{
@@ -15,6 +12,9 @@ use controller::config_rules::{
 use controller::error::ApiError;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use controller::state::resolve_change;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::error_code::ErrorCode;
 use storage_types::LogConfig;
 

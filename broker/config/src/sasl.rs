@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::sasl_mechanism::SaslMechanism;
+use node_common::sasl_mechanism::SaslMechanism;
 
 use super::error::ConfigError;
 use super::jaas::LoginModules;
@@ -457,7 +457,7 @@ mod tests;
 pub(super) fn read_jaas_file(layers: &Layers) -> Result<JaasFile, ConfigError> {
     let Some(setting) = layers.get(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
     let reject = |reason: String| ConfigError::rejected(JAAS_FILE, Some(setting), reason);
-    let text = broker_common::bounded_file::read_to_string(&setting.value)
+    let text = node_common::bounded_file::read_to_string(&setting.value)
         .map_err(|error| reject(format!("cannot read the file: {error}")))?;
     LoginModules::parse_file(&text).map(JaasFile).map_err(|error| reject(error.to_string()))
 }

@@ -40,7 +40,7 @@ pub(super) fn resolve(settings: &mut Settings, directory: &Path) -> Result<(), C
     for (variable, key) in PASSWORDS {
         if let Some(Setting { value, origin }) = take(settings, variable) {
             let path = directory.join(value);
-            let password = broker_common::bounded_file::read_to_string(&path);
+            let password = node_common::bounded_file::read_to_string(&path);
             let password = password.map_err(|source| ConfigError::Unreadable { path, source })?;
             let value = password.trim_end_matches(['\r', '\n']).to_owned();
             settings.insert(key.to_owned(), Setting { value, origin });

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use controller::state::TIERING_DISABLED;
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage_types::LogConfig;
 
 use crate::bucket::BucketConfig;

@@ -6,8 +6,8 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use broker_common::java_text;
-use broker_common::logging::audit;
+use node_common::java_text;
+use node_common::logging::audit;
 
 use super::table::{ConfigKey, ConfigType, Validator};
 

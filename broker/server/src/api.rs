@@ -13,7 +13,7 @@ use protocol_codec::ApiKey;
 pub use self::check::{Action, Check, declares};
 
 /// Where the requests of an API run: on the connection's task, or in a context that allows blocking
-/// ([`broker_common::blocking`]). The latter costs a few microseconds but does not delay other connections.
+/// ([`node_common::blocking`]). The latter costs a few microseconds but does not delay other connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runs {
     /// On the connection's task, unless the request is large.

@@ -6,17 +6,17 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use broker_common::fair_share::FairShare;
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::internal_topics::SCHEMAS_TOPIC;
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
-use broker_common::task::spawn;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_registry::service::topic::is_in_use;
 use controller::ControllerHandle;
 use controller::command::MutatingClient;
 use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
+use node_common::fair_share::FairShare;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 

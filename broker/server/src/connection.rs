@@ -18,8 +18,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use broker_common::watchdog;
-use broker_common::watchdog::Registration;
 use broker_security::context::ConnectionInfo;
 use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::input::{FrameError, Input};
@@ -30,6 +28,8 @@ use broker_transport::protocol_sniff;
 use broker_transport::protocol_sniff::WrongProtocol;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
+use node_common::watchdog;
+use node_common::watchdog::Registration;
 use storage::GroupCommitScope;
 use tokio::time::{Instant, Sleep};
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use broker_common::principal::Principal;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::partition::{Partition, PartitionData};
 use broker_tier::Tier;
 use broker_tier::read::{RemoteFetch, RemoteRead, RemoteReadError};
+use node_common::principal::Principal;
 use protocol_codec::{ErrorCode, Offset};
 use storage::{Log, ReadError, SegmentError};
 

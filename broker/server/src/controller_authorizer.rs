@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
 use broker_config::{AuthorizerConfig, BrokerConfig};
 use broker_security::{Authorizer as _, Operation, StandardAuthorizer};
 use controller::ControllerHandle;
 use controller::config_rules::AclExceptions;
+use node_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::ApiKey;
 

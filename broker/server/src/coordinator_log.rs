@@ -3,9 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
-use broker_common::clock::Clock;
-use broker_common::watchdog;
 use broker_config::LiveConfig;
 use broker_coordinator::runtime::log::{
     AppendDone, AppendError, CoordinatorLog, DECOMPRESSED_BATCH_BYTES_MAX, ReplayError, Write,
@@ -13,6 +10,9 @@ use broker_coordinator::runtime::log::{
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::{Partition, ReplicaManager};
 use bytes::Bytes;
+use node_common::blocking;
+use node_common::clock::Clock;
+use node_common::watchdog;
 use protocol_codec::records::compression::compress;
 use protocol_codec::records::{
     BATCH_OVERHEAD, Compression, LOG_OVERHEAD, ValidatedBatch, split_batches,
@@ -290,9 +290,9 @@ mod tests {
     use super::*;
     use crate::broker::Broker;
     use crate::run::testing::TestNode;
-    use broker_common::internal_topics::OFFSETS_TOPIC;
-    use broker_common::internal_topics::SHARE_STATE_TOPIC;
-    use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+    use node_common::internal_topics::OFFSETS_TOPIC;
+    use node_common::internal_topics::SHARE_STATE_TOPIC;
+    use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 
     /// Appends the batches to a new internal topic, and returns the pieces in which they are read back.
     async fn round_trip(broker: &Broker, topic: &'static str, batches: &[Bytes]) -> Vec<Bytes> {

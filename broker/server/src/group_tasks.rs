@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::task::spawn;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::background_task::{
     BackgroundTask, Subscriber, TaskResult, TaskSpec,
@@ -15,6 +14,7 @@ use broker_coordinator::share::key::ShareKey;
 use broker_security::{Authorizer, Decision, Purpose};
 use broker_security::{Operation, Resource};
 use broker_transport::cpu::CpuTurns;
+use node_common::task::spawn;
 use protocol_codec::{StrBytes, Uuid};
 use storage::catch_panic;
 use tokio::time::timeout;

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_common::blocking;
 use broker_coordinator::runtime::{CoordinatorRuntime, StateMachine};
 use broker_replication::Partition;
 use broker_replication::connectivity::ConnectivityStatus;
@@ -23,6 +22,7 @@ use broker_replication::connectivity_monitor::TICK;
 use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use controller::image::topics::PartitionRegistration;
+use node_common::blocking;
 use protocol_codec::Uuid;
 use protocol_codec::messages::metadata;
 use storage::catch_panic;

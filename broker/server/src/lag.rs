@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
 use broker_replication::ReplicaManager;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use broker_tier::Tier;
 use futures_util::future::join_all;
+use node_common::blocking;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_lag::{LagQuery, LagResult, OffsetLag, Request, Response};
 use protocol_codec::{BrokerId, Offset, Uuid};

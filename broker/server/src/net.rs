@@ -133,7 +133,7 @@ impl NetContext {
                 2 * budget.capacity_bytes() as u64 / UNAUTH_BUDGET_DIVISOR,
             ),
             response_budget: MemoryBudget::new(2 * budget.capacity_bytes() as u64),
-            cpu: Arc::new(CpuTurns::new(broker_common::blocking::parallelism())),
+            cpu: Arc::new(CpuTurns::new(node_common::blocking::parallelism())),
             processing: ProcessingBudget::new(budget.capacity_bytes()),
             socket_buffers: SocketBuffers::new(socket_bytes),
             budget,

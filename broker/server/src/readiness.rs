@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker_common::task::spawn;
 use broker_replication::node::NodeContext;
 use broker_replication::{Partition, ReplicaManager};
 use controller::{ControllerState, MetadataImage};
+use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use storage::TopicPartition;

@@ -8,7 +8,6 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use broker_client::{Client, ClientConfig};
-use broker_common::address::Address;
 use broker_replication::inter_broker::leader_changed;
 use broker_replication::purgatory::{ChangedPartitions, OffsetKind};
 use broker_replication::replica_manager::fetcher::suspected_leaders::SuspectedLeaders;
@@ -19,6 +18,7 @@ use controller::command::{
     NewTopic, PartitionRef, Reassignment, RegisterBroker, ReplicaDirectory,
 };
 use controller::image::configs::ConfigResource;
+use node_common::address::Address;
 use protocol_codec::messages::{
     create_topics, delete_records, delete_topics, fetch, list_offsets, produce,
 };

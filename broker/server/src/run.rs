@@ -26,10 +26,10 @@ pub mod testing;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_common::logging::LogLevels;
-use broker_common::systemd;
 use broker_config::BrokerConfig;
 use controller::BoxFuture;
+use node_common::logging::LogLevels;
+use node_common::systemd;
 
 use self::host::RealHost;
 use crate::broker::Broker;
@@ -77,7 +77,7 @@ pub fn run_with(
     if dev.is_none() {
         systemd::enable();
     }
-    broker_common::rlimit::raise_open_files();
+    node_common::rlimit::raise_open_files();
     broker_security::core_dumps::disable();
     let stop = || {
         let signals = shutdown::Signals::new().map_err(StartError::Signals)?;
@@ -109,7 +109,7 @@ fn serve(
     host: Arc<dyn Host>,
     stop: Box<dyn FnOnce() -> Result<BoxFuture<()>, StartError>>,
 ) -> Result<(), StartError> {
-    let runtime = broker_common::blocking::runtime().map_err(StartError::Runtime)?;
+    let runtime = node_common::blocking::runtime().map_err(StartError::Runtime)?;
     let guards = RequestGuards::from_config(&config);
     let result = runtime.block_on(async {
         let mut stop = stop()?;

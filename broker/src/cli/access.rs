@@ -13,12 +13,12 @@ use std::sync::{Arc, Once, OnceLock};
 use arc_swap::ArcSwapOption;
 use broker_client::Security;
 use broker_client::properties::{self, BOOTSTRAP_SERVERS};
-use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::tls::StoreSource;
 use broker_config::{BrokerConfig, SaslIdentity, SecurityProtocol};
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::ClientTls;
 use clap::Args;
+use node_common::sasl_mechanism::SaslMechanism;
 
 pub(super) use self::security_args::{SecurityArgs, shorten_credential_flags};
 use super::bootstrap::{self, ClusterSelection};

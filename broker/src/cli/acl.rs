@@ -15,9 +15,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use broker_admin::acls::{AccessCheck, explain, operation_name};
-use broker_common::principal::{Groups, Principal};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use clap::{Args, Subcommand};
+use node_common::principal::{Groups, Principal};
 
 use self::changes::{AddArgs, ListArgs, RemoveArgs};
 use super::failure::{self, Failure};

@@ -17,9 +17,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use broker_client::cluster::{Cluster, SendTo, check};
-use broker_common::sort::OrderBy as _;
 use broker_security::Operation;
 use clap::Args;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::describe_cluster;
 
 use self::change::Change;

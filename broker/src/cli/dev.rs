@@ -11,14 +11,14 @@ use std::os::unix::process::parent_id;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use broker_common::logging;
-use broker_common::sort::CollectBTree as _;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, Endpoint, LoadedConfig, Sources};
 use broker_server::broker::Broker;
 use broker_server::run::{self, DevOptions};
 use clap::Args;
 use controller::command::NewTopic;
+use node_common::logging;
+use node_common::sort::CollectBTree as _;
 
 use self::directory::TemporaryDirectory;
 use super::advice::key_hint;

@@ -14,9 +14,9 @@ use std::time::Duration;
 use broker_admin::doctor::{self, Check, Finding, Level, NotChecked, Report};
 use broker_admin::status::ClusterView;
 use broker_client::Security;
-use broker_common::sort::CollectBTree as _;
-use broker_common::terminal;
 use clap::Args;
+use node_common::sort::CollectBTree as _;
+use node_common::terminal;
 
 use super::access::BootstrapTarget;
 use super::cluster::query;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use broker_client::cluster::Seed;
 use broker_client::{Client, ClientConfig, ClientError};
-use broker_common::address::Address;
 use clap::Args;
+use node_common::address::Address;
 use protocol_codec::ErrorCode;
 use protocol_codec::codes::endpoint;
 use protocol_codec::messages::{api_versions, describe_cluster};

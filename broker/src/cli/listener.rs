@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use broker_client::cluster::Seed;
 use broker_client::{Client, ClientConfig, ClientError, Security};
-use broker_common::address::Address;
-use broker_common::sasl_mechanism::SaslMechanism;
-use broker_common::task::TaskSet;
+use node_common::address::Address;
+use node_common::sasl_mechanism::SaslMechanism;
+use node_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{api_versions, sasl_handshake};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -11,9 +11,9 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use broker_common::sort::OrderBy as _;
 use broker_config::{BrokerConfig, Endpoint, Listeners, SecurityProtocol, Sources};
 use clap::Parser as _;
+use node_common::sort::OrderBy as _;
 use protocol_codec::BrokerId;
 
 use super::access::{BootstrapTarget, ClientAccess};

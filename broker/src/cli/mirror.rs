@@ -11,8 +11,8 @@ use broker_admin::mirror::{self, Summary};
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::check::CheckReport;
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Settings, TopicState};
-use broker_common::shell;
 use clap::{Args, Subcommand};
+use node_common::shell;
 use tokio::time::{Instant, sleep};
 
 use self::cutover::{ChangeArgs, PromoteArgs};

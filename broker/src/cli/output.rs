@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
-use broker_common::terminal;
+use node_common::terminal;
 use protocol_codec::json::JsonWriter;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 
 use super::style::escape_lines;
 
-pub(super) use broker_common::units::size;
+pub(super) use node_common::units::size;
 
 /// The output format of the file inspection commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ pub(super) mod store;
 use std::collections::BTreeMap;
 
 use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs, PASSWORD};
-use broker_common::address::Address;
 use clap::{Args, Subcommand};
+use node_common::address::Address;
 use serde::Serialize;
 
 use self::store::ProfileStore;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use broker_client::ClientConfig;
 use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
-use broker_common::address::Address;
 use clap::{Args, ValueEnum};
+use node_common::address::Address;
 use serde::Serialize;
 
 use super::access::{BootstrapTarget, NodesArgs};

@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::OnceLock;
 
 use anstyle::AnsiColor;
-use broker_common::terminal;
+use node_common::terminal;
 
 static COLOURED: OnceLock<ColouredStreams> = OnceLock::new();
 

@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use broker_admin::tokens::{self, Token};
 use broker_client::cluster::Cluster;
-use broker_common::principal::Principal;
 use clap::{Args, Subcommand};
+use node_common::principal::Principal;
 use serde::Serialize;
 
 use super::confirm::ConfirmArgs;

@@ -10,8 +10,8 @@ mod tests;
 
 use std::io::{self, IsTerminal as _};
 
-use broker_common::shell;
 use clap::Command;
+use node_common::shell;
 
 use super::output::print_stderr;
 

@@ -4,8 +4,8 @@ use broker_admin::topics;
 use broker_admin::transactions;
 use broker_admin::transactions::{OpenTransaction, Transaction, TransactionListing};
 use broker_client::cluster::Cluster;
-use broker_common::shell;
 use clap::{Args, Subcommand};
+use node_common::shell;
 use storage::TopicPartition;
 
 use super::confirm::ConfirmArgs;

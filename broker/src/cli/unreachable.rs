@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_admin::brokers;
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::address::Address;
+use node_common::address::Address;
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 use tokio::time::timeout;
 

@@ -7,9 +7,9 @@ use std::num::NonZeroU32;
 use broker_admin::users;
 use broker_admin::users::User;
 use broker_client::cluster::Cluster;
-use broker_common::scram::ScramMechanism;
-use broker_common::shell;
 use clap::{Args, Subcommand, ValueEnum};
+use node_common::scram::ScramMechanism;
+use node_common::shell;
 
 use self::password::PasswordArgs;
 use super::confirm::ConfirmArgs;

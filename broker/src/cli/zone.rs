@@ -1,10 +1,10 @@
 //! Parses and formats times with millisecond precision in a selectable time zone.
 
-use broker_common::clock::Clock;
 use clap::Args;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use node_common::clock::Clock;
 
 /// The time zone of a command.
 #[derive(Clone, Debug, Args)]

@@ -6,14 +6,14 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, LazyLock};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-use broker_common::principal::{Groups, Principal};
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::LoginModules;
 use broker_config::oauth::UnsecuredRules;
 use broker_security::oauth::{OauthServer, TokenValidator};
 use broker_security::sasl::plain::PlainServer;
 use broker_security::sasl::scram::{ScramClient, ScramServer, ScramUsers};
 use broker_security::sasl::{Credential, Login, Mechanism, SaslStep};
+use node_common::principal::{Groups, Principal};
+use node_common::scram::{ScramKeys, ScramMechanism};
 
 const PLAIN: u8 = 0;
 const SCRAM_SHA_256: u8 = 1;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_common::fair_share::FairShare;
+use node_common::fair_share::FairShare;
 use protocol_codec::ErrorCode;
 
 use super::DecisionContext;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::BrokerId;
 
 use super::{DecisionContext, reassignments};

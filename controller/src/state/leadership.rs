@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::{BrokerId, Uuid};
 use simulation_hooks::Defect;
 

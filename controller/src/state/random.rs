@@ -1,7 +1,7 @@
 //! Seeded random numbers and IDs, which keep the controller's decisions deterministic.
 
-use broker_rng::SeededRng;
 use protocol_codec::Uuid;
+use seeded_rng::SeededRng;
 
 /// Kafka reserves the first 100 IDs for the metadata topic and special directories.
 pub(super) const RESERVED_IDS: u128 = 100;

@@ -3,7 +3,7 @@
 //! Each event raises the partition epoch to the next multiple of [`EPOCHS_PER_LOSS`]. The count is therefore atomic with
 //! the election, and needs no record that an older release cannot read.
 
-use broker_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_common::scram::{
+use node_common::scram::{
     SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256, SCRAM_SHA_512,
 };
 use protocol_codec::ErrorCode;

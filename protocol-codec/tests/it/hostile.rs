@@ -6,9 +6,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use broker_rng::SeededRng;
 use bytes::Bytes;
 use protocol_codec::wire::allocation_limit;
+use seeded_rng::SeededRng;
 
 use crate::allocations::peak_of;
 use crate::golden::{self, Golden};

@@ -9,9 +9,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use broker_rng::SeededRng;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
+use seeded_rng::SeededRng;
 use storage::{CleanupPolicy, LogConfig, Placement, RequiredAcks, TopicPartition};
 use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::load::measure::peak_resident_mb;

@@ -9,10 +9,10 @@ mod harness;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use broker_common::logging::LogLevels;
 use broker_config::{BrokerConfig, Sources};
 use harness::Console;
 use libfuzzer_sys::fuzz_target;
+use node_common::logging::LogLevels;
 
 static CONSOLE: LazyLock<Console> = LazyLock::new(|| {
     let (address, mut overrides) = harness::config();

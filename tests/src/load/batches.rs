@@ -1,8 +1,8 @@
 //! The record batches that the loads send.
 
-use broker_rng::SeededRng;
 use bytes::Bytes;
 use protocol_codec::records::{BatchBuilder, Compression};
+use seeded_rng::SeededRng;
 
 use crate::schedule::now_ms;
 

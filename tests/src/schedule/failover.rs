@@ -5,10 +5,10 @@ use std::ops::RangeInclusive;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
-use broker_rng::SeededRng;
 use protocol_codec::messages::create_topics::{
     self, CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
+use seeded_rng::SeededRng;
 
 use super::{Delivered, PartitionClient, Record, SCHEDULE, TARGET, Topics, now_ms};
 use crate::client::Client;

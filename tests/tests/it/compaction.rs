@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_rng::SeededRng;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, Compression, ValidatedBatch, split_batches};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
+use seeded_rng::SeededRng;
 use storage::log::transactions::EndTransaction;
 use storage::{
     CleanupPolicy, Log, LogConfig, LogManager, Placement, RequiredAcks, TopicPartition,

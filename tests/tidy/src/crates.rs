@@ -12,11 +12,11 @@ const ALLOWED: &[(&str, &str)] = &[
     ("tests/simulation/hooks", ""),
     ("protocol-codec", ""),
     ("protocol-codec/crates/rng", ""),
-    ("storage/crates/fs", "rng"),
+    ("storage/crates/fs", "seeded-rng"),
     ("storage/crates/types", "protocol-codec"),
     ("storage", "simulation-hooks storage-fs storage-types"),
     ("controller/crates/common", "protocol-codec simulation-hooks storage-fs"),
-    ("controller", "common storage-types"),
+    ("controller", "node-common storage-types"),
     ("broker/config", "controller"),
     ("broker/features/bucket", "config"),
     ("broker/network/security", "config"),
@@ -50,8 +50,8 @@ const ALLOWED: &[(&str, &str)] = &[
 
 /// Crates, the crates that [`ALLOWED`] must never let them reach, and the reason.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
-    ("common", "controller storage", "utilities are at the bottom"),
-    ("storage", "common", "the storage engine uses no async runtime"),
+    ("node-common", "controller storage", "utilities are at the bottom"),
+    ("storage", "node-common", "the storage engine uses no async runtime"),
     (
         "controller config security transport client",
         "storage",

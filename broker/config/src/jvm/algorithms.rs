@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::bounded_file;
+use node_common::bounded_file;
 
 use super::{AlgorithmPolicy, SystemProperties, is_listed, matches_wildcard};
 use crate::error::ConfigError;

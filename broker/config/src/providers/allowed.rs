@@ -49,7 +49,7 @@ impl AllowedPaths {
                 self.0.iter().map(|path| path.display().to_string()).collect();
             return Err(LookupError::PathNotAllowed { path: path.to_owned(), allowed });
         }
-        broker_common::bounded_file::read_to_string(&file)
+        node_common::bounded_file::read_to_string(&file)
             .map_err(|error| LookupError::Unreadable { path: path.to_owned(), error })
     }
 }

@@ -5,8 +5,8 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use broker_common::prometheus::exposition::Exposition;
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use storage::catch_panic;
 

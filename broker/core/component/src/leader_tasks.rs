@@ -8,12 +8,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::spawn;
 use broker_replication::{Partition, ReplicaManager};
 use controller::image::configs::ConfigResourceType;
 use controller::image::topics::TopicImage;
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::{LeaderEpoch, Uuid};
 use storage::TopicPartition;

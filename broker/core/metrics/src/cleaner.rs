@@ -1,6 +1,6 @@
 //! Log cleaner gauges, under the names that most exporters use for Kafka's.
 
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 use storage::CleanerStatus;
 
 /// Writes the log cleaner's gauges.

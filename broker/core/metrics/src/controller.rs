@@ -1,6 +1,6 @@
 //! Controller gauges, under Kafka's names.
 
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 
 /// Cluster-wide gauges from the metadata image, which only the active controller exports.
 #[derive(Debug, Clone, Copy, Default)]

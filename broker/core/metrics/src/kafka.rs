@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use broker_common::prometheus::exposition::Exposition;
 use controller::image::topics::TopicImage;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::BrokerId;
 use storage::fs::DiskSpace;
 use storage::log::sync_queue::CommitTotals;

@@ -22,9 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use broker_common::load_history::LoadHistory;
-use broker_common::prometheus::exposition::Exposition;
 use broker_security::metrics::LoginMetrics;
+use node_common::load_history::LoadHistory;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::{Mutex, RwLock};
 
 pub use requests::RequestMetrics;

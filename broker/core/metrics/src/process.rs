@@ -1,6 +1,6 @@
 //! The metrics of the whole process, including Prometheus's standard ones.
 
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 use rustix::time::{ClockId, clock_gettime};
 use storage::{Violation, platform};
 

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::histogram::{Histogram, HistogramSnapshot};
+use node_common::prometheus::exposition::Exposition;
+use node_common::prometheus::histogram::{Histogram, HistogramSnapshot};
 use parking_lot::Mutex;
 use protocol_codec::ApiKey;
 use protocol_codec::error_code::ErrorCode;

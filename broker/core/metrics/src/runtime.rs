@@ -5,8 +5,8 @@
 
 use std::time::{Duration, Instant};
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::rate::RateCounter;
+use node_common::prometheus::exposition::Exposition;
+use node_common::prometheus::rate::RateCounter;
 use tokio::runtime::Handle;
 
 /// Reports how idle the worker threads of the current runtime were recently.

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use broker_common::prometheus::exposition::{Exposition, Labels};
+use node_common::prometheus::exposition::{Exposition, Labels};
 
 /// The counters of one topic, or the broker totals.
 #[derive(Debug, Default)]

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::{Client, ClientConfig};
-use broker_common::address::Address;
 use controller::MetadataImage;
+use node_common::address::Address;
 use protocol_codec::messages::{api_versions, describe_cluster};
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::task::JoinHandle;

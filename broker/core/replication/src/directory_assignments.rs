@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, CommandOutcome, ReplicaDirectory};
 use controller::image::topics::UNASSIGNED_DIRECTORY;
 use controller::{ControllerError, ControllerHandle};
+use node_common::broker_epoch::BrokerEpoch;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use storage::LogManager;

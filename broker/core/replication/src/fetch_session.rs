@@ -11,10 +11,10 @@ mod session;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use broker_common::fair_cache::{CacheLimits, FairCache};
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
 use broker_config::FetchConfig;
+use node_common::fair_cache::{CacheLimits, FairCache};
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 

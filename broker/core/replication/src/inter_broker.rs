@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::{Client, ClientConfig};
-use broker_common::address::Address;
-use broker_common::watchdog;
 use bytes::Bytes;
 use controller::BoxFuture;
+use node_common::address::Address;
+use node_common::watchdog;
 use protocol_codec::messages::{Request, produce};
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, BrokerId, ErrorCode, StrBytes, Uuid};

@@ -21,11 +21,11 @@ mod tests;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::clock::Clock;
 use broker_config::Durability;
 use broker_metrics::TopicCounters;
 use controller::image::topics::PartitionRegistration;
+use node_common::broker_epoch::BrokerEpoch;
+use node_common::clock::Clock;
 use parking_lot::Mutex;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use broker_common::callback::always_called;
+use node_common::callback::always_called;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use simulation_hooks::Defect;

@@ -13,10 +13,10 @@ mod reassignment;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker_common::prometheus::exposition::Exposition;
 use broker_config::ReplicationConfig;
 use controller::MetadataImage;
 use controller::image::configs::ConfigResource;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset};
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::spawn;
 use broker_component::Component;
 use broker_replication::node::NodeContext;
 use controller::BoxFuture;
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::spawn;
 use storage::LogManager;
 
 use crate::metrics::BalancerMetrics;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_client::json_api::balancer::{AlertCode, MoveReason, Status};
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 
 const REASONS: [(MoveReason, &str); 6] = [

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use broker_common::blocking;
-use broker_common::broker_epoch::BrokerEpoch;
 use controller::{ControllerError, ControllerHandle};
+use node_common::blocking;
+use node_common::broker_epoch::BrokerEpoch;
 use storage::LogManager;
 use storage::log_manager::{LogDescription, LogDirDescription};
 

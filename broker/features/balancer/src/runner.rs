@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::json_api::balancer::Alert;
-use broker_common::blocking;
-use broker_common::clock::Clock;
-use broker_common::task::spawn;
 use broker_config::LiveConfig;
 use controller::balancer_link::BalancerCall;
 use controller::command::{BalancerChange, MoveChange};
 use controller::{
     ApiError, Command, CommandOutcome, ControllerError, ControllerHandle, ControllerState,
 };
+use node_common::blocking;
+use node_common::clock::Clock;
+use node_common::task::spawn;
 use protocol_codec::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};

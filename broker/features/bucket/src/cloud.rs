@@ -4,9 +4,9 @@ use std::fmt;
 use std::ops::Range;
 use std::task::Context;
 
-use broker_common::blocking;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use node_common::blocking;
 use object_store::aws::AmazonS3;
 use object_store::azure::MicrosoftAzure;
 use object_store::gcp::GoogleCloudStorage;

@@ -7,9 +7,9 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use broker_common::sort::OrderBy as _;
 use broker_config::jvm::SystemProperties;
 use http_body_util::{BodyExt as _, Limited};
+use node_common::sort::OrderBy as _;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,

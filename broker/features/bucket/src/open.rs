@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::bounded_file;
 use broker_config::bucket::{
     AzureConfig, BucketConfig, GcsConfig, S3Config, Store, parse_endpoint,
 };
 use broker_config::secret::Secret;
+use node_common::bounded_file;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;

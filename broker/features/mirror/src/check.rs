@@ -13,11 +13,11 @@ use broker_client::json_api::mirror::check::CheckReport;
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Conflict, Feature, Permission, Source,
 };
-use broker_common::sort::OrderBy as _;
 use broker_config::BrokerConfig;
 use controller::config_rules::ConfigMap;
 use controller::image::mirrors::Mirror;
 use controller::{ApiError, MetadataImage};
+use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
 use protocol_codec::topic_partition::is_legal_topic_name;

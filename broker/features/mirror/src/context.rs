@@ -10,7 +10,6 @@ use broker_client::json_api::mirror::{
     MirrorRequest, PartitionProgress, PeerRequest, TopicProgress,
 };
 use broker_client::json_api::{JsonResponse as _, encode_request};
-use broker_common::sort::OrderBy as _;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::share::coordinator::event::StateSummary;
 use broker_coordinator::share::key::ShareKey;
@@ -26,6 +25,7 @@ use controller::image::mirrors::MirrorTopic;
 use controller::image::topics::TopicImage;
 use controller::{ApiError, BoxFuture, MetadataImage};
 use futures_util::future::join_all;
+use node_common::sort::OrderBy as _;
 use protocol_codec::{BrokerId, ErrorCode};
 use serde::de::DeserializeOwned;
 

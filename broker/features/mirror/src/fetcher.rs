@@ -27,11 +27,11 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use broker_client::json_api::mirror::TopicProgress;
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::{TaskSet, spawn};
 use broker_component::Component;
 use controller::image::mirrors::Mirror;
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::{TaskSet, spawn};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;

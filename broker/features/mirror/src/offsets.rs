@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::json_api::mirror::groups::{GroupCommit, OffsetsStatus, PartitionCommit};
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::offset_fetch::OffsetFetchResponsePartition;
 use protocol_codec::{ErrorCode, Uuid};
 use simulation_hooks::Defect;

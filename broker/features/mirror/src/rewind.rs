@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::FailbackTopic;
-use broker_common::internal_topics::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use broker_coordinator::group::event::OffsetFetch;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::transaction::view::TransactionFilter;
 use controller::command::TruncateTopic;
 use controller::{ApiError, MetadataImage};
 use futures_util::future::join_all;
+use node_common::internal_topics::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };

@@ -1,7 +1,7 @@
 //! Selects topics and groups by name.
 
-use broker_common::pattern::Pattern;
 use controller::ApiError;
+use node_common::pattern::Pattern;
 
 /// The prefixes of topics that hold the state of the source's own brokers.
 const INTERNAL_PREFIXES: [&str; 11] = [

@@ -10,8 +10,6 @@ use broker_client::json_api::encode_body;
 use broker_client::json_api::mirror::{
     MirrorRequest, MirrorStatus, PeerRequest, Settings, SyncStatus, TopicState, TopicStatus,
 };
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::TaskSet;
 use broker_component::Component;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
@@ -21,6 +19,8 @@ use bytes::Bytes;
 use controller::command::MirrorChange;
 use controller::image::mirrors::{Mirror, MirrorState};
 use controller::{ApiError, BoxFuture, MetadataDelta, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::TaskSet;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 use storage::fs::Fs;

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::SyncStatus;
-use broker_common::prometheus::exposition::Exposition;
 use controller::MetadataImage;
 use controller::command::MirrorTopicChange;
 use controller::image::mirrors::{Mirror, MirrorState};
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use tokio::time::{Instant, sleep, sleep_until};

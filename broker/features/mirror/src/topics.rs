@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use broker_client::cluster::{Cluster, check};
-use broker_common::internal_topics::SCHEMAS_TOPIC;
-use broker_common::sort::OrderBy as _;
 use controller::command::{MirrorChange, MirrorTopicChange, NewMirrorTopic};
 use controller::config_rules::ConfigMap;
 use controller::image::configs::{ConfigResource, DELIVER_TO, ResourceConfigs};
 use controller::image::mirrors::{Mirror, is_local_config};
 use controller::{ApiError, MetadataImage};
+use node_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 

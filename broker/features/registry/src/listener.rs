@@ -12,8 +12,6 @@ use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use broker_client::json_api::registry::RestRequest;
-use broker_common::fair_pool::{Charge, FairPool};
-use broker_common::principal::Principal;
 use broker_config::listeners::HTTPS;
 use broker_http::{ConnectionAddrs, Peer, guard};
 use broker_replication::node::NodeContext;
@@ -21,6 +19,8 @@ use broker_security::authenticator::Authenticator;
 use broker_security::context::RequestContext;
 use broker_security::tls::NodeTls;
 use bytes::Bytes;
+use node_common::fair_pool::{Charge, FairPool};
+use node_common::principal::Principal;
 use protocol_codec::ApiKey;
 
 use self::access::Access;

@@ -14,10 +14,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_client::json_api::registry::{PeerRequest, RestRequest, RestResponse};
-use broker_common::blocking;
-use broker_common::fair_semaphore::FairSemaphore;
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
 use broker_component::Component;
 use broker_coordinator::group::GroupCoordinator;
 use broker_replication::ReplicaManager;
@@ -25,6 +21,10 @@ use broker_replication::node::NodeContext;
 use broker_security::context::RequestContext;
 use broker_security::{Authorizer, Decision, Operation, Purpose, Resource};
 use controller::BoxFuture;
+use node_common::blocking;
+use node_common::fair_semaphore::FairSemaphore;
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 use tokio::sync::Mutex;
 
 use self::tail::Tail;

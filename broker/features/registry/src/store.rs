@@ -76,7 +76,7 @@ impl Store {
         let key: Key = serde_json::from_slice(key)?;
         let subject = key.subject.unwrap_or_default();
         match (key.keytype, value) {
-            (KeyType::Schema, Some(value)) => match broker_common::json::from_slice(value) {
+            (KeyType::Schema, Some(value)) => match node_common::json::from_slice(value) {
                 Ok(parsed) => {
                     let mut version = Version::from_value(parsed);
                     version.size = charge(value, version.content.references.len());
@@ -291,8 +291,7 @@ impl Store {
         value: Option<&[u8]>,
     ) -> Result<(), serde_json::Error> {
         let previous = if let Some(value) = value {
-            let mut fields: serde_json::Map<String, Value> =
-                broker_common::json::from_slice(value)?;
+            let mut fields: serde_json::Map<String, Value> = node_common::json::from_slice(value)?;
             fields.remove("subject");
             let owner =
                 fields.remove(OWNER).unwrap_or_default().as_str().unwrap_or_default().to_owned();

@@ -9,7 +9,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
-use broker_common::prometheus::exposition::Exposition;
 use broker_component::{
     Component, ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicExtension,
 };
@@ -18,6 +17,7 @@ use broker_schedule::delivered_key;
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use controller::image::configs::{ConfigResource, DELIVER_TO, ResourceConfigs};
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::decompress;

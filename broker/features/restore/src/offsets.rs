@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use broker_client::json_api::tier::{GroupOffsets, TierRequest, TopicOffsets};
 use broker_client::json_api::{decode_response, encode_request};
-use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use broker_coordinator::runtime::partition_for;
 use broker_tier::Tier;
 use broker_tier::backup::{OffsetsKey, Series};
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };

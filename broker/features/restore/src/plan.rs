@@ -5,9 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
 };
-use broker_common::internal_topics::{
-    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
-};
 use broker_coordinator::transaction::producer_ids::RESTORE_GAP;
 use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
@@ -17,6 +14,9 @@ use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::mirrors::{MirrorState, MirrorTopic};
 use controller::image::tier::{ManifestPointer, PartitionId};
 use controller::image::topics::TopicImage;
+use node_common::internal_topics::{
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
 use protocol_codec::{LeaderEpoch, ProducerId};
 
 use crate::error::RestoreError;

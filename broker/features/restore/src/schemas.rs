@@ -3,10 +3,10 @@
 use broker_bucket::Bucket;
 use broker_client::json_api::registry::TextRecord;
 use broker_client::json_api::tier::RestoreReport;
-use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_registry::service::topic::is_in_use;
 use broker_tier::backup::{OffsetsKey, Series, list_offsets};
 use controller::MetadataImage;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 use serde::{Deserialize, Serialize};
 
 use crate::error::RestoreError;

@@ -4,8 +4,8 @@
 //! record without a key gets a key from its old offset, and each delivery time becomes absolute. Since all records then
 //! have keys, a replay can start again after any failure. A progress record marks its end.
 
-use broker_common::blocking;
 use bytes::Bytes;
+use node_common::blocking;
 use protocol_codec::records::{
     BatchBuilder, BuildError, Header, RecordView, ValidatedBatch, split_batches,
 };

@@ -202,7 +202,7 @@ impl Index {
 
 #[cfg(test)]
 mod tests {
-    use broker_rng::SeededRng;
+    use seeded_rng::SeededRng;
 
     use super::*;
 

@@ -4,8 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
-use broker_common::prometheus::exposition::Exposition;
 use broker_component::LeaderTask;
 use broker_replication::Partition;
 use broker_replication::inter_broker::{LocalProducer, produce_batch};
@@ -16,6 +14,8 @@ use controller::image::configs::ConfigResource;
 use controller::image::topics::TopicImage;
 use controller::state::schedule::DELIVER_TO;
 use controller::{BoxFuture, MetadataImage};
+use node_common::blocking;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
 use simulation_hooks::Defect;

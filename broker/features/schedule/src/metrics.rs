@@ -1,6 +1,6 @@
 //! The metrics of delayed delivery. A broker exports them only while it leads a partition of a schedule topic.
 
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 
 use crate::Scheduler;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker_common::blocking;
-use broker_common::prometheus::histogram::Histogram;
 use broker_config::{LiveConfig, ScheduleConfig};
+use node_common::blocking;
+use node_common::prometheus::histogram::Histogram;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage::{Log, TopicPartition};

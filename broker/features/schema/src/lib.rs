@@ -198,7 +198,7 @@ impl Codec {
     ) -> Result<Vec<u8>, ValueError> {
         let SchemaRef { id, message } = schema_ref;
         let parse =
-            || broker_common::json::from_slice(json.as_bytes()).map_err(ValueError::InvalidJson);
+            || node_common::json::from_slice(json.as_bytes()).map_err(ValueError::InvalidJson);
         let budget = Budget::new(self.value_bytes_max);
         let body = match self.entry(source, *id).schema.as_ref().map_err(Clone::clone)? {
             Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,

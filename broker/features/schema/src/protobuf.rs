@@ -5,8 +5,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use broker_common::protobuf as wire;
-use broker_common::protobuf::fields;
+use node_common::protobuf as wire;
+use node_common::protobuf::fields;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};

@@ -43,7 +43,7 @@ pub fn get_json<T: DeserializeOwned>(
     path: &str,
 ) -> Result<Option<T>, FetchError> {
     let Some(body) = source.get(path)? else { return Ok(None) };
-    broker_common::json::from_slice(&body).map(Some).map_err(|error| FetchError::Request {
+    node_common::json::from_slice(&body).map(Some).map_err(|error| FetchError::Request {
         url: source.name().to_owned(),
         reason: format!("invalid response for {path}: {error}"),
     })

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::fair_cache::{CacheLimits, FairCache};
-use broker_common::prometheus::exposition::Exposition;
+use node_common::fair_cache::{CacheLimits, FairCache};
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::push_telemetry;
 use protocol_codec::{ErrorCode, Uuid};
 

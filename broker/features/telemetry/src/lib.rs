@@ -14,10 +14,10 @@ pub mod subscription;
 #[cfg(test)]
 mod tests;
 
-use broker_common::blocking;
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
 use broker_security::context::RequestContext;
+use node_common::blocking;
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::messages::push_telemetry;
 use protocol_codec::records::Compression;

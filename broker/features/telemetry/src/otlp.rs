@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use broker_common::protobuf::{Value, fields};
+use node_common::protobuf::{Value, fields};
 
 /// The limit for one client. Further samples are dropped.
 const SAMPLES_MAX: usize = 10_000;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::pattern::Pattern;
 use controller::image::configs::{ConfigResourceType, ConfigsImage, ResourceConfigs};
+use node_common::pattern::Pattern;
 use protocol_codec::StrBytes;
 use protocol_codec::records::crc32c;
 

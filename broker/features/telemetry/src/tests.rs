@@ -1,7 +1,7 @@
 //! Tests with hand-encoded pushes: the exported samples and the limits.
 
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::push_telemetry::Request;
 use protocol_codec::{ErrorCode, Uuid};
 

@@ -33,13 +33,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker_bucket::Bucket;
-use broker_common::prometheus::exposition::Exposition;
 use broker_component::Component;
 use broker_config::{BrokerConfig, LiveConfig, TierConfig};
-use broker_rng::SeededRng;
 use controller::{BoxFuture, ControllerHandle, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset, Uuid};
+use seeded_rng::SeededRng;
 use storage::LogManager;
 use storage::remote::{Manifest, ObjectId};
 use tokio_util::sync::CancellationToken;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 
 use crate::Tier;
 use crate::status::TierCounters;

@@ -31,8 +31,8 @@ mod tests;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
 use controller::MetadataImage;
+use node_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::Uuid;
 

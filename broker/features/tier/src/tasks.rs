@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking::threaded_runtime;
 use futures_util::FutureExt;
+use node_common::blocking::threaded_runtime;
 use protocol_codec::Uuid;
 use tokio::time::sleep;
 use tracing::Instrument;

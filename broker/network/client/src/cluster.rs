@@ -15,11 +15,11 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_common::address::Address;
-use broker_common::backoff::Backoff;
-use broker_common::task::TaskSet;
 use broker_config::SaslIdentity;
 use bytes::Bytes;
+use node_common::address::Address;
+use node_common::backoff::Backoff;
+use node_common::task::TaskSet;
 use parking_lot::Mutex;
 use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::{Request, api_versions, find_coordinator, metadata};

@@ -12,7 +12,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use broker_common::address::Address;
 use broker_config::SaslIdentity;
 use broker_security::oauth::source::TokenSource;
 use broker_transport::input::{FrameError, Input};
@@ -20,6 +19,7 @@ use broker_transport::output::{Output, WriteStatus};
 use broker_transport::protocol_sniff;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
+use node_common::address::Address;
 use socket2::SockRef;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};

@@ -10,10 +10,10 @@ pub mod tier;
 
 use std::time::Duration;
 
-use broker_common::sort::OrderBy as _;
-use broker_common::task::TaskSet;
 use bytes::Bytes;
 use controller::ApiError;
+use node_common::sort::OrderBy as _;
+use node_common::task::TaskSet;
 use protocol_codec::messages::{self, Request};
 use protocol_codec::{ErrorCode, StrBytes};
 use serde::Serialize;

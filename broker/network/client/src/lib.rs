@@ -24,7 +24,6 @@ use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use broker_common::address::Address;
 use broker_config::{ConnectTimeout, Listeners, PeerConfig, SaslConfig, SaslIdentity};
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::{ClientTls, NodeTls};
@@ -32,6 +31,7 @@ use broker_transport::budget::MemoryBudget;
 use broker_transport::buffers::BufferPool;
 use bytes::{Bytes, BytesMut};
 use controller::BoxFuture;
+use node_common::address::Address;
 use protocol_codec::header::ResponseHeader;
 use protocol_codec::messages::{Message, Request};
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};

@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::address::Address;
-use broker_common::backoff::jitter;
 use broker_transport::stream::Transport;
 use broker_transport::tls::TlsStream;
+use node_common::address::Address;
+use node_common::backoff::jitter;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;

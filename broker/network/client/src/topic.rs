@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic, MetadataResponseTopic};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tokio::time::{Instant, sleep};

@@ -14,7 +14,6 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use broker_common::extensions::Extensions;
 use broker_security::tls::ServerTls;
 use hyper::Request;
 use hyper::body::{Body as _, Incoming};
@@ -22,6 +21,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use node_common::extensions::Extensions;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -257,7 +257,7 @@ mod tests {
 
     async fn listen_with(router: Router) -> SocketAddr {
         // These tests hold more connections than the default limit of macOS allows.
-        broker_common::rlimit::raise_open_files();
+        node_common::rlimit::raise_open_files();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener, None, router, CONNECTIONS_MAX));

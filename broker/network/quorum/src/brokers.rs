@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_client::{Client, ClientConfig, ConnectionState, Handshake, Security};
-use broker_common::address::Address;
-use broker_common::task::spawn;
 use broker_config::{PeerConfig, SecurityProtocol};
 use bytes::Bytes;
 use controller::image::brokers::BrokerEndpoint;
 use controller::{ControllerHandle, MetadataImage};
+use node_common::address::Address;
+use node_common::task::spawn;
 use protocol_codec::messages::api_versions::{Request, Response};
 use protocol_codec::wire::EncodeError;
 use protocol_codec::{BrokerId, ErrorCode};

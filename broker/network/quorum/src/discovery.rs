@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use broker_common::address::Address;
 use controller::bootstrap::{BootstrapAction, BootstrapError, BootstrapNode, PeerInfo};
 use controller::image::voters::Voter;
+use node_common::address::Address;
 use protocol_codec::BrokerId;
 use tokio::time::{Instant, sleep};
 
@@ -64,7 +64,7 @@ impl Discovery<'_> {
                     log_at = Instant::now() + WAIT_LOG_INTERVAL;
                     let reason = self.peers.missing().unwrap_or_else(|| wait_reason(action));
                     tracing::info!("No cluster yet, {reason}");
-                    broker_common::systemd::status(&format!("No cluster yet, {reason}"));
+                    node_common::systemd::status(&format!("No cluster yet, {reason}"));
                 }
                 Err(error) if last_error.as_ref() != Some(error) => {
                     tracing::error!("This node cannot join its cluster: {error}");

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use broker_client::Handshake;
-use broker_common::address::Address;
 use bytes::Bytes;
 use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
+use node_common::address::Address;
 use protocol_codec::messages::quorum_hello::{
     QuorumController, QuorumNode, QuorumVoter, Request, Response,
 };

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
-use broker_common::address::Address;
 use controller::MetadataImage;
 use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
+use node_common::address::Address;
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use tokio::sync::watch;

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use broker_client::TrafficCounters;
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::rate::RateCounter;
 use controller::QuorumStatus;
 use controller::metrics::{RaftMetrics, RaftPosition};
+use node_common::prometheus::exposition::Exposition;
+use node_common::prometheus::rate::RateCounter;
 use protocol_codec::BrokerId;
 
 /// Turns the controller's totals into the recent rates that Kafka reports.

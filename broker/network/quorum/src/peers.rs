@@ -307,7 +307,7 @@ mod tests {
     use protocol_codec::frame::encode_response;
     use tokio::io::AsyncWriteExt;
 
-    use broker_common::address::Address;
+    use node_common::address::Address;
 
     use super::*;
 

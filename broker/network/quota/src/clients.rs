@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest;
-use broker_common::clock::Clock;
 use broker_config::quota::Windows;
 use broker_security::context::ConnectionInfo;
 use controller::image::client_quotas::{ClientQuotasImage, QuotaKey, QuotaLimit, QuotaScope};
+use node_common::clock::Clock;
 use parking_lot::Mutex;
 use protocol_codec::ApiKey;
 

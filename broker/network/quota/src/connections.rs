@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use broker_common::clock::Clock;
 use broker_config::ConnectionRateConfig;
 use broker_config::quota::Windows;
 use controller::image::client_quotas::ClientQuotasImage;
+use node_common::clock::Clock;
 use parking_lot::Mutex;
 
 use super::addresses::IpLimits;

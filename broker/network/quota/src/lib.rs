@@ -27,10 +27,10 @@ mod tests;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use broker_common::clock::Clock;
 use broker_config::BrokerConfig;
 use broker_security::context::ConnectionInfo;
 use controller::image::client_quotas::ClientQuotasImage;
+use node_common::clock::Clock;
 use protocol_codec::ApiKey;
 
 pub use clients::ClientQuotas;

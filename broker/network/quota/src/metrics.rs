@@ -1,7 +1,7 @@
 //! Client quota usage and throttle times, under the JMX exporter names of Kafka's metrics.
 
-use broker_common::prometheus::exposition::Exposition;
 use controller::image::client_quotas::QuotaKey;
+use node_common::prometheus::exposition::Exposition;
 
 use crate::Quotas;
 
@@ -61,9 +61,9 @@ mod tests {
 
     use super::*;
     use crate::{Quota, Usage};
-    use broker_common::clock::Clock;
     use broker_config::{BrokerConfig, SecurityProtocol, Sources};
     use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
+    use node_common::clock::Clock;
 
     #[tokio::test(start_paused = true)]
     async fn the_usage_of_a_client_with_a_quota_is_exported() {

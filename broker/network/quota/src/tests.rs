@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_common::clock::Clock;
-use broker_common::principal::Principal;
 use broker_config::quota::Windows;
 use broker_config::{BrokerConfig, SecurityProtocol, Sources};
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
 use controller::image::client_quotas::{ClientQuotasImage, QuotaKey};
 use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
+use node_common::clock::Clock;
+use node_common::principal::Principal;
 use protocol_codec::ApiKey;
 
 use super::cpu_time::CpuTime;

@@ -1,13 +1,13 @@
 //! Startup warnings about security misconfigurations that would otherwise show up late or never. Each includes the fix.
 
-use broker_common::principal::Principal;
-use broker_common::sasl_mechanism::SaslMechanism;
-use broker_common::scram::ScramMechanism;
-use broker_common::shell;
 use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::tls::ClientAuth;
 use broker_config::{AuthorizerConfig, BrokerConfig, Endpoint, SecurityProtocol};
 use controller::image::security::ScramImage;
+use node_common::principal::Principal;
+use node_common::sasl_mechanism::SaslMechanism;
+use node_common::scram::ScramMechanism;
+use node_common::shell;
 
 use super::tls::NodeTls;
 

@@ -6,11 +6,11 @@
 
 use std::fmt;
 
-use broker_common::logging::audit::TARGET;
-use broker_common::logging::repeats;
 use controller::acl::{
     self, AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES,
 };
+use node_common::logging::audit::TARGET;
+use node_common::logging::repeats;
 
 use super::{Decision, Operation, Purpose, Resource, ResourceType};
 use crate::context::RequestContext;

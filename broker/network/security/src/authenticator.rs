@@ -11,15 +11,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
-use broker_common::logging::repeats;
-use broker_common::logging::repeats::Client;
-use broker_common::principal::Principal;
-use broker_common::salt;
-use broker_common::sasl_mechanism::SaslMechanism;
-use broker_common::scram::ScramMechanism;
-use broker_common::task::spawn;
 use broker_config::{EnabledMechanism, SaslConfig, SaslIdentity};
 use controller::{MetadataDelta, MetadataImage};
+use node_common::logging::repeats;
+use node_common::logging::repeats::Client;
+use node_common::principal::Principal;
+use node_common::salt;
+use node_common::sasl_mechanism::SaslMechanism;
+use node_common::scram::ScramMechanism;
+use node_common::task::spawn;
 use parking_lot::Mutex;
 
 use self::failures::{FailureCounts, FailureSource, Recorded, sanitize};

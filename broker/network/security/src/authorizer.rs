@@ -7,8 +7,8 @@
 use std::fmt::Debug;
 use std::time::Instant;
 
-use broker_common::prometheus::exposition::Exposition;
 use controller::MetadataImage;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::ErrorCode;
 
 use crate::context::RequestContext;

@@ -5,7 +5,6 @@
 use std::collections::HashSet;
 use std::fmt::Write as _;
 
-use broker_common::scram::ScramMechanism;
 use controller::command::{
     AlterUserScramCredentials, ConfigChange, ConfigOperation, ConfigOperations, ElectionType,
     PartitionResult, ScramUserResult, TokenChange,
@@ -15,6 +14,7 @@ use controller::image::client_quotas::QuotaEntity;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::membership::VoterChange;
 use controller::{Command, CommandOutcome};
+use node_common::scram::ScramMechanism;
 
 use super::audit;
 use crate::context::RequestContext;

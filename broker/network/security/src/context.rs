@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
-use broker_common::extensions::Extensions;
-use broker_common::principal::{Groups, Principal};
 use broker_config::SecurityProtocol;
+use node_common::extensions::Extensions;
+use node_common::principal::{Groups, Principal};
 use parking_lot::Mutex;
 use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::watch;

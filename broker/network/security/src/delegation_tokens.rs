@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_common::principal::{Groups, Principal};
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::{BrokerConfig, SaslConfig};
 use controller::MetadataImage;
 use controller::image::security::{DelegationToken, DelegationTokensImage};
+use node_common::principal::{Groups, Principal};
+use node_common::scram::{ScramKeys, ScramMechanism};
 
 use super::sasl::{Credential, Login};
 

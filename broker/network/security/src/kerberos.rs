@@ -11,10 +11,10 @@ mod gss;
 mod rules;
 mod server;
 
-use broker_common::bounded_file;
 use broker_config::SaslConfig;
 use broker_config::jvm::SystemProperties;
 use broker_config::kerberos::{KerberosConfig, KerberosLogin, Keytab};
+use node_common::bounded_file;
 
 pub use client::GssapiClient;
 pub use gss::KerberosError;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_common::prometheus::exposition::{Exposition, Labels};
-use broker_common::prometheus::rate::RateCounter;
+use node_common::prometheus::exposition::{Exposition, Labels};
+use node_common::prometheus::rate::RateCounter;
 use parking_lot::Mutex;
 
 /// The mechanism label for clients that authenticate with a certificate.

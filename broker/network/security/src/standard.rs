@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
 use broker_config::AuthorizerConfig;
 use controller::MetadataImage;
 use controller::image::security::AclsImage;
 use controller::image::topics::TopicsImage;
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 
 pub use index::{AclIndex, AclMatch, Requester};
 

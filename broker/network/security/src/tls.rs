@@ -42,9 +42,9 @@ mod verify;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use broker_common::principal::Principal;
 use broker_config::jvm::SystemProperties;
 use broker_config::tls::{StoreConfig, TlsConfig};
+use node_common::principal::Principal;
 use rustls::{CertificateError, ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};

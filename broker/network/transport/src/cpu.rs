@@ -12,11 +12,11 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::task::Poll;
 
-use broker_common::fair_semaphore::{FairPermit, FairSemaphore};
-use broker_common::per_owner::PerOwner;
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
 use broker_security::context::ConnectionInfo;
+use node_common::fair_semaphore::{FairPermit, FairSemaphore};
+use node_common::per_owner::PerOwner;
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 
 use super::budget::WaiterGuard;
 use super::per_principal::{Owner, owner};

@@ -341,7 +341,7 @@ mod tests {
 
     async fn pair() -> (TcpStream, TcpStream) {
         // These tests hold more connections than the default limit of macOS allows.
-        broker_common::rlimit::raise_open_files();
+        node_common::rlimit::raise_open_files();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (client, server) = tokio::join!(client, listener.accept());

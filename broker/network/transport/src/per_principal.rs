@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use broker_common::per_owner::PerOwner;
-use broker_common::principal::Principal;
 use broker_security::context::ConnectionInfo;
+use node_common::per_owner::PerOwner;
+use node_common::principal::Principal;
 
 /// A principal, with the client's address if the principal is anonymous.
 pub(super) type Owner = (Principal, Option<IpAddr>);

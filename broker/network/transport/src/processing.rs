@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use broker_common::prometheus::exposition::Exposition;
 use broker_security::context::{ConnectionInfo, RequestContext};
+use node_common::prometheus::exposition::Exposition;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 

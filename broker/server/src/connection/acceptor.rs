@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_client::json_api::console::Identity;
-use broker_common::rlimit::{self, FdHeadroom};
-use broker_common::task::spawn;
 use broker_config::SecurityProtocol;
 use broker_quota::{RateDecision, cpu_time};
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
 use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::stream::Transport;
+use node_common::rlimit::{self, FdHeadroom};
+use node_common::task::spawn;
 use storage::catch_panic;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -1,9 +1,9 @@
 //! Logs why a connection was closed. Ordinary reasons appear only at the debug level.
 
-use broker_common::logging::repeats;
-use broker_common::logging::repeats::Client;
-use broker_common::principal::Principal;
 use broker_security::context::ConnectionInfo;
+use node_common::logging::repeats;
+use node_common::logging::repeats::Client;
+use node_common::principal::Principal;
 use tracing::field::display;
 
 use super::{CloseReason, is_disconnect};

@@ -4,9 +4,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
-use broker_common::blocking;
 use broker_metrics::Metrics;
 use broker_security::context::RequestContext;
+use node_common::blocking;
 use tracing::Span;
 
 use super::RequestFuture;

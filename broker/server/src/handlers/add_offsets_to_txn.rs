@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::add_offsets_to_txn::{Request, Response};
 

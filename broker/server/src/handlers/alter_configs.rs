@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_common::{blocking, java_text};
 use broker_config::alter::{WRONG_BROKER_FOR_CONFIGS, check_is_local_broker};
 use broker_registry::service::topic::check_configs;
 use broker_replication::error_mapping::ToErrorCode as _;
@@ -12,6 +11,7 @@ use broker_security::{Operation, Resource};
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::{ApiError, Command, CommandOutcome};
+use node_common::{blocking, java_text};
 use protocol_codec::messages::alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, Request, Response,
 };

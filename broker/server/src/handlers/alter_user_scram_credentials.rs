@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::SaslIdentity;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, changes};
 use controller::command::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 use controller::image::security::ScramCredential;
 use controller::{ApiError, Command, CommandOutcome};
+use node_common::scram::{ScramKeys, ScramMechanism};
 use protocol_codec::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, Request, Response, ScramCredentialUpsertion,
 };

@@ -1,9 +1,9 @@
 //! ApiVersions: lists the APIs and features that this broker supports, based on the dispatch table.
 
-use broker_common::clock::{boot_ms, system_ms};
 use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use controller::state::features;
+use node_common::clock::{boot_ms, system_ms};
 use protocol_codec::messages::api_versions::{
     ApiVersion, FinalizedFeatureKey, Request, Response, SupportedFeatureKey,
 };

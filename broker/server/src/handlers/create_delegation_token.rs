@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 
-use broker_common::logging::repeats;
-use broker_common::logging::repeats::Client;
-use broker_common::principal::Principal;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::delegation_tokens::TokenSecret;
 use broker_security::sasl::Credential;
@@ -12,6 +9,9 @@ use broker_security::{Operation, Resource};
 use controller::command::{CreateDelegationToken, RequesterCredential};
 use controller::image::security::DelegationToken;
 use controller::{ApiError, Command, CommandOutcome};
+use node_common::logging::repeats;
+use node_common::logging::repeats::Client;
+use node_common::principal::Principal;
 use protocol_codec::messages::create_delegation_token::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 

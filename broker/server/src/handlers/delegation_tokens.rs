@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
 use broker_config::SecurityProtocol;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::delegation_tokens::TokenSecret;
 use broker_security::{Operation, Resource};
 use controller::command::{ChangeDelegationToken, TokenChange};
 use controller::{ApiError, Command, CommandOutcome};
+use node_common::principal::Principal;
 use protocol_codec::ErrorCode;
 
 use super::submit::{submit, unexpected};

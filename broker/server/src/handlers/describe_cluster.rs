@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::address::Address;
 use broker_security::context::{ListenerKind, RequestContext};
 use broker_security::{Decision, Operation, Purpose, Resource};
 use controller::MetadataImage;
 use controller::image::brokers::BrokerRegistration;
+use node_common::address::Address;
 use protocol_codec::codes::endpoint;
 use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use broker_common::blocking;
 use broker_config::describe;
 use broker_config::describe::{ConfigEntry, Overrides};
 use broker_security::Operation;
 use broker_security::context::RequestContext;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ResourceConfigs};
 use controller::{ApiError, MetadataImage};
+use node_common::blocking;
 use protocol_codec::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
     DescribeConfigsSynonym, Request, Response,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
 use broker_security::context::RequestContext;
 use broker_security::delegation_tokens::TokenSecret;
 use broker_security::{Operation, Resource};
 use controller::image::security::DelegationToken;
+use node_common::principal::Principal;
 use protocol_codec::messages::describe_delegation_token::{
     DescribeDelegationTokenOwner, DescribedDelegationToken, DescribedDelegationTokenRenewer,
     Request, Response,

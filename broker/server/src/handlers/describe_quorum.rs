@@ -1,10 +1,10 @@
 //! DescribeQuorum: returns the leader of the metadata quorum and the replication progress of each member.
 
-use broker_common::address::Address;
-use broker_common::clock::system_ms;
 use broker_replication::error_mapping::NOT_HOSTED;
 use broker_security::context::RequestContext;
 use controller::QuorumStatus;
+use node_common::address::Address;
+use node_common::clock::system_ms;
 use protocol_codec::messages::describe_quorum::{
     Listener, Node, ReplicaState, Request, RequestTopicData, Response, ResponsePartitionData,
     ResponseTopicData,

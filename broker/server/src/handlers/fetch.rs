@@ -23,10 +23,10 @@ mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
 use broker_replication::fetch_session::{FetchSession, SessionOwner};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, ResourceType};
+use node_common::blocking;
 use protocol_codec::messages::fetch::{Request, Response};
 use protocol_codec::{ApiKey, ErrorCode};
 use storage::FileRegion;

@@ -4,14 +4,14 @@
 //! `__share_group_state`. The first request triggers creation of the topic. Until it exists, clients get
 //! `COORDINATOR_NOT_AVAILABLE` and retry.
 
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_coordinator::runtime::partition_for;
 use broker_coordinator::share::key::ShareKey;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::MetadataImage;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::find_coordinator::{Coordinator, Request, Response};
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};

@@ -1,10 +1,10 @@
 //! ListTransactions: the transactional ids that this broker coordinates (KIP-664).
 
-use broker_common::pattern::Pattern;
 use broker_coordinator::transaction::state::TransactionState;
 use broker_coordinator::transaction::view::TransactionFilter;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use node_common::pattern::Pattern;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::list_transactions::{Request, Response};
 

@@ -1,8 +1,8 @@
 //! Charges the producer state of a transaction's markers before a client adds a partition to the transaction.
 
-use broker_common::principal::Principal;
 use broker_coordinator::runtime::producer_budget::NewProducerError;
 use broker_coordinator::runtime::replica_shares::ReplicaPlacement;
+use node_common::principal::Principal;
 
 use crate::broker::Broker;
 

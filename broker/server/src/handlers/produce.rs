@@ -14,9 +14,6 @@ mod transactions;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
-use broker_common::fair_semaphore::FairPermit;
-use broker_common::watchdog;
 use broker_component::Rejection;
 use broker_config::ValidateCompressed;
 use broker_coordinator::runtime::producer_budget::RejectedBatches;
@@ -28,6 +25,9 @@ use broker_replication::replica_manager::TopicReplicas;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
+use node_common::blocking;
+use node_common::fair_semaphore::FairPermit;
+use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, Request, Response, TopicProduceData,

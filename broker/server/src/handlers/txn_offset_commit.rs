@@ -5,8 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::principal::Principal;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::event::TxnCommit;
 use broker_coordinator::group::offsets::error_response;
@@ -15,6 +13,8 @@ use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::principal::Principal;
 use protocol_codec::messages::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

@@ -4,9 +4,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_common::logging::repeats;
-use broker_common::logging::repeats::Client;
-use broker_common::principal::Principal;
 use broker_config::SecurityProtocol;
 use broker_security::authenticator::Authenticator;
 use broker_security::context::{ConnectionInfo, ListenerInfo};
@@ -17,6 +14,9 @@ use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::stream::Transport;
 use broker_transport::tls::TlsStream;
 use broker_transport::tls::handshake::{HandshakeError, HandshakeLimiter};
+use node_common::logging::repeats;
+use node_common::logging::repeats::Client;
+use node_common::principal::Principal;
 use tokio::net::TcpStream;
 
 /// Performs the connection setup for one listener.

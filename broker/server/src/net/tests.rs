@@ -4,9 +4,9 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_common::scram::ScramMechanism;
 use broker_security::sasl::scram::ScramClient;
 use bytes::BytesMut;
+use node_common::scram::ScramMechanism;
 use protocol_codec::frame::encode_request;
 use protocol_codec::messages::{
     Message as _, Request, alter_user_scram_credentials, api_versions, create_topics, fetch,

@@ -1,7 +1,7 @@
 //! Compares this broker's clock with those of the others, and saves the trusted time for the next startup.
 //!
 //! [`Clock`] detects a jump whenever it is read, so a late check cannot cause a deletion. This task only decides when a
-//! new time is accepted; see [`broker_common::clock::trust`].
+//! new time is accepted; see [`node_common::clock::trust`].
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use broker_client::clock::clock_request;
 use broker_client::{Client, ClientConfig};
-use broker_common::address::Address;
-use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting, agree};
-use broker_common::clock::{Clock, boot_ms, system_ms};
-use broker_common::task::spawn;
 use broker_config::BrokerConfig;
 use broker_replication::node::NodeContext;
+use node_common::address::Address;
+use node_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting, agree};
+use node_common::clock::{Clock, boot_ms, system_ms};
+use node_common::task::spawn;
 use protocol_codec::ApiKey;
 use simulation_hooks::RareBranch;
 use storage::fs::{Fs, OpenMode, read_file, write_all_at};

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use controller::command::{CommandOutcome, NewTopic};
 use controller::image::configs::DELIVER_TO;
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::StartError;
 use crate::auto_topics::{create_command, new_topic};

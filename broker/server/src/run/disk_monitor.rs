@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use broker_common::watchdog;
+use node_common::watchdog;
 use simulation_hooks::RareBranch;
 use storage::fs::watch::BlockDevice;
 use storage::{LogDir, catch_panic};

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use broker_common::prometheus::exposition::Exposition;
 use broker_component::Components;
 use broker_coordinator::transaction::view::StateCounts;
 use broker_metrics::controller::{ControllerGauges, local_state};
@@ -21,6 +20,7 @@ use broker_replication::Partition;
 use broker_replication::partition::ReplicaSummary;
 use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
+use node_common::prometheus::exposition::Exposition;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
 

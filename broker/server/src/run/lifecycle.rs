@@ -5,13 +5,13 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::task::spawn;
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
 use controller::command::{BrokerIntent, HeartbeatState};
 use controller::command::{Command, CommandOutcome, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
+use node_common::broker_epoch::BrokerEpoch;
+use node_common::task::spawn;
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use storage::LogManager;
 use tokio::sync::{Notify, watch};

@@ -5,7 +5,6 @@
 
 use std::sync::{Arc, Weak};
 
-use broker_common::clock::Clock;
 use broker_component::{Components, TopicExtension, apply_extensions};
 use broker_config::LiveConfig;
 use broker_quorum::QuorumIdentity;
@@ -16,6 +15,7 @@ use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::{MetadataDelta, MetadataImage};
+use node_common::clock::Clock;
 use protocol_codec::BrokerId;
 use storage::{LogConfig, catch_panic};
 

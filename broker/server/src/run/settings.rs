@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::net::NetSettings;
 use crate::net::open_connections::ConnectionLimits;
-use broker_common::rlimit;
 use broker_config::{BrokerConfig, Durability};
 use broker_coordinator::runtime::budget::StateBudget;
 use broker_transport::budget::{MemoryBudget, memory_limit};
+use node_common::rlimit;
 use storage::{DataDirsConfig, LogManagerConfig, ScrubConfig};
 
 /// Stands in for "never" where a timer needs a finite duration.

@@ -20,15 +20,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_client::PeerSecurity;
-use broker_common::address::Address;
-use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::internal_topics::{
-    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, replication_warnings,
-};
-use broker_common::logging;
-use broker_common::logging::LogLevels;
-use broker_common::principal::Principal;
-use broker_common::task::spawn;
 use broker_component::Components;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::transaction::producer_ids::ProducerIdManager;
@@ -47,6 +38,15 @@ use controller::command::RegisterBroker;
 use controller::image::brokers::BrokerFeature;
 use controller::state::{features, replication_factor_feature, unset_min_isr_feature};
 use controller::{ApiError, ControllerError, QuorumStatus};
+use node_common::address::Address;
+use node_common::broker_epoch::BrokerEpoch;
+use node_common::internal_topics::{
+    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, replication_warnings,
+};
+use node_common::logging;
+use node_common::logging::LogLevels;
+use node_common::principal::Principal;
+use node_common::task::spawn;
 use storage::log_manager::OpenError;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
 use tokio::sync::watch;
@@ -437,9 +437,7 @@ impl Node {
                 catch_up_delay_reason(&controller.quorum_status(), unknown.as_ref())
             });
             tracing::info!("The metadata is not up to date yet: {reason}");
-            broker_common::systemd::status(&format!(
-                "The metadata is not up to date yet: {reason}"
-            ));
+            node_common::systemd::status(&format!("The metadata is not up to date yet: {reason}"));
         }
     }
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_common::logging::{self, LogLevels};
 use broker_config::{BrokerConfig, Sources};
+use node_common::logging::{self, LogLevels};
 use tempfile::TempDir;
 
 use super::shutdown;

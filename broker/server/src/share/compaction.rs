@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::coordinator::event::{Event, StateRequest};
 use broker_coordinator::share::key::ShareKey;
 use controller::command::{AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::ConfigResource;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
 use protocol_codec::Uuid;
 
 use crate::share::context::ShareContext;

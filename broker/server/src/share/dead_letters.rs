@@ -10,12 +10,12 @@ mod batch;
 
 use std::sync::Arc;
 
-use broker_common::backoff::Backoff;
-use broker_common::{blocking, watchdog};
 use broker_coordinator::share::partition::ArchivedRange;
 use broker_replication::inter_broker::{LocalProducer, produce_batch};
 use controller::command::{CommandOutcome, NewTopic};
 use controller::image::configs::ConfigResource;
+use node_common::backoff::Backoff;
+use node_common::{blocking, watchdog};
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;

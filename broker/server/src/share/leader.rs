@@ -10,8 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
-use broker_common::fair_pool::Charge;
-use broker_common::principal::Principal;
 use broker_config::share_group::{OffsetReset, ShareGroupConfig};
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
@@ -24,6 +22,8 @@ use broker_replication::Partition;
 use broker_replication::purgatory::Purgatory;
 use broker_tier::read::TimestampQuery;
 use controller::ApiError;
+use node_common::fair_pool::Charge;
+use node_common::principal::Principal;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes};
 use tokio::sync::{Notify, oneshot};

@@ -6,14 +6,14 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_common::backoff::Backoff;
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_coordinator::share::coordinator::event::{StateRequest, StateSummary};
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::{PersistedState, batches_of};
 use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
 use controller::ApiError;
+use node_common::backoff::Backoff;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,

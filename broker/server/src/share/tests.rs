@@ -5,12 +5,12 @@ mod edge_cases;
 use std::time::{Duration, Instant};
 
 use broker_client::{Client, ClientConfig};
-use broker_common::address::Address;
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use bytes::Bytes;
 use controller::image::configs::ConfigResource;
+use node_common::address::Address;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
 use protocol_codec::messages::{
     create_topics, incremental_alter_configs, produce, share_acknowledge, share_fetch,
     write_txn_markers,

@@ -17,11 +17,6 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use broker_common::backoff::Backoff;
-use broker_common::callback::always_called;
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::task::spawn;
-use broker_common::watchdog;
 use broker_coordinator::group::event::GroupResponse;
 use broker_coordinator::runtime::{Reply, ShardTask, await_reply};
 use broker_coordinator::transaction::event::{Event, MarkerTask};
@@ -30,6 +25,11 @@ use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
 use broker_replication::{HostedPartition, Leadership, Partition};
 use controller::MetadataImage;
+use node_common::backoff::Backoff;
+use node_common::callback::always_called;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::task::spawn;
+use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::messages::write_txn_markers::{
     BarnabasMarkerFence, Request, WritableTxnMarker, WritableTxnMarkerTopic,

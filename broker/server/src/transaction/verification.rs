@@ -9,14 +9,14 @@
 
 use std::time::Duration;
 
-use broker_common::backoff::Backoff;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_config::{AddPartitionsRetry, BrokerConfig};
 use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::machine::MARKER_WAIT_MS;
 use broker_coordinator::transaction::state::Partitions;
 use broker_replication::inter_broker::send_to_leader;
 use controller::image::features::TRANSACTION_VERSION;
+use node_common::backoff::Backoff;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, Request, Response,
 };

@@ -1,8 +1,8 @@
 //! Wire-level tests of the transaction configs and of a fenced producer's offsets.
 
 use broker_client::{Client, ClientConfig};
-use broker_common::address::Address;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use node_common::address::Address;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
     add_offsets_to_txn, create_topics, find_coordinator, init_producer_id, txn_offset_commit,

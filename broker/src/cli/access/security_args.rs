@@ -8,9 +8,9 @@ use broker_client::properties::{
     BOOTSTRAP_SERVERS, CA_FILE, CERTIFICATE_FILE, ClientConfigs, KEY_FILE, MECHANISM, PASSWORD,
     canonical, open_tls,
 };
-use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::env::{PASSWORD_VARIABLE, USER_VARIABLE};
 use clap::{Args, Command};
+use node_common::sasl_mechanism::SaslMechanism;
 
 use super::{ClientAccess, MechanismChoice};
 use crate::cli::prompt::{self, HiddenInput};

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use broker_admin::acls;
 use broker_admin::acls::Acl;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::principal::Principal;
-use broker_common::sort::CollectBTree as _;
 use clap::{ArgGroup, Args};
 use controller::acl::{AclBinding, AclBindingFilter, DENY};
+use node_common::principal::Principal;
+use node_common::sort::CollectBTree as _;
 
 use super::entries::{self, AclEntries, AclResources, PatternType};
 use crate::cli::confirm::ConfirmArgs;

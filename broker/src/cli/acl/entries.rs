@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_admin::acls::{self, code_of};
-use broker_common::java_text;
 use broker_security::{CLUSTER_NAME, ResourceType};
 use clap::{Args, ValueEnum};
 use controller::acl::{
     ALLOW, AclBinding, AclBindingFilter, DENY, OPERATIONS, PERMISSION_TYPES, RESOURCE_TYPES,
     WILDCARD,
 };
+use node_common::java_text;
 
 /// The resource options.
 #[derive(Debug, Default, Args)]

@@ -1,11 +1,11 @@
 //! Tests the explanations for common ACL mistakes, and that the commands in them parse.
 
 use broker_admin::acls::AuthorizerState;
-use broker_common::principal::Groups;
 use clap::Parser as _;
 use controller::acl::{
     ALLOW, AclBinding, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD,
 };
+use node_common::principal::Groups;
 
 use super::*;
 use crate::cli::Cli;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use broker_admin::acls::{AuthorizerState, authorizer_state};
 use broker_client::cluster::Cluster;
-use broker_common::principal::Principal;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_security::{Operation, ResourceType};
 use controller::acl::{ALL_OPERATIONS, AclBinding, DENY, LITERAL, PREFIXED, WILDCARD};
 use controller::state::RECORDS_PER_USER_OP_MAX;
+use node_common::principal::Principal;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 
 use super::change::{Change, acl_line};
 use super::file::Desired;

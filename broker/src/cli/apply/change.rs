@@ -9,8 +9,8 @@ use broker_admin::quotas::{self, Entity};
 use broker_admin::topics::{self, NewTopic};
 use broker_admin::users;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::scram::ScramMechanism;
 use controller::acl::AclBinding;
+use node_common::scram::ScramMechanism;
 
 use super::file::DEFAULT_ENTITY;
 use crate::cli::style::counted;

@@ -6,9 +6,9 @@ use std::io::{self, Write as _};
 use broker_admin::acls::{self, Acl};
 use broker_admin::users::{self, User};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use clap::{Args, ValueEnum};
 use controller::acl::WILDCARD;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::ErrorCode;
 use serde_saphyr::{Location, Spanned};
 

@@ -9,10 +9,10 @@ use broker_admin::acls::Acl;
 use broker_admin::configs::units;
 use broker_admin::quotas::{Entity, Quota};
 use broker_admin::topics::protect_internal;
-use broker_common::principal::Principal;
-use broker_common::scram::ScramMechanism;
 use broker_security::CLUSTER_NAME;
 use controller::acl::{AclBinding, HostPattern, WILDCARD};
+use node_common::principal::Principal;
+use node_common::scram::ScramMechanism;
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin::quotas::{self, Entity, Quota};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use serde::{Serialize, Serializer};
 
 use super::change::{Change, PasswordReason};

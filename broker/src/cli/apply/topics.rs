@@ -7,11 +7,11 @@ use broker_admin::placement;
 use broker_admin::tier::REMOTE_STORAGE_ENABLE;
 use broker_admin::topics::{self, NewTopic};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::shell;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_config::schedule;
 use controller::image::configs::DELETION_PROTECTION;
 use controller::state::schedule::{DEFAULT_CONFIGS, DELIVER_TO, REQUIRED_CONFIGS};
+use node_common::shell;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::{ErrorCode, TopicPartition};
 
 use super::change::Change;

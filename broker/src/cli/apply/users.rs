@@ -5,10 +5,10 @@ use std::num::NonZeroU32;
 use broker_admin::users::{self, DEFAULT_ITERATIONS, User};
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::sasl_mechanism::SaslMechanism;
-use broker_common::scram::ScramMechanism;
-use broker_common::sort::OrderBy as _;
 use broker_config::SaslIdentity;
+use node_common::sasl_mechanism::SaslMechanism;
+use node_common::scram::ScramMechanism;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::{api_versions, sasl_handshake};
 
 use super::change::{Change, PasswordChange, PasswordReason};

@@ -1,8 +1,8 @@
 //! `barnabas cluster balance`: shows the reassignments and their reasons, and pauses or resumes the balancer.
 
 use broker_admin::balancer::{self, DrainStatus, Status};
-use broker_common::units::size;
 use clap::{Args, ValueEnum};
+use node_common::units::size;
 use tokio::time::sleep;
 
 use super::{WATCH_INTERVAL, moves};

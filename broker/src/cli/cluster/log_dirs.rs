@@ -11,8 +11,8 @@ use std::time::Duration;
 use broker_admin::configs::{self, AlterConfigOp, ConfigTarget};
 use broker_admin::log_dirs::{self, DirectoryMove, LogDirectory};
 use broker_client::cluster::Cluster;
-use broker_common::units::size;
 use clap::{Args, Subcommand};
+use node_common::units::size;
 use tokio::time::sleep;
 
 use self::plan::MovePlan;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_admin::balancer::{self, Blocked, MoveStatus, Status};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::units::size;
+use node_common::units::size;
 use tokio::time::{Instant, sleep};
 
 use super::WAIT_INTERVAL;

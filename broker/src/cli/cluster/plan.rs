@@ -2,8 +2,8 @@
 
 use broker_admin::balancer::{self, Blocked, BrokerEffect, Plan, PlanRequest};
 use broker_client::cluster::Cluster;
-use broker_common::units::size;
 use clap::Args;
+use node_common::units::size;
 
 use super::moves::{ROWS_MAX, failure, omitted_rows};
 use super::text::ids;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use broker_admin::quorum::QuorumMember;
 use broker_admin::status::{ClusterView, PartitionView};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 
 use super::query::{ClusterStatus, UnwritableLogDir};
 use crate::cli::style::Style;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use broker_admin::configs::ConfigTarget;
 use broker_admin::{brokers, configs};
-use broker_common::sort::CollectBTree as _;
 use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;
+use node_common::sort::CollectBTree as _;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use broker_common::sort::CollectBTree as _;
 use broker_config::IMMUTABLE_TOPIC_KEYS;
 use broker_config::hint::nearest;
 use broker_config::table;
 use broker_config::table::{ConfigKey, Scope, Support, UpdateMode};
 use broker_config::value::allowed;
 use clap::Args;
+use node_common::sort::CollectBTree as _;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_admin::doctor::{Check, Finding};
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 
 /// Even a hard disk is faster than this.
 const SYNC_TIME_MAX: Duration = Duration::from_millis(50);

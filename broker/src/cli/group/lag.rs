@@ -6,9 +6,9 @@ use std::time::Duration;
 use broker_admin::groups;
 use broker_admin::groups::{GroupLag, GroupListing};
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::sort::OrderBy as _;
-use broker_common::units;
 use clap::Args;
+use node_common::sort::OrderBy as _;
+use node_common::units;
 
 use super::no_such_group;
 use crate::cli::failure::{Failure, collect_results};

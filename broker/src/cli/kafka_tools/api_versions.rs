@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::CollectBTree as _;
 use clap::Parser;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::ApiKey;
 use protocol_codec::messages::api_versions::{self, ApiVersion};
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};

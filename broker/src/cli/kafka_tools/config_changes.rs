@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use broker_admin::configs::AlterConfigOp;
-use broker_common::java_text;
+use node_common::java_text;
 
 use super::configs::EntityType;
 use crate::cli::access::ClientAccess;

@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use broker_admin::configs::ConfigTarget;
 use broker_admin::{configs, groups, topics};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::OrderBy as _;
 use clap::{ArgGroup, Parser};
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
 };

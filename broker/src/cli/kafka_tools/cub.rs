@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
-use broker_common::address::Address;
 use clap::{Args, Parser, Subcommand};
+use node_common::address::Address;
 use tokio::time::{sleep, timeout};
 
 use super::ToolOptions;

@@ -2,8 +2,8 @@
 
 use broker_admin::offsets::{OffsetSpec, find};
 use broker_admin::topics;
-use broker_common::pattern::Pattern;
 use clap::Parser;
+use node_common::pattern::Pattern;
 use storage::TopicPartition;
 
 use super::nodes::ConnectionArgs;

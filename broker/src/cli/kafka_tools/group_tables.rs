@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use broker_admin::groups::{GroupDescription, GroupLag, GroupListing, MemberDescription};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 
 use crate::cli::output::print_stderr;
 

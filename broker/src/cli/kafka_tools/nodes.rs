@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
-use broker_common::address::Address;
 use clap::Args;
+use node_common::address::Address;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 

@@ -7,7 +7,7 @@ use broker_admin::quotas;
 use broker_admin::quotas::{EntityFilter, Quota};
 use broker_admin::users;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::scram::ScramMechanism;
+use node_common::scram::ScramMechanism;
 
 use super::config_changes::ConfigChanges;
 use super::configs::EntityType;

@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 
-use broker_common::sort::OrderBy as _;
 use broker_config::{BrokerConfig, Sources};
 use broker_import::format::{self, FormatOptions};
 use broker_server::run::settings;
 use clap::{Args, Parser, Subcommand};
+use node_common::sort::OrderBy as _;
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::RealFs;
 use storage::random_id::random_uuid;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use broker_admin::topics;
 use broker_admin::topics::NewTopic;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::pattern::Pattern;
 use clap::{ArgGroup, Parser};
+use node_common::pattern::Pattern;
 use protocol_codec::ErrorCode;
 
 use super::nodes::ConnectionArgs;

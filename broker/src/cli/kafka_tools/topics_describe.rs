@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::OrderBy as _;
 use clap::Args;
 use controller::image::configs::ConfigResourceType;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::describe_configs::DescribeConfigsResult;
 use protocol_codec::messages::describe_topic_partitions::{
     self, DescribeTopicPartitionsResponsePartition as Partition,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use broker_admin::mirror::{self, Summary};
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, StartedTopic, TopicState};
-use broker_common::shell;
 use clap::Args;
+use node_common::shell;
 
 use super::settings::{TopicsArgs, matcher};
 use super::text::{self, Description};

@@ -2,8 +2,8 @@
 
 use broker_admin::configs::units;
 use broker_client::json_api::mirror::{Selection, Settings};
-use broker_common::pattern::Pattern;
 use clap::Args;
+use node_common::pattern::Pattern;
 
 use crate::cli::failure::Failure;
 use crate::cli::session::parse_config;

@@ -5,7 +5,7 @@ use broker_client::json_api::mirror::check::{CheckReport, Severity};
 use broker_client::json_api::mirror::{
     MirrorStatus, Selection, StartedTopic, TopicState, TopicStatus,
 };
-use broker_common::terminal;
+use node_common::terminal;
 use serde::Serialize;
 
 use crate::cli::cluster::moves::time_left;

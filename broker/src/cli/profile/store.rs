@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 
 /// Profiles contain passwords, so only their owner may access them.
 const FILE_MODE: u32 = 0o600;

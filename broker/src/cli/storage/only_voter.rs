@@ -5,13 +5,13 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker_common::address::Address;
 use broker_config::{BrokerConfig, Sources};
 use broker_server::run::settings;
 use clap::Args;
 use controller::Voter;
 use controller::raft::sled_store::SledStore;
 use controller::raft::unsafe_recovery::{DataLoss, UnsafeRecovery, UnsafeRecoveryError};
+use node_common::address::Address;
 use protocol_codec::BrokerId;
 use storage::fs::RealFs;
 use storage::{LockedDirs, MetadataLocation};

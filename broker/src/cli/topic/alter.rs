@@ -4,8 +4,8 @@ use broker_admin::configs;
 use broker_admin::configs::{AlterConfigOp, ConfigTarget};
 use broker_admin::{schedule, topics};
 use broker_client::cluster::Cluster;
-use broker_common::shell;
 use clap::Args;
+use node_common::shell;
 
 use super::assignment::{ReplicaAssignment, parse_assignment};
 use crate::cli::config_risks;

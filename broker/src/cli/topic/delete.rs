@@ -4,9 +4,9 @@ use broker_admin::schedule::{self, BrokerTopic};
 use broker_admin::topics;
 use broker_admin::topics::TopicDescription;
 use broker_client::cluster::Cluster;
-use broker_common::pattern::Pattern;
 use clap::Args;
 use controller::image::configs::DELETION_PROTECTION;
+use node_common::pattern::Pattern;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 //! `barnabas topic list`: lists topics with their size and health.
 
 use broker_admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
-use broker_common::pattern::Pattern;
 use clap::Args;
+use node_common::pattern::Pattern;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;

@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::Isolation;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
-use broker_common::task::TaskSet;
 use broker_schema::wire::{self, KEY_HEADER, VALUE_HEADER};
 use bytes::Bytes;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::task::TaskSet;
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;
 use tokio::sync::Semaphore;

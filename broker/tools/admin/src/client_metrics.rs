@@ -1,8 +1,8 @@
 //! Manages client metrics subscriptions (KIP-714). A subscription is a config resource that exists while it has configs.
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::OrderBy as _;
 use controller::image::configs::ConfigResourceType;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::list_config_resources;
 use serde::Serialize;
 

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
-use broker_common::sort::OrderBy as _;
 use controller::image::configs::ConfigResourceType;
+use node_common::sort::OrderBy as _;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult,

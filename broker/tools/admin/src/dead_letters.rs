@@ -2,7 +2,7 @@
 //! lost records only in their log.
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::shell;
+use node_common::shell;
 
 use super::configs::{Config, ConfigTarget, describe, describe_for_topics};
 

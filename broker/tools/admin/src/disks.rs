@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, check};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_log_dirs;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Describes and changes the feature levels of a cluster (KIP-584).
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::api_versions;
 use protocol_codec::messages::update_features::{self, FeatureUpdateKey};
 use serde::Serialize;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_client::cluster::{Cluster, ClusterFuture};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 
 /// Groups partitions by leader ID. Offline and unknown partitions are omitted.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use broker_client::cluster::{
     Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check,
 };
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::data::{ConsumerProtocolAssignment, decode_with_version};
 use protocol_codec::messages::{consumer_group_describe, describe_groups, list_groups};
 use protocol_codec::{ErrorCode, StrBytes, TopicPartition};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::load_history::{SAMPLE_INTERVAL_MS, SAMPLES_MAX};
-use broker_common::sort::OrderBy as _;
+use node_common::load_history::{SAMPLE_INTERVAL_MS, SAMPLES_MAX};
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::describe_load::{LoadSample, Request, Response};
 use protocol_codec::messages::metadata;
 use serde::Serialize;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, check};
 use broker_client::list_offsets::{Isolation, list};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::delete_records;
 use protocol_codec::{ErrorCode, StrBytes, TopicPartition};

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::messages::{elect_leaders, list_partition_reassignments};
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::Serialize;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_client::topic::Topic;
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::init_producer_id;
 use protocol_codec::records::{BuildError, Compression, Header};

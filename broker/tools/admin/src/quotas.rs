@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::messages::alter_client_quotas::{EntityData, OpData, RequestEntryData};
 use protocol_codec::messages::describe_client_quotas::ComponentData;
 use protocol_codec::messages::{alter_client_quotas, describe_client_quotas};

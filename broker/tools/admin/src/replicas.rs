@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::cluster::Cluster;
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};
 use protocol_codec::messages::metadata;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
 use broker_client::json_api::{call, call_each};
 use broker_client::topic::Topic;
-use broker_common::shell;
 use broker_schedule::format::offset_key;
+use node_common::shell;
 use protocol_codec::{ErrorCode, Offset, TopicPartition};
 use serde::de::DeserializeOwned;
 

@@ -60,7 +60,7 @@ pub async fn call<T: DeserializeOwned>(
     body: &Value,
 ) -> Result<T, ClusterError> {
     let response = exchange(cluster, method, path, body).await?;
-    broker_common::json::from_slice(response.as_bytes()).map_err(|error| {
+    node_common::json::from_slice(response.as_bytes()).map_err(|error| {
         rejected(ErrorCode::UnknownServerError, format!("invalid response for {path}: {error}"))
     })
 }
@@ -96,8 +96,7 @@ async fn send_once(cluster: &Cluster, request: &RegistryRequest) -> Result<Strin
         500.. => ErrorCode::LeaderNotAvailable,
         _ => ErrorCode::InvalidRequest,
     };
-    let error: Value =
-        broker_common::json::from_slice(response.body.as_bytes()).unwrap_or_default();
+    let error: Value = node_common::json::from_slice(response.body.as_bytes()).unwrap_or_default();
     Err(rejected(code, error["message"].as_str().unwrap_or(&response.body).to_owned()))
 }
 

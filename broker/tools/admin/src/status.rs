@@ -4,8 +4,8 @@ mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_common::internal_topics::replication_warnings;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::internal_topics::replication_warnings;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::StrBytes;
 use serde::Serialize;
 

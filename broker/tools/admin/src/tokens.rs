@@ -1,9 +1,9 @@
 //! Creates, lists, renews and expires delegation tokens (KIP-48).
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::principal::Principal;
-use broker_common::sort::OrderBy as _;
 use bytes::Bytes;
+use node_common::principal::Principal;
+use node_common::sort::OrderBy as _;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::create_delegation_token::{self, CreatableRenewers};
 use protocol_codec::messages::describe_delegation_token::{self, DescribedDelegationToken};

@@ -7,8 +7,8 @@ mod summary;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_client::cluster::{Cluster, ClusterError, check};
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_config::hint::nearest;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::messages::describe_log_dirs;
 use protocol_codec::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol_codec::{ErrorCode, TopicPartition};

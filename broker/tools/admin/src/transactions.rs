@@ -8,7 +8,7 @@ use std::time::Duration;
 use broker_client::cluster::{
     BrokerErrors, Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check,
 };
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::messages::describe_producers::{ProducerState, TopicRequest};
 use protocol_codec::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol_codec::messages::{

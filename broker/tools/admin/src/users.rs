@@ -3,9 +3,9 @@
 use std::num::NonZeroU32;
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo, check};
-use broker_common::salt;
-use broker_common::scram::ScramMechanism;
-use broker_common::sort::OrderBy as _;
+use node_common::salt;
+use node_common::scram::ScramMechanism;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::alter_user_scram_credentials::{
     self, ScramCredentialDeletion, ScramCredentialUpsertion,
 };

@@ -7,12 +7,12 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
 use broker_client::{ClientConfig, Security};
-use broker_common::address::Address;
-use broker_common::blocking;
 use broker_config::tls::{ClientAuth, TlsConfig};
 use broker_config::{BrokerConfig, Endpoint, SecurityProtocol};
 use broker_security::tls::{ClientTls, TlsError};
 use broker_server::broker::Broker;
+use node_common::address::Address;
+use node_common::blocking;
 
 /// The reason why the console cannot connect to the cluster.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use axum::body::to_bytes;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use broker_client::cluster::ClusterError;
-use broker_common::logging::truncated;
+use node_common::logging::truncated;
 use protocol_codec::ErrorCode;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
-use broker_common::fair_pool::{Charge, FairPool};
+use node_common::fair_pool::{Charge, FairPool};
 
 use super::error::ApiError;
 

@@ -10,14 +10,14 @@ use axum::response::{AppendHeaders, Html, IntoResponse as _, Redirect, Response}
 use axum::routing::get;
 use axum::{Extension, Router};
 use broker_client::json_api::console::Identity;
-use broker_common::blocking;
-use broker_common::logging::repeats::{self, Client};
-use broker_common::principal::Principal;
 use broker_config::OauthConfig;
 use broker_security::metrics::LoginOutcome;
 use broker_security::oauth::oidc::{self, Grant, OidcError, RelyingParty};
 use broker_server::broker::Broker;
 use controller::BoxFuture;
+use node_common::blocking;
+use node_common::logging::repeats::{self, Client};
+use node_common::principal::Principal;
 use serde::Deserialize;
 use tokio::sync::{Mutex, Semaphore};
 

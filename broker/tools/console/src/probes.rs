@@ -6,8 +6,8 @@ use std::time::Instant;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use broker_common::prometheus::exposition;
 use broker_server::broker::Broker;
+use node_common::prometheus::exposition;
 
 pub(super) async fn metrics(State(broker): State<Arc<Broker>>) -> Response {
     if !broker.config().http.serves_metrics {

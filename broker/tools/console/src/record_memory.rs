@@ -4,9 +4,9 @@
 //! so a client that reads slowly holds only its share of the memory and no permit.
 
 use axum::http::StatusCode;
-use broker_common::fair_pool::{Charge, FairPool};
-use broker_common::fair_semaphore::{FairPermit, FairSemaphore};
 use bytes::Bytes;
+use node_common::fair_pool::{Charge, FairPool};
+use node_common::fair_semaphore::{FairPermit, FairSemaphore};
 
 use super::error::ApiError;
 

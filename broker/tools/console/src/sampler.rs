@@ -1,4 +1,4 @@
-//! Samples this broker's load into its [`LoadHistory`](broker_common::load_history::LoadHistory).
+//! Samples this broker's load into its [`LoadHistory`](node_common::load_history::LoadHistory).
 //!
 //! The task runs only on a broker with an HTTP listener. It reads counters that the request path maintains anyway. It
 //! never visits all partitions, and it visits the topics only after an interval with traffic.
@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use broker_common::clock::Clock;
-use broker_common::load_history::{RESOURCES_MAX, SAMPLE_INTERVAL_MS};
-use broker_common::prometheus::histogram::HistogramSnapshot;
 use broker_server::broker::Broker;
+use node_common::clock::Clock;
+use node_common::load_history::{RESOURCES_MAX, SAMPLE_INTERVAL_MS};
+use node_common::prometheus::histogram::HistogramSnapshot;
 use protocol_codec::messages::describe_load::{LoadSample, TopicLoad};
 use protocol_codec::{ApiKey, Uuid};
 

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_rng::SeededRng;
 use parking_lot::Mutex;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use protocol_codec::{BrokerId, Uuid};
 use raft::StateRole;
 use raft::eraftpb::MessageType;
+use seeded_rng::SeededRng;
 
 use crate::command::{AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations};
 use crate::config::ControllerConfig;

@@ -3,7 +3,7 @@
 use std::sync::Barrier;
 use std::sync::atomic::AtomicU32;
 
-use broker_rng::SeededRng;
+use seeded_rng::SeededRng;
 
 use super::*;
 

@@ -9,7 +9,7 @@
 
 use std::time::{Duration, Instant};
 
-use broker_rng::SeededRng;
+use seeded_rng::SeededRng;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;

@@ -74,7 +74,7 @@ fn origin() -> String {
 
 /// Makes each panic and each violated invariant fail the run, even if the node would contain it.
 pub(super) fn install(printed: Targets) {
-    broker_common::logging::disable_announcements();
+    node_common::logging::disable_announcements();
     std::panic::set_hook(Box::new(|panic| fail(panic)));
     tracing::subscriber::set_global_default(Log(printed)).expect("there is no other subscriber");
 }

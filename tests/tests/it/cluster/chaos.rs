@@ -11,7 +11,7 @@ mod faults;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::{Duration, Instant};
 
-use broker_rng::SeededRng;
+use seeded_rng::SeededRng;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
 use tests::disk::LoopDisk;

@@ -3,9 +3,9 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use broker_rng::SeededRng;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, Request};
+use seeded_rng::SeededRng;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, configured};

@@ -1,7 +1,7 @@
 //! Generates random messages with a small encoder that shares only the schema files with the codec under test.
 
-use broker_rng::SeededRng;
 use bytes::{BufMut, Bytes, BytesMut};
+use seeded_rng::SeededRng;
 
 use super::model::{Field, Kind, Schema, Struct, Versions};
 

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use broker_rng::SeededRng;
 use bytes::{BufMut, Bytes};
 use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::{compress, decompress};
@@ -14,6 +13,7 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchHeader, Compression, Header, ProduceRules, ReadError,
     RecordError, RecordView, TimestampType, validate_produce,
 };
+use seeded_rng::SeededRng;
 
 use super::{java, text};
 

@@ -1,9 +1,9 @@
 //! Delivery on a single node: times, cancellation, transactions, large backlogs, compaction and invalid records.
 
-use broker_rng::SeededRng;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
 use protocol_codec::records::{BatchBuilder, Compression};
+use seeded_rng::SeededRng;
 use tests::client::Client;
 use tests::cluster::wait_until;
 use tests::configs::{self, TOPIC};

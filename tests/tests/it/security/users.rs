@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use broker_common::scram::ScramMechanism;
+use node_common::scram::ScramMechanism;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{
     alter_user_scram_credentials, describe_user_scram_credentials, metadata, sasl_authenticate,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker_common::internal_topics::OFFSETS_TOPIC;
 use controller::{MetadataDelta, MetadataImage};
+use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::{BrokerId, StrBytes};
 
 use super::GroupCoordinator;

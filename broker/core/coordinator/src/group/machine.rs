@@ -30,8 +30,8 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_common::internal_topics::OFFSETS_TOPIC;
 use controller::MetadataImage;
+use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::heartbeat;
 use storage::Verifications;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::rate::RateCounter;
+use node_common::prometheus::exposition::Exposition;
+use node_common::prometheus::rate::RateCounter;
 
 /// An event that the group coordinator counts. The discriminant indexes [`COUNTED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

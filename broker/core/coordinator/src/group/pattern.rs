@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_common::pattern::Pattern;
+use node_common::pattern::Pattern;
 use protocol_codec::StrBytes;
 
 /// Returns the topics that each expression matches. An invalid expression matches none: heartbeats reject it, but a log

@@ -12,8 +12,8 @@ use std::ops::{Add, AddAssign};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_common::fair_share::{FairShare, ShareExceeded};
-use broker_common::principal::Principal;
+use node_common::fair_share::{FairShare, ShareExceeded};
+use node_common::principal::Principal;
 use parking_lot::Mutex;
 
 use super::marker_budget::MarkerBudget;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use broker_common::principal::Principal;
 use controller::MetadataImage;
+use node_common::principal::Principal;
 use protocol_codec::ErrorCode;
 use tokio::sync::oneshot;
 

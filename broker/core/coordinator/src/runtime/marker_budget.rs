@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
-use broker_common::fair_share::FairShare;
-use broker_common::principal::Principal;
+use node_common::fair_share::FairShare;
+use node_common::principal::Principal;
 use storage::log::producer_state::SHARED_PRODUCERS_MAX;
 
 use super::budget::PoolUsage;

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_common::fair_share::{FairShare, ShareExceeded};
-use broker_common::principal::Principal;
+use node_common::fair_share::{FairShare, ShareExceeded};
+use node_common::principal::Principal;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, ProducerId, Uuid};
 use storage::log::producer_state::verification::is_later;

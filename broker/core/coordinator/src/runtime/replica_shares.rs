@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::fair_share::FairShare;
-use broker_common::principal::Principal;
 use controller::MetadataImage;
+use node_common::fair_share::FairShare;
+use node_common::principal::Principal;
 use protocol_codec::BrokerId;
 
 use super::producer_budget::{NewProducerError, PRODUCER_BYTES};

@@ -14,8 +14,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use broker_common::callback::always_called;
 use controller::MetadataImage;
+use node_common::callback::always_called;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::ErrorCode;
 use simulation_hooks::RareBranch;

@@ -23,9 +23,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_config::BrokerConfig;
 use controller::{ApiError, MetadataImage};
+use node_common::internal_topics::SHARE_STATE_TOPIC;
 use protocol_codec::ErrorCode;
 
 use self::event::{Event, Outcome, StateRequest, StateResponse, StateSummary};

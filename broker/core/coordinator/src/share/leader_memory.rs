@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_common::fair_pool::{Charge, FairPool};
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
+use node_common::fair_pool::{Charge, FairPool};
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::ErrorCode;
 
 use crate::share::key::ShareKey;

@@ -7,9 +7,9 @@
 
 use std::collections::HashSet;
 
-use broker_common::fair_cache::{CacheLimits, FairCache};
-use broker_common::principal::Principal;
-use broker_common::prometheus::exposition::Exposition;
+use node_common::fair_cache::{CacheLimits, FairCache};
+use node_common::principal::Principal;
+use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 

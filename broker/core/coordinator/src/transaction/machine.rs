@@ -25,7 +25,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::{ErrorCode, StrBytes};
 
 use self::event::{Event, MarkerTask, Now, Outcome, TxnResponse};

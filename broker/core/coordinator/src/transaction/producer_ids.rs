@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, CommandOutcome, ProducerIdsBlock};
 use controller::{ApiError, ControllerError, ControllerHandle};
+use node_common::broker_epoch::BrokerEpoch;
 use protocol_codec::{BrokerId, ProducerId};
 use tokio::sync::{Mutex, Notify};
 

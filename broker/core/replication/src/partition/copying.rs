@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker_common::blocking;
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::StartAdvance;
 use controller::image::mirrors::{CutoverPoint, MirrorState, PartitionId};
+use node_common::blocking;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use simulation_hooks::Defect;

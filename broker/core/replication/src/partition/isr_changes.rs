@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, CommandOutcome, InSyncReplica, IsrChange};
 use controller::{ControllerError, ControllerHandle, MetadataImage};
+use node_common::broker_epoch::BrokerEpoch;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, ErrorCode};
 use storage::catch_panic;

@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker_common::task::spawn;
-use broker_common::watchdog;
+use node_common::task::spawn;
+use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};
 use tokio::sync::Notify;

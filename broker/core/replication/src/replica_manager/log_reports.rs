@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, LogEnd, LogReport, LogState, ReportLogs};
 use controller::{ControllerError, ControllerHandle};
+use node_common::broker_epoch::BrokerEpoch;
 use protocol_codec::{BrokerId, Offset};
 use storage::RemoteAgreement;
 use tokio::sync::Notify;

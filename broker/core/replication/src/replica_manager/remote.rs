@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
 use controller::image::tier::PartitionId;
 use controller::image::topics::PartitionRegistration;
 use controller::{MetadataDelta, MetadataImage};
+use node_common::blocking;
 use storage::{RemoteRange, catch_panic};
 
 use super::ReplicaManager;

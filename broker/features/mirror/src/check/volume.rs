@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_client::json_api::mirror::check::{CheckReport, CheckedTopic, FindingKind};
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::describe_log_dirs;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic};

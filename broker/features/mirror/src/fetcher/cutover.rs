@@ -6,11 +6,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::backoff::Backoff;
-use broker_common::task::spawn;
 use broker_replication::partition::copying::{CopyEnd, CopyError};
 use controller::command::MirrorReport;
 use controller::image::mirrors::{AbortedTransaction, Cutover, CutoverPoint};
+use node_common::backoff::Backoff;
+use node_common::task::spawn;
 use protocol_codec::LeaderEpoch;
 use tokio::time::timeout;
 

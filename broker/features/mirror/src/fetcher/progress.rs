@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_client::json_api::mirror::{PartitionProgress, TopicProgress};
-use broker_common::prometheus::exposition::Exposition;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::Offset;
 use tokio::time::Instant;
 

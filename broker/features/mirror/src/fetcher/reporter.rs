@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
-use broker_common::task::spawn;
 use controller::command::StartAdvance;
+use node_common::blocking;
+use node_common::task::spawn;
 use storage::LogManager;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};

@@ -9,9 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::OrderBy as _;
-use broker_common::task::spawn;
 use controller::command::MirrorChange;
+use node_common::sort::OrderBy as _;
+use node_common::task::spawn;
 use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 use tokio::sync::watch;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use broker_client::cluster::{Broker, ClusterError, check};
 use broker_client::list_offsets::{self, Isolation};
 use broker_client::{ClientError, PendingResponse};
-use broker_common::blocking;
 use broker_replication::replica_manager::fetcher::session::FetchSessionHandler;
+use node_common::blocking;
 use parking_lot::Mutex;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::fetch::{

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::{GroupCommit, PartitionCommit};
-use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_coordinator::runtime::partition_for;
 use futures_util::future::join_all;
+use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };

@@ -143,7 +143,7 @@ pub(super) fn parse_object(text: &[u8]) -> Result<Value> {
             text.len()
         );
     }
-    match broker_common::json::from_slice(text).map(Value::Object) {
+    match node_common::json::from_slice(text).map(Value::Object) {
         Ok(object) if depth(&object) <= OBJECT_DEPTH_MAX => Ok(object),
         Ok(_) => fail!(
             TOO_LARGE,

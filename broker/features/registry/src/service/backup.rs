@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_client::json_api::registry::{PeerRequest, Position, TextRecord};
-use broker_common::blocking;
+use node_common::blocking;
 
 use super::Registry;
 use super::gaps::{RESTORE_GAP, WRITER_KEY, skip};

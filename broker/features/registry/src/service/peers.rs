@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use broker_client::json_api::registry::{PeerRequest, RegistryRequest, RestResponse};
 use broker_client::json_api::{JsonResponse as _, encode_request};
-use broker_common::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC};
-use broker_common::principal::{Groups, Principal};
 use broker_coordinator::runtime::partition_for;
 use broker_replication::Partition;
 use broker_replication::inter_broker::{TopicPartitionKey, client_on, leader_changed};
@@ -15,6 +13,8 @@ use broker_replication::node::Link;
 use broker_security::context::{ConnectionInfo, ListenerInfo, RequestContext};
 use bytes::Bytes;
 use controller::BoxFuture;
+use node_common::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC};
+use node_common::principal::{Groups, Principal};
 use protocol_codec::{ApiKey, BrokerId};
 use tokio::time::{Instant, sleep};
 

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_client::json_api::registry::{PeerRequest, Position};
-use broker_common::blocking;
-use broker_common::internal_topics::SCHEMAS_TOPIC;
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::spawn;
 use controller::Command;
+use node_common::blocking;
+use node_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::spawn;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

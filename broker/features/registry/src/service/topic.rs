@@ -1,13 +1,13 @@
 //! The requirements of the registry for `_schemas`.
 
-use broker_common::internal_topics::SCHEMAS_TOPIC;
-use broker_common::java_text;
 use broker_config::BrokerConfig;
 use broker_config::describe::{Overrides, topic_subset};
 use controller::command::{ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::state::registered_replication_factor;
 use controller::{ApiError, MetadataImage};
+use node_common::internal_topics::SCHEMAS_TOPIC;
+use node_common::java_text;
 use protocol_codec::ErrorCode;
 
 const POLICY: &str = "cleanup.policy";

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::blocking;
-use broker_common::internal_topics::SCHEMAS_TOPIC;
 use broker_replication::Partition;
 use broker_replication::produce_wait::DelayedProduce;
 use controller::command::Command;
 use controller::state::possible_schema_losses;
+use node_common::blocking;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset};
 use simulation_hooks::Defect;

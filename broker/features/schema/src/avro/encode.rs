@@ -112,7 +112,7 @@ impl Writer<'_> {
             (None, Some(default)) => {
                 // A parsed value is much larger than its text.
                 self.budget.charge(default.len() * ATTEMPT_BYTES)?;
-                let default: Value = broker_common::json::from_slice(default.as_bytes())?;
+                let default: Value = node_common::json::from_slice(default.as_bytes())?;
                 let was_default = std::mem::replace(&mut self.is_default, true);
                 let result = self.value(field.type_id, &default, depth + 1);
                 self.is_default = was_default;

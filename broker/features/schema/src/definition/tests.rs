@@ -1,6 +1,6 @@
 //! Tests of Avro and JSON Schema. `tests/tests/it/ecosystem/avro.rs` also compares Avro with the Java library.
 
-use broker_rng::SeededRng;
+use seeded_rng::SeededRng;
 use serde_json::{Value, json};
 
 use super::*;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::protobuf::{Value, fields};
-use broker_common::sort::OrderBy as _;
+use node_common::protobuf::{Value, fields};
+use node_common::sort::OrderBy as _;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost::encoding::encode_varint;
 use prost_reflect::prost_types::UninterpretedOption;

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,

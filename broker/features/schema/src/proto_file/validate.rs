@@ -2,7 +2,7 @@
 //!
 //! Unknown fields and enum values are valid, because applications forward them. A known field must have its wire type.
 
-use broker_common::protobuf::{array, varint};
+use node_common::protobuf::{array, varint};
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use protocol_codec::records::varint::read_varint;
 

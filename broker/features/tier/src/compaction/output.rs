@@ -6,7 +6,7 @@
 use std::mem;
 use std::ops::Range;
 
-use broker_common::blocking;
+use node_common::blocking;
 use protocol_codec::Offset;
 use storage::remote::{FooterBuilder, Manifest, ObjectId, PART_BYTES, RemoteSegment};
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use broker_common::blocking;
+use node_common::blocking;
 use protocol_codec::Offset;
 use simulation_hooks::RareBranch;
 use storage::remote::{Manifest, RemoteSegment};

@@ -1,6 +1,6 @@
 //! Offset lookups by timestamp in a log that may have remote segments.
 
-use broker_common::blocking;
+use node_common::blocking;
 use storage::log::timestamps::TimestampLookup;
 use storage::{Log, SegmentError};
 

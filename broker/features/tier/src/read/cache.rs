@@ -9,9 +9,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use broker_bucket::Bucket;
-use broker_common::blocking;
-use broker_common::task::spawn;
 use futures_util::FutureExt as _;
+use node_common::blocking;
+use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage::remote::{BLOCK_BYTES, Block, Footer, Manifest, ObjectId};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-use broker_common::fair_share::FairShare;
+use node_common::fair_share::FairShare;
 use protocol_codec::Uuid;
 use storage::remote::ObjectId;
 use tokio::time::Instant;

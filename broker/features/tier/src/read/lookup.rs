@@ -4,9 +4,9 @@ use std::future::poll_fn;
 use std::ops::Range;
 use std::task::{Poll, Waker};
 
-use broker_common::blocking;
 use bytes::Bytes;
 use controller::image::tier::ManifestPointer;
+use node_common::blocking;
 use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 use storage::log::lag::{NextRecord, is_aborted, unconsumed_timestamp};

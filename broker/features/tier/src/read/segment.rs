@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::ops::Range;
 
 use broker_bucket::Bucket;
-use broker_common::blocking;
 use bytes::Bytes;
 use controller::image::tier::IncompleteTransaction;
 use futures_util::future::try_join_all;
+use node_common::blocking;
 use protocol_codec::Uuid;
 use storage::log::producer_state::snapshot;
 use storage::remote::{Block, Footer, RemoteSegment, part_ranges};

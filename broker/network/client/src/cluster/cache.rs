@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use broker_common::address::Address;
-use broker_common::sort::CollectBTree as _;
+use node_common::address::Address;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::messages::metadata;
 
 use super::CoordinatorKeyType;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use broker_common::address::Address;
+use node_common::address::Address;
 use protocol_codec::{ApiKey, ErrorCode};
 
 use crate::ClientError;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_common::sort::OrderBy as _;
-use broker_common::task::TaskSet;
+use node_common::sort::OrderBy as _;
+use node_common::task::TaskSet;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::Request;
 

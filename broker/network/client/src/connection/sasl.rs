@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use broker_common::salt;
-use broker_common::sasl_mechanism::SaslMechanism;
-use broker_common::scram::ScramMechanism;
 use broker_config::SaslIdentity;
 use broker_security::kerberos::{GssapiClient, KerberosError};
 use broker_security::oauth::source::NoToken;
 use broker_security::sasl::plain;
 use broker_security::sasl::scram::ScramClient;
 use bytes::Bytes;
+use node_common::salt;
+use node_common::sasl_mechanism::SaslMechanism;
+use node_common::scram::ScramMechanism;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{Request, sasl_authenticate, sasl_handshake};
 

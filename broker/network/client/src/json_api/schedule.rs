@@ -3,8 +3,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_common::sort::OrderBy as _;
 use bytes::Bytes;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::schedule;
 use serde::{Deserialize, Serialize};
 

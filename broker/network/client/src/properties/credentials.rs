@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::jvm::SystemProperties;
 use broker_config::oauth::OauthLogin;
 use broker_config::tls::TlsConfig;
 use broker_config::{BrokerConfig, LoginModules, SaslIdentity, Sources};
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::ClientTls;
+use node_common::sasl_mechanism::SaslMechanism;
 
 use super::{ClientConfigs, JAAS, MECHANISM, kerberos};
 use crate::Security;

@@ -1,9 +1,9 @@
 //! The Kerberos credentials of a client, from the configs of the Java client or librdkafka.
 
-use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::jvm::SystemProperties;
 use broker_config::kerberos::{KerberosLogin, Keytab, SERVICE_NAME, TicketSource};
 use broker_config::{LoginModules, SaslIdentity};
+use node_common::sasl_mechanism::SaslMechanism;
 
 use super::{JAAS, KERBEROS_KEYTAB, KERBEROS_PRINCIPAL};
 
@@ -38,7 +38,7 @@ pub(super) fn identity<'a>(
 fn client_section() -> Result<Option<LoginModules>, String> {
     let properties = SystemProperties::of_process();
     let Some(path) = properties.get("java.security.auth.login.config") else { return Ok(None) };
-    let text = broker_common::bounded_file::read_to_string(path)
+    let text = node_common::bounded_file::read_to_string(path)
         .map_err(|error| format!("cannot read {path}: {error}"))?;
     let sections = LoginModules::parse_file(&text).map_err(|error| format!("{path}: {error}"))?;
     let modules = sections.get("KafkaClient").map(|all| all.only(SaslMechanism::Gssapi.module()));

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::clock::Clock;
 use broker_config::{BrokerConfig, Sources};
 use controller::image::client_quotas::{IP, QuotaKey};
+use node_common::clock::Clock;
 
 use super::{WINDOWS, image};
 use crate::{ConnectionRates, RateDecision};

@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_common::blocking;
-use broker_common::sasl_mechanism::SaslMechanism;
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::{EnabledMechanism, SaslConfig};
 use controller::MetadataImage;
+use node_common::blocking;
+use node_common::sasl_mechanism::SaslMechanism;
+use node_common::scram::{ScramKeys, ScramMechanism};
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq as _;
 

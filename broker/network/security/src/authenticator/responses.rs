@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_common::blocking;
-use broker_common::sasl_mechanism::SaslMechanism;
+use node_common::blocking;
+use node_common::sasl_mechanism::SaslMechanism;
 use protocol_codec::messages::{sasl_authenticate, sasl_handshake};
 use protocol_codec::{ErrorCode, StrBytes};
 

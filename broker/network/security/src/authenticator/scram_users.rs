@@ -8,12 +8,12 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::hmac;
-use broker_common::principal::{Groups, Principal};
-use broker_common::salt;
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::SaslIdentity;
 use controller::MetadataImage;
 use controller::image::security::ScramShape;
+use node_common::principal::{Groups, Principal};
+use node_common::salt;
+use node_common::scram::{ScramKeys, ScramMechanism};
 use parking_lot::Mutex;
 
 use super::Authenticator;

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use broker_common::clock::Clock;
 use bytes::{Bytes, BytesMut};
+use node_common::clock::Clock;
 use protocol_codec::ApiKey;
 use protocol_codec::frame::encode_response;
 use protocol_codec::header::RequestHeader;

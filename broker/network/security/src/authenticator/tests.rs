@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_common::scram::ScramKeys;
 use broker_config::{BrokerConfig, Sources};
 use controller::image::brokers::BrokerRegistration;
 use controller::image::security::{DelegationToken, ScramCredential};
 use controller::{LogPosition, MetadataRecord, apply};
+use node_common::scram::ScramKeys;
 use protocol_codec::{BrokerId, Uuid};
 
 use super::scram_users::ITERATIONS;

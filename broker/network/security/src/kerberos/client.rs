@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
-use broker_common::bounded_file;
 use broker_config::kerberos::{KerberosLogin, Keytab, TicketSource};
+use node_common::bounded_file;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 

@@ -5,8 +5,8 @@ use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::sync::{Arc, OnceLock};
 
-use broker_common::principal::{Groups, Principal};
 use broker_config::kerberos::{KerberosConfig, Keytab};
+use node_common::principal::{Groups, Principal};
 use parking_lot::Mutex;
 
 use super::gss::{Context, Credentials, KerberosError, Name, Usage};

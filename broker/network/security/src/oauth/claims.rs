@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::java_text;
-use broker_common::principal::Groups;
 use broker_config::ClaimRules;
 use broker_config::oauth::{GroupsClaim, StrimziRules};
+use node_common::java_text;
+use node_common::principal::Groups;
 use serde_json::Value;
 
 use super::jwt::JsonObject;

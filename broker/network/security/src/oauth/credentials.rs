@@ -9,9 +9,9 @@ use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair,
 };
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
-use broker_common::clock::system_ms;
-use broker_common::{bounded_file, salt};
 use broker_config::oauth::{Assertion, CredentialSource};
+use node_common::clock::system_ms;
+use node_common::{bounded_file, salt};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use serde_json::{Value, json};
 

@@ -112,7 +112,7 @@ impl Jwks {
             Some(_) => key_use == KeyUse::Any,
             None => key_use != KeyUse::Signature,
         };
-        let set: Value = broker_common::json::from_slice(json)?;
+        let set: Value = node_common::json::from_slice(json)?;
         let keys = set.get("keys").and_then(Value::as_array).ok_or(JwksError::NoKeysArray)?;
         let keys: Vec<Jwk> = keys
             .iter()

@@ -85,7 +85,7 @@ fn parse_object(part: &str) -> Result<JsonObject, MalformedJwt> {
     if json.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count() > JSON_VALUES_MAX {
         return Err(MalformedJwt::TooManyValues);
     }
-    broker_common::json::from_slice(&json).map_err(|_| MalformedJwt::Json)
+    node_common::json::from_slice(&json).map_err(|_| MalformedJwt::Json)
 }
 
 /// Decodes base64url, with or without padding.

@@ -9,8 +9,8 @@ use std::hash::BuildHasher as _;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use broker_common::bounded_file;
 use broker_config::{JwksRefresh, KeySource};
+use node_common::bounded_file;
 use parking_lot::{Condvar, Mutex};
 use storage_fs::isolate::catch_panic;
 

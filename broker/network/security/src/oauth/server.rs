@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
 use broker_config::{OauthConfig, SaslConfig};
+use node_common::principal::Principal;
 use parking_lot::Mutex;
 
 use super::TokenValidator;

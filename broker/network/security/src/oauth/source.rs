@@ -13,8 +13,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use broker_common::clock::system_ms;
 use broker_config::oauth::{CredentialSource, OauthLogin, TokenOrigin};
+use node_common::clock::system_ms;
 use parking_lot::Mutex;
 use serde_json::Value;
 use storage_fs::isolate::catch_panic;
@@ -221,7 +221,7 @@ fn fetch(login: &OauthLogin) -> Result<Token, NoToken> {
 
 /// Returns the token and its lifetime. Some providers respond to a JWT grant with only an `id_token`.
 fn parse_response(body: &[u8]) -> Option<(String, Option<Duration>)> {
-    let response: Value = broker_common::json::from_slice(body).ok()?;
+    let response: Value = node_common::json::from_slice(body).ok()?;
     let token = response.get("access_token").or(response.get("id_token"))?.as_str()?;
     let lifetime = response.get("expires_in").and_then(Value::as_u64).map(Duration::from_secs);
     (!token.is_empty()).then(|| (token.to_owned(), lifetime))

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use broker_common::java_text;
 use broker_config::oauth::UnsecuredRules;
+use node_common::java_text;
 use serde_json::Value;
 
 use super::claims::{self, Bearer};
@@ -75,7 +75,7 @@ fn time_ms(claims: &JsonObject, name: &str) -> Result<Option<i64>, &'static str>
 #[cfg(test)]
 mod tests {
     use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
-    use broker_common::principal::Groups;
+    use node_common::principal::Groups;
 
     use super::*;
 

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use broker_common::sasl_mechanism::SaslMechanism;
+use node_common::sasl_mechanism::SaslMechanism;
 use protocol_codec::ApiKey;
 
 use super::mechanism::{AuthFailure, Credential, Login, Mechanism, SaslStep};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use broker_common::principal::{Groups, Principal};
+use node_common::principal::{Groups, Principal};
 
 /// The server side of one SASL exchange. It is dropped after [`SaslStep::Done`] or an error.
 pub trait Mechanism: fmt::Debug + Send {

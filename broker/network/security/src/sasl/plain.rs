@@ -4,9 +4,9 @@ use std::fmt;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use broker_common::principal::{Groups, Principal};
-use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::LoginModules;
+use node_common::principal::{Groups, Principal};
+use node_common::scram::{ScramKeys, ScramMechanism};
 use subtle::ConstantTimeEq as _;
 
 use super::mechanism::{AuthFailure, Credential, Login, Mechanism, SaslStep};

@@ -11,8 +11,8 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
-use broker_common::scram::ScramKeys;
-use broker_common::scram::ScramMechanism;
+use node_common::scram::ScramKeys;
+use node_common::scram::ScramMechanism;
 use subtle::ConstantTimeEq as _;
 
 pub use client::{ChallengeError, ScramClient};

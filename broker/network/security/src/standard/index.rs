@@ -6,10 +6,10 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use broker_common::principal::{Groups, Principal};
 use controller::acl::{ALL_OPERATIONS, ALLOW, AclBinding, HostPattern, WILDCARD};
 use controller::image::security::{AccessControlEntry, AclsImage};
 use imbl::HashMap;
+use node_common::principal::{Groups, Principal};
 
 use super::pattern_map::{PatternMap, Retain};
 use crate::{Operation, ResourceType};

@@ -269,7 +269,7 @@ impl TlsMaterial {
 impl StoreContents {
     fn read(config: StoreConfig) -> Result<Self, TlsSetupError> {
         let bytes = match &config.source {
-            StoreSource::File(path) => broker_common::bounded_file::read(path)
+            StoreSource::File(path) => node_common::bounded_file::read(path)
                 .map_err(|source| TlsSetupError::Unreadable { path: path.clone(), source })?,
             StoreSource::Text { pem, .. } => pem.reveal().as_bytes().to_vec(),
         };

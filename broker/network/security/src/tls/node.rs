@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker_common::clock::Clock;
 use broker_config::{BrokerConfig, LiveConfig};
+use node_common::clock::Clock;
 use parking_lot::Mutex;
 use rustls_pki_types::{ServerName, UnixTime};
 

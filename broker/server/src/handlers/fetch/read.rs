@@ -14,9 +14,9 @@ use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use simulation_hooks::Defect;
 
-use broker_common::principal::Principal;
 use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
+use node_common::principal::Principal;
 use storage::Log;
 
 use super::reader::{FetchReader, Follower};

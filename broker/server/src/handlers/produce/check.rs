@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use broker_common::blocking;
 use broker_component::{ProduceCheck, ProducedBatch, Rejection, produce_checks};
 use bytes::Bytes;
+use node_common::blocking;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,

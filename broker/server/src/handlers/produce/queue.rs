@@ -9,12 +9,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::fair_semaphore::FairPermit;
-use broker_common::watchdog;
 use broker_replication::Partition;
 use broker_security::context::RequestContext;
 use broker_transport::budget::OVERCOMMIT_TIME_MAX;
 use bytes::Bytes;
+use node_common::fair_semaphore::FairPermit;
+use node_common::watchdog;
 use protocol_codec::messages::produce::Response;
 use protocol_codec::{ErrorCode, LeaderEpoch};
 use storage::{AppendInfo, Verification, with_group_commit};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::spawn;
 use broker_component::Component;
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::spawn;
 use storage::catch_panic;
 
 use super::local_producer;

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::group::metrics;
 use broker_coordinator::group::metrics::GroupGauges;
 use broker_coordinator::group::view::PROTOCOLS;
 use broker_coordinator::runtime::budget::{PoolUsage, StateBudget};
 use broker_coordinator::share::state::NO_OFFSET;
 use broker_metrics::kafka;
+use node_common::prometheus::exposition::Exposition;
 use protocol_codec::{Offset, StrBytes, Uuid};
 
 use crate::broker::Broker;

@@ -4,12 +4,6 @@
 use std::sync::Arc;
 use std::thread;
 
-use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::clock::Clock;
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::internal_topics::SHARE_STATE_TOPIC;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
-use broker_common::task::spawn;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::{GroupConfig, GroupCoordinator};
 use broker_coordinator::runtime::{CoordinatorClock, Now};
@@ -23,6 +17,12 @@ use broker_replication::partition::{IsrCounters, ReplicaContext};
 use broker_security::tls::NodeTls;
 use controller::Command;
 use controller::command::ReplicaDirectory;
+use node_common::broker_epoch::BrokerEpoch;
+use node_common::clock::Clock;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::internal_topics::SHARE_STATE_TOPIC;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
+use node_common::task::spawn;
 use protocol_codec::Uuid;
 use storage::{CleanerClock, ClockReading, LogManager, RecoveryReport, TickReport, TopicPartition};
 use tokio::sync::{Notify, watch};

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::PeerSecurity;
-use broker_common::address::Address;
 use broker_config::BrokerConfig;
 use broker_config::quorum::{ConfiguredController, QuorumKind};
 use broker_import::format::{FormatOptions, InitialQuorum};
@@ -16,6 +15,7 @@ use broker_quorum::peers::QuorumPeers;
 use broker_security::Authorizer;
 use controller::Voter;
 use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
+use node_common::address::Address;
 use protocol_codec::BrokerId;
 use storage::LockedDirs;
 

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_common::task::spawn;
 use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_restore::RestorePending;
 use controller::ControllerError;
 use controller::command::{CommandOutcome, NewTopic};
+use node_common::task::spawn;
 use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
 

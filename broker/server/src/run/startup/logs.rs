@@ -4,11 +4,11 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_common::clock::Clock;
-use broker_common::systemd;
 use broker_config::BrokerConfig;
 use broker_import::ImportError;
 use controller::raft::sled_store::SledStore;
+use node_common::clock::Clock;
+use node_common::systemd;
 use storage::fs::Fs;
 use storage::journal::{JOURNAL_FILE, JournalError, listing};
 use storage::{

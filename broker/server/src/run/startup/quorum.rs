@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_common::task::spawn;
 use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::quorum::ConfiguredController;
 use broker_config::{BrokerConfig, LiveConfig};
@@ -19,6 +18,7 @@ use controller::publisher::MetadataListener;
 use controller::raft::node::RaftNodeError;
 use controller::raft::store::{RaftStore, StoreError};
 use controller::{ControllerConfig, ControllerHandle, ControllerNode, NoPeers, Peers, Voter};
+use node_common::task::spawn;
 use protocol_codec::BrokerId;
 use storage::DataDirs;
 

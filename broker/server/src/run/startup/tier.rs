@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use broker_common::clock::Clock;
 use broker_config::LiveConfig;
 use broker_tier::{Tier, TierParts};
 use controller::ControllerHandle;
+use node_common::clock::Clock;
 use storage::LogManager;
 use storage::random_id::random_uuid;
 

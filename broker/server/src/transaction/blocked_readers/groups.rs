@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::time::{Duration, Instant};
 
-use broker_common::task::spawn;
 use broker_coordinator::runtime::owned::owned_str;
+use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::StrBytes;
 

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_common::prometheus::exposition::Exposition;
-use broker_common::task::spawn;
 use broker_coordinator::runtime::owned::owned_str;
 use broker_replication::Partition;
+use node_common::prometheus::exposition::Exposition;
+use node_common::task::spawn;
 use parking_lot::Mutex;
 use protocol_codec::messages::describe_transactions::TransactionState;
 use protocol_codec::{Offset, StrBytes};

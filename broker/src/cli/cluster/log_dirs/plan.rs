@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use broker_admin::log_dirs::{self, DirectoryMove, DirectoryReplica, LogDirectory};
-use broker_common::sort::OrderBy as _;
-use broker_common::units::size;
+use node_common::sort::OrderBy as _;
+use node_common::units::size;
 use serde::Serialize;
 use storage::TopicPartition;
 

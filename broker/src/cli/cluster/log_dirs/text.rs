@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use broker_admin::disks::Disk;
 use broker_admin::log_dirs::{DirectoryMove, LogDirectory};
-use broker_common::units::size;
+use node_common::units::size;
 use serde::Serialize;
 
 use super::plan::{MovePlan, unusable_state};

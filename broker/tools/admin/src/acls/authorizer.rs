@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
-use broker_common::java_text;
 use broker_config::listed_principals;
 use controller::image::configs::ConfigResourceType;
+use node_common::java_text;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 

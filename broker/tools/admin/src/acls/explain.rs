@@ -4,8 +4,6 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use broker_common::principal::{Groups, Principal};
-use broker_common::shell;
 use broker_config::AuthorizerConfig;
 use broker_security::audit::MatchingRule;
 use broker_security::standard;
@@ -13,6 +11,8 @@ use broker_security::standard::{AclIndex, AclMatch, Requester};
 use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{ALLOW, AclBinding, LITERAL, PREFIXED, WILDCARD};
 use controller::image::security::AclsImage;
+use node_common::principal::{Groups, Principal};
+use node_common::shell;
 
 use super::operation_name;
 

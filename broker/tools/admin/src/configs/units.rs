@@ -3,7 +3,7 @@
 //! Brokers accept only plain numbers, so the CLI and the web console convert a value before they send it. The unit of a
 //! config follows from its name.
 
-use broker_common::units::size;
+use node_common::units::size;
 
 const SECOND: i64 = 1000;
 const MINUTE: i64 = 60 * SECOND;

@@ -13,8 +13,8 @@ use std::time::Duration;
 use broker_client::ClientError;
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 use broker_client::topic::Topic;
-use broker_common::sort::OrderBy as _;
 use bytes::Bytes;
+use node_common::sort::OrderBy as _;
 use protocol_codec::data::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_with_version,
     encode_with_version,

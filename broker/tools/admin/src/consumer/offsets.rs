@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
 use broker_client::topic::Topic;
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 

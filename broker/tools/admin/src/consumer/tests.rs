@@ -2,8 +2,8 @@
 
 use broker_client::cluster::{Route, Seed, SendTo};
 use broker_client::{ClientConfig, Security};
-use broker_common::address::Address;
 use broker_server::run::testing::TestNode;
+use node_common::address::Address;
 use protocol_codec::messages::create_topics::{self, CreatableTopic, CreatableTopicConfig};
 use protocol_codec::messages::delete_topics;
 use protocol_codec::records::compression::DecompressError;

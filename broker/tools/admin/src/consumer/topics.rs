@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::topic::Topic;
-use broker_common::pattern::Pattern;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::pattern::Pattern;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, TopicPartition, Uuid};
 use tokio::time::Instant;

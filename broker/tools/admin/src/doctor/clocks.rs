@@ -4,7 +4,7 @@
 
 use broker_client::clock::clock_request;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::clock::{system_ms, trust};
+use node_common::clock::{system_ms, trust};
 use protocol_codec::messages::api_versions;
 
 use super::finding::{Check, Finding, Level, Report};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::units::size;
+use node_common::units::size;
 
 use super::finding::{Check, Finding, Report};
 use crate::disks::{self, Disk};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::{shell, units};
+use node_common::{shell, units};
 
 use super::finding::{Check, Finding, Report};
 use crate::configs::{self, ConfigTarget};

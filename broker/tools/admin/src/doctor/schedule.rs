@@ -1,7 +1,7 @@
 //! Checks that schedule topics match their targets and deliver on time.
 
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::shell;
+use node_common::shell;
 
 use super::finding::{Check, Finding, Report};
 use crate::schedule::{self, TopicStatus};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use broker_client::cluster::{BrokerErrors, Cluster, ClusterError, check};
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
-use broker_common::sort::CollectBTree as _;
-use broker_common::task::TaskSet;
+use node_common::sort::CollectBTree as _;
+use node_common::task::TaskSet;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::messages::list_groups;
 use protocol_codec::{ErrorCode, TopicPartition};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use broker_client::cluster::{
     Cluster, ClusterError, ClusterFuture, CoordinatorKeyType, SendTo, check,
 };
-use broker_common::sort::CollectBTree as _;
-use broker_common::task::TaskSet;
+use node_common::sort::CollectBTree as _;
+use node_common::task::TaskSet;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::offset_fetch;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! Describes share groups (KIP-932), and reads and alters their start offsets.
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use broker_client::json_api::mirror::{MirrorStatus, SyncStatus, TopicState, TopicStatus};
-use broker_common::shell;
+use node_common::shell;
 use serde::Serialize;
 
 use crate::names::abbreviate;

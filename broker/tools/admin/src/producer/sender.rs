@@ -13,8 +13,8 @@ use std::time::Duration;
 use broker_client::cluster::{Broker, Cluster, ClusterError, check};
 use broker_client::topic::Topic;
 use broker_client::{ClientError, ConnectionState};
-use broker_common::backoff::Backoff;
 use bytes::Bytes;
+use node_common::backoff::Backoff;
 use protocol_codec::messages::api_versions;
 use protocol_codec::messages::produce::{
     self, PartitionProduceData, PartitionProduceResponse, TopicProduceData, TopicProduceResponse,

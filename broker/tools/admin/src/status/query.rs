@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, ClusterFuture, SendTo};
 use broker_client::list_offsets::Isolation;
-use broker_common::address::Address;
-use broker_common::clock::Clock;
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::address::Address;
+use node_common::clock::Clock;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;

@@ -1,7 +1,7 @@
 //! Keeps the CLI and the web console from damaging the topics that hold the cluster's own state.
 
 use broker_client::cluster::ClusterError;
-use broker_common::internal_topics::{
+use node_common::internal_topics::{
     OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
 };
 use protocol_codec::ErrorCode;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::list_offsets::{self, Isolation};
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
-use broker_common::task::TaskSet;
+use node_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::task::TaskSet;
 use protocol_codec::TopicPartition;
 use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::describe_log_dirs::{self, DescribableLogDirTopic};

@@ -6,10 +6,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use axum::Json;
 use axum::extract::Query;
 use broker_admin::acls::{self, AccessCheck, Acl, AuthorizerState, code_of};
-use broker_common::principal::{Groups, Principal};
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use controller::acl::{AclBinding, OPERATIONS, RESOURCE_TYPES, WILDCARD};
+use node_common::principal::{Groups, Principal};
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Query;
 use broker_admin::{groups, topics};
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;

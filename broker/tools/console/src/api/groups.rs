@@ -11,12 +11,12 @@ use axum::http::StatusCode;
 use broker_admin::configs::{self, ConfigTarget};
 use broker_admin::groups::{self, GroupDescription, GroupLag, GroupListing};
 use broker_admin::offsets::{self, OffsetSpec, Position};
-use broker_common::clock::Clock;
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::sort::CollectBTree as _;
 use broker_config::table::Scope;
 use broker_security::{Operation, ResourceType};
 use broker_server::broker::Broker;
+use node_common::clock::Clock;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin::disks::{self, Disk};
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
-use broker_common::sort::CollectBTree as _;
-use broker_common::task::TaskSet;
+use node_common::sort::CollectBTree as _;
+use node_common::task::TaskSet;
 use protocol_codec::messages::{api_versions, describe_cluster, metadata};
 use serde::Serialize;
 

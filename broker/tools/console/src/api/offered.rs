@@ -9,10 +9,10 @@ use axum::Json;
 use axum::extract::{Query, State};
 use broker_admin::acls::operation_name;
 use broker_admin::topics::protect_internal;
-use broker_common::principal::Principal;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::{Decision, Operation, Resource, ResourceType};
 use broker_server::broker::Broker;
+use node_common::principal::Principal;
 use protocol_codec::ApiKey;
 use serde::{Deserialize, Serialize};
 

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use axum::http::StatusCode;
 use broker_admin::acls::{AccessCheck, operation_name};
 use broker_client::cluster::ClusterError;
-use broker_common::principal::{Groups, Principal};
 use broker_security::{CLUSTER_NAME, Operation, ResourceType};
+use node_common::principal::{Groups, Principal};
 use protocol_codec::ErrorCode;
 
 use super::ApiError;

@@ -4,8 +4,8 @@ use broker_admin::doctor::delivery_problems;
 use broker_admin::mirror::{self, Summary};
 use broker_admin::schedule;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_common::sort::OrderBy as _;
 use broker_server::broker::Broker;
+use node_common::sort::OrderBy as _;
 use protocol_codec::messages::metadata;
 use serde::Serialize;
 

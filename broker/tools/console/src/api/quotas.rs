@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::Query;
 use broker_admin::quotas::{self, Entity, Quota};
-use broker_common::sort::OrderBy as _;
 use broker_security::Operation;
+use node_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;

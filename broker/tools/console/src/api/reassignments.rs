@@ -9,8 +9,8 @@ use broker_admin::balancer::{
     MoveStatus, PartitionName, Plan, PlanGoal, PlanRequest, PlannedMove,
 };
 use broker_admin::placement;
-use broker_common::sort::CollectBTree as _;
 use broker_security::Operation;
+use node_common::sort::CollectBTree as _;
 use serde::{Deserialize, Serialize};
 
 use super::deadline::within;

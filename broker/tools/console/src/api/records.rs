@@ -22,7 +22,7 @@ use broker_admin::offsets::OffsetSpec;
 use broker_admin::topics;
 use broker_client::cluster::Cluster;
 use broker_client::list_offsets::Isolation;
-use broker_common::sort::CollectBTree as _;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
 

@@ -8,9 +8,9 @@ use axum::http::StatusCode;
 use broker_admin::topics;
 use broker_admin::transactions::{self, OpenTransaction, Transaction};
 use broker_client::cluster::Cluster;
-use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_security::{Operation, Resource, ResourceType};
 use broker_server::broker::Broker;
+use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::TopicPartition;
 use serde::{Deserialize, Serialize};
 

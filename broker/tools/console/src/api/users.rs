@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use broker_admin::users::{self, DEFAULT_ITERATIONS, User};
-use broker_common::scram::ScramMechanism;
 use broker_security::Operation;
+use node_common::scram::ScramMechanism;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;

@@ -8,9 +8,9 @@ use axum::http::StatusCode;
 use broker_admin::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
 use broker_admin::records::{JsonBytes, JsonRecord};
 use broker_client::cluster::{Cluster, SendTo, check};
-use broker_common::clock::Clock;
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use broker_security::Operation;
+use node_common::clock::Clock;
 use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
 use protocol_codec::records::Compression;
 use serde::{Deserialize as _, Serialize};
@@ -114,7 +114,7 @@ pub(super) async fn write(
     let Json(text) = Json::<Box<RawValue>>::from_request(request, &())
         .await
         .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
-    let mut json: Value = broker_common::json::from_slice(text.get().as_bytes())
+    let mut json: Value = node_common::json::from_slice(text.get().as_bytes())
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
     drop(text);
     let encodes = match json.as_object_mut().and_then(|fields| fields.remove("encode")) {

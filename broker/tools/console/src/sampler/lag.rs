@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use broker_admin::groups::LeaderLags;
 use broker_client::Client;
-use broker_common::blocking;
-use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_common::load_history::{GroupLags, RESOURCES_MAX};
-use broker_common::task::TaskSet;
 use broker_server::broker::Broker;
 use broker_server::run::{TopicProgress, group_progress};
 use controller::MetadataImage;
+use node_common::blocking;
+use node_common::internal_topics::OFFSETS_TOPIC;
+use node_common::load_history::{GroupLags, RESOURCES_MAX};
+use node_common::task::TaskSet;
 use protocol_codec::messages::api_versions;
 use protocol_codec::messages::describe_lag::{Request, Response};
 use protocol_codec::{ApiKey, BrokerId, StrBytes};

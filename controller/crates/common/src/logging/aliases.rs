@@ -4,7 +4,7 @@
 //! module. The name `broker` needs no alias, because a filter matches every target that starts with it.
 
 /// The crates with several top-level modules that a `broker::` name can refer to.
-const CRATES: [&str; 3] = ["broker_common", "broker_coordinator", "broker_server"];
+const CRATES: [&str; 3] = ["node_common", "broker_coordinator", "broker_server"];
 
 /// Returns the comma-separated filter `directives`, followed in place by the aliases of each `broker::` name.
 pub(super) fn expand(directives: &str) -> String {

@@ -5,7 +5,7 @@
 
 use std::env;
 
-use broker_rng::SeededRng;
+use seeded_rng::SeededRng;
 
 use super::*;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};

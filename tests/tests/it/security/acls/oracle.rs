@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use broker_common::principal::Principal;
 use broker_config::AuthorizerConfig;
-use broker_rng::SeededRng;
 use broker_security::standard;
 use broker_security::standard::{AclIndex, Requester};
 use broker_security::{Decision, Operation, ResourceType};
@@ -13,6 +11,8 @@ use controller::acl::{
     AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, code_name,
 };
 use controller::image::security::AclsImage;
+use node_common::principal::Principal;
+use seeded_rng::SeededRng;
 use tests::environment::{kafka_libs, rounds};
 use tests::java::java;
 use tests::tool::output_of;

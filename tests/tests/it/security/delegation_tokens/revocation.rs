@@ -1,8 +1,8 @@
 //! A delegation token stops working when its user is deleted or an administrator expires it.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use broker_common::scram::ScramMechanism;
 use broker_security::sasl::scram::ScramClient;
+use node_common::scram::ScramMechanism;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::alter_user_scram_credentials::{self, ScramCredentialDeletion};
 use protocol_codec::messages::create_delegation_token::{self, Response as Token};

@@ -2,7 +2,7 @@
 
 mod ecosystem;
 
-use broker_common::scram::ScramMechanism;
+use node_common::scram::ScramMechanism;
 use serde_json::{Value, json};
 use tests::cluster::NODES;
 use tests::ports::free_port;

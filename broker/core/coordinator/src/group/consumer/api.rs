@@ -1,7 +1,7 @@
 //! Entry points for the request handlers of consumer groups.
 
-use broker_common::blocking;
-use broker_common::fair_semaphore::FairPermit;
+use node_common::blocking;
+use node_common::fair_semaphore::FairPermit;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::consumer_group_describe::DescribedGroup;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_common::pattern::Pattern;
 use controller::ApiError;
+use node_common::pattern::Pattern;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;

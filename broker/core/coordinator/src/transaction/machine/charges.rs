@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker_common::principal::Principal;
+use node_common::principal::Principal;
 
 use super::state::{Transaction, TransactionState};
 use crate::runtime::budget::{Charge, Owner, Size, StateBudget, StateLimitExceeded};

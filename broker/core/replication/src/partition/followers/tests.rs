@@ -3,9 +3,9 @@
 
 mod copying;
 
-use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::clock::Clock;
-use broker_common::clock::trust::Trust;
+use node_common::broker_epoch::BrokerEpoch;
+use node_common::clock::Clock;
+use node_common::clock::trust::Trust;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Uuid};
 use storage::fs::MemFs;

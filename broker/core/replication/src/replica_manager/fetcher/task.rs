@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::{Client, ClientConfig, Security};
-use broker_common::address::Address;
-use broker_common::blocking;
-use broker_common::watchdog;
-use broker_common::watchdog::Task;
 use broker_config::{BrokerConfig, ReplicationConfig};
+use node_common::address::Address;
+use node_common::blocking;
+use node_common::watchdog;
+use node_common::watchdog::Task;
 use protocol_codec::messages::fetch::{PartitionData, Request, Response};
 use protocol_codec::wire::Records;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};

@@ -7,9 +7,9 @@ use std::panic::catch_unwind;
 use std::time::Duration;
 
 use broker_bucket::testing::{Fault, Request};
-use broker_common::test_seeds::{first_failure, short_or_long};
-use broker_rng::SeededRng;
+use node_common::test_seeds::{first_failure, short_or_long};
 use protocol_codec::records::Compression;
+use seeded_rng::SeededRng;
 use storage::RemoteRange;
 
 use super::replicas::Replicas;

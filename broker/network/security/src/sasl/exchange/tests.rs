@@ -1,6 +1,6 @@
 //! Tests of the SASL state machine, with a two-step mechanism that accepts any name.
 
-use broker_common::principal::{Groups, Principal};
+use node_common::principal::{Groups, Principal};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::num::NonZeroU32;
 
-use broker_common::scram::ScramMechanism;
+use node_common::scram::ScramMechanism;
 use subtle::ConstantTimeEq as _;
 
 use super::messages::{self, ServerFirst};

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use broker_common::principal::{Groups, Principal};
+use node_common::principal::{Groups, Principal};
 
 use super::super::mechanism::Credential;
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::sort::{CollectBTree as _, OrderBy as _};
+use node_common::sort::{CollectBTree as _, OrderBy as _};
 use protocol_codec::StrBytes;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 

@@ -9,8 +9,8 @@ use axum::extract::{Path, Query};
 use broker_admin::offsets::{self, OffsetSpec, Offsets, Position};
 use broker_admin::topics;
 use broker_client::cluster::ClusterError;
-use broker_common::clock::Clock;
-use broker_common::sort::CollectBTree as _;
+use node_common::clock::Clock;
+use node_common::sort::CollectBTree as _;
 use protocol_codec::{ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 

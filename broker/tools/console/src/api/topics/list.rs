@@ -11,7 +11,7 @@ use axum::extract::{Path, Query};
 use broker_admin::load::{self, TopicRate};
 use broker_admin::topics::{self, TopicHealth, TopicSummary, TopicUsage};
 use broker_client::cluster::Cluster;
-use broker_common::sort::OrderBy as _;
+use node_common::sort::OrderBy as _;
 use serde::{Deserialize, Serialize};
 
 use crate::api::nodes;

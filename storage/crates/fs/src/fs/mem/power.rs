@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_rng::SeededRng;
 use parking_lot::Mutex;
+use seeded_rng::SeededRng;
 
 use super::MemFs;
 use super::dir::MemDir;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker_common::test_seeds;
 use controller::MetadataImage;
+use node_common::test_seeds;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -555,7 +555,7 @@ fn an_assignment_belongs_to_the_principal_that_caused_it() {
         ..Request::default()
     };
     let beat = StreamsHeartbeat::new(request, ClientInfo::default(), world.members[0].connection);
-    let alice = Some(broker_common::principal::Principal::user("alice"));
+    let alice = Some(node_common::principal::Principal::user("alice"));
     let event = Event::StreamsHeartbeat(Token(0), Box::new(beat));
     let outcome = world.machine.handle_for(world.now(), alice.clone(), event);
     world.apply(outcome);

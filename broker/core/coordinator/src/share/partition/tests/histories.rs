@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_config::share_group::SharePartitionConfig;
-use broker_rng::SeededRng;
+use seeded_rng::SeededRng;
 
 use super::super::acknowledge::{Ack, AckType};
 use super::super::{ArchivedRange, SharePartition};
