@@ -84,6 +84,7 @@ fn is_unknown(names: &[&str], code: i8) -> bool {
 
 /// An ACL, which allows or denies a principal an operation on matching resources from a host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct AclBinding {
     pub resource_type: i8,
     pub resource_name: Arc<str>,

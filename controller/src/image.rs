@@ -93,6 +93,11 @@ impl LogPosition {
     }
 }
 
+/// Returns whether an optional field of a record can be omitted. See [`record`].
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
 /// A record that contradicts the image, because the log is corrupt or was written by a faulty release. The node stops
 /// rather than diverge from the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,6 +14,7 @@ pub type PartitionId = (Uuid, i32);
 
 /// The compromises that a drain or a plan may make if no better target exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct DrainOptions {
     /// Lower the replication factor of a partition that all remaining brokers already have.
     pub allow_fewer_replicas: bool,
@@ -69,6 +70,7 @@ impl fmt::Display for MoveReason {
 
 /// The target of a partition. A reassignment belongs to the balancer if and only if its partition has a target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct QueuedMove {
     /// The final replicas, preferred leader first.
     pub target: Vec<BrokerId>,
@@ -76,7 +78,8 @@ pub struct QueuedMove {
 }
 
 /// A change to the [`BalancerImage`]. `None` removes the entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum BalancerRecord {
     Broker { broker_id: BrokerId, mark: Option<BrokerMark> },
     Move { partition: PartitionId, queued: Option<QueuedMove> },

@@ -20,7 +20,8 @@ pub struct BrokersImage {
 }
 
 /// The registration of one broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct BrokerRegistration {
     pub id: BrokerId,
     /// Increases with every registration. Requests with an older epoch are stale.
@@ -55,6 +56,7 @@ impl Default for BrokerRegistration {
 
 /// The advertised address of one listener of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct BrokerEndpoint {
     /// The listener's name.
     pub name: Arc<str>,
@@ -66,6 +68,7 @@ pub struct BrokerEndpoint {
 
 /// The range of levels that a broker supports for a feature.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct BrokerFeature {
     pub name: Arc<str>,
     pub min_supported: i16,

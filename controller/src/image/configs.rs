@@ -36,6 +36,7 @@ pub enum ConfigResourceType {
 
 /// A resource that has configs. The broker resource with an empty name holds the cluster-wide defaults.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ConfigResource {
     pub kind: ConfigResourceType,
     pub name: Arc<str>,

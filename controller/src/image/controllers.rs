@@ -7,7 +7,8 @@ use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// The registration of one controller. It outlives the membership, so that a removed voter does not rejoin.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ControllerRegistration {
     pub id: BrokerId,
     /// The endpoint that the node advertised. An address in the local configuration takes precedence.
@@ -17,13 +18,14 @@ pub struct ControllerRegistration {
 
 /// An address of a controller listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ControllerEndpoint {
     pub host: Arc<str>,
     pub port: u16,
 }
 
 /// An operator's override of whether a node votes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VoterOverride {
     /// The node votes if the configuration lists it.
     #[default]

@@ -21,6 +21,7 @@ pub fn is_local_config(name: &str) -> bool {
 
 /// Selects topics or groups by name. Each pattern is a regular expression that must match the whole name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct NameFilter {
     /// An empty list selects all names.
     pub include: Vec<String>,
@@ -29,6 +30,7 @@ pub struct NameFilter {
 
 /// Defines what is copied from one source cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Mirror {
     pub name: Arc<str>,
     /// Never changes.
@@ -62,6 +64,7 @@ impl Mirror {
 
 /// The state of a mirror topic. Clients can write only in [`MirrorState::Stopped`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum MirrorState {
     /// A failback checks what it would discard, and can still be cancelled. Clients can neither write nor read.
     Fenced,
@@ -106,6 +109,7 @@ impl MirrorState {
 
 /// A topic that is or was mirrored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct MirrorTopic {
     pub mirror: Arc<str>,
     /// [`Uuid::ZERO`] if the source has no topic IDs.
@@ -127,6 +131,7 @@ pub struct MirrorTopic {
 
 /// The progress of one partition through a cutover or a failback.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct MirrorPartition {
     /// Set from `Stopping` until `Truncating`. Batches with this epoch or a higher one were written by this cluster.
     pub first_local_epoch: Option<LeaderEpoch>,
@@ -138,6 +143,7 @@ pub struct MirrorPartition {
 
 /// The end of the records that two clusters have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct CutoverPoint {
     /// The offset after the last mirrored record.
     pub end_offset: Offset,
@@ -147,6 +153,7 @@ pub struct CutoverPoint {
 
 /// The result of stopping one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Cutover {
     pub point: CutoverPoint,
     /// The transactions that were open at `point`.
@@ -160,13 +167,14 @@ impl Cutover {
 
 /// A transaction that a failover aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct AbortedTransaction {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
 }
 
 /// A change to the [`MirrorsImage`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MirrorRecord {
     /// Creates or replaces a mirror.
     Mirror(Arc<Mirror>),

@@ -1,14 +1,27 @@
 //! The records of the metadata log. Each record is a fact that `apply` adds to the image.
+//!
+//! The encoding is derived, and the names of variants and fields are stored. To add a field to a record, or to a type
+//! that a record contains, declare it as optional:
+//!
+//! ```text
+//! #[serde(default, skip_serializing_if = "is_default")]
+//! pub is_pinned: bool,
+//! ```
+//!
+//! Existing records then decode with the default, and no stored byte changes until a decision sets the field. Readers
+//! reject a field that they do not know, so after the first release only a new feature level may set it.
 
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ProducerId, Uuid};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::image::balancer::BalancerRecord;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::ConfigResource;
 use crate::image::controllers::ControllerRegistration;
+use crate::image::is_default;
 use crate::image::mirrors::MirrorRecord;
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::tier::TierRecord;
@@ -16,7 +29,8 @@ use crate::image::topics::PartitionRegistration;
 use crate::image::voters::VoterSet;
 
 /// One record of the metadata log.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum MetadataRecord {
     /// Sets the cluster ID. It is the first record of every log and never changes.
     ClusterId { cluster_id: Arc<str> },
@@ -71,7 +85,8 @@ pub enum MetadataRecord {
 }
 
 /// A change to a broker's registration. `None` leaves a field unchanged.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct BrokerRegistrationChange {
     pub broker_id: BrokerId,
     pub broker_epoch: i64,
@@ -90,18 +105,33 @@ impl BrokerRegistrationChange {
 /// A change to a partition. `None` leaves a field unchanged.
 ///
 /// As in Kafka, setting a leader increments the leader epoch, even if it is the same leader.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct PartitionChange {
     pub topic_id: Uuid,
     pub partition_id: i32,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub isr: Option<Vec<BrokerId>>,
     /// `Some(None)` leaves the partition without a leader.
+    #[serde(default, skip_serializing_if = "is_default", deserialize_with = "present")]
     pub leader: Option<Option<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub replicas: Option<Vec<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub removing_replicas: Option<Vec<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub adding_replicas: Option<Vec<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub leader_recovery_state: Option<i8>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub directories: Option<Vec<Uuid>>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub eligible_leader_replicas: Option<Vec<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub last_known_elr: Option<Vec<BrokerId>>,
+}
+
+/// Decodes a field that is present as `Some`, even if its value is nil.
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<BrokerId>>, D::Error> {
+    Option::deserialize(from).map(Some)
 }

@@ -14,7 +14,8 @@ use super::ApplyError;
 use crate::acl::AclBinding;
 
 /// An access control entry, as in Kafka's `AccessControlEntryRecord`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct AccessControlEntry {
     pub id: Uuid,
     pub binding: AclBinding,
@@ -22,6 +23,7 @@ pub struct AccessControlEntry {
 
 /// A user's SCRAM credential for one mechanism (RFC 5802).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ScramCredential {
     pub user: Arc<str>,
     /// 1: SCRAM-SHA-256, 2: SCRAM-SHA-512.
@@ -34,6 +36,7 @@ pub struct ScramCredential {
 
 /// A delegation token. Its HMAC is not stored, but derived from the token ID and the cluster's secret key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct DelegationToken {
     pub token_id: Arc<str>,
     pub owner: Arc<str>,

@@ -17,6 +17,7 @@ pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
 /// The committed state of a partition in the bucket. `start_offset <= end_offset`, and neither ever decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ManifestPointer {
     /// Increases by one with each commit, and when tiering is disabled. Advancing the start offset does not change it.
     pub version: u64,
@@ -83,6 +84,7 @@ impl ManifestPointer {
 
 /// Identifies the marker with which a cluster owns a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct BucketOwner {
     /// Starts at 1. A restore increments it, which fences the previous cluster.
     pub generation: u64,
@@ -98,6 +100,7 @@ impl BucketOwner {
 
 /// The last log entry in a metadata backup. The term is compared first, because an unsafe recovery can lower the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct BackupPosition {
     pub term: u64,
     pub index: u64,
@@ -106,6 +109,7 @@ pub struct BackupPosition {
 /// A transaction whose marker, and possibly some records, were not uploaded before its cluster was lost. It counts as
 /// aborted, although no footer lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct IncompleteTransaction {
     pub producer_id: ProducerId,
     pub first_offset: Offset,
@@ -114,7 +118,8 @@ pub struct IncompleteTransaction {
 }
 
 /// A change to the [`TierImage`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum TierRecord {
     /// Creates or replaces the pointer of a partition.
     Pointer { partition: PartitionId, pointer: ManifestPointer },

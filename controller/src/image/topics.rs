@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
+use serde::{Deserialize, Serialize};
 
-use super::ApplyError;
+use super::{ApplyError, is_default};
 use crate::image::record::PartitionChange;
 
 /// The leader recovery state after a clean election or a completed recovery (KIP-704).
@@ -53,18 +54,24 @@ pub struct TopicImage {
 }
 
 /// The state of one partition, as the controller knows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct PartitionRegistration {
     pub replicas: Vec<BrokerId>,
     /// The log directory of each replica, in the order of `replicas`.
     pub directories: Vec<Uuid>,
     pub isr: Vec<BrokerId>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub removing_replicas: Vec<BrokerId>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub adding_replicas: Vec<BrokerId>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub eligible_leader_replicas: Vec<BrokerId>,
     /// Former ISR or ELR members that restarted uncleanly. Unclean recovery waits for them (KIP-966).
+    #[serde(default, skip_serializing_if = "is_default")]
     pub last_known_elr: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub leader_recovery_state: i8,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A member of the quorum. A node that loses its metadata directory returns as a different member, because it no longer
 /// knows how it voted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Voter {
     pub node_id: BrokerId,
     /// The unique ID of the node's metadata directory.
@@ -15,7 +16,8 @@ pub struct Voter {
 }
 
 /// The voters and learners of the quorum. It is empty only before a node knows its cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct VoterSet {
     pub voters: Vec<Voter>,
     /// The previous voters during joint consensus. Commits also need a majority of them.

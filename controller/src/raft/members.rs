@@ -11,6 +11,7 @@ use simulation_hooks::RareBranch;
 use super::conf_change;
 use super::node::{RaftNode, RaftNodeError};
 use crate::command::CommandOutcome;
+use crate::encoding;
 use crate::error::ApiError;
 use crate::error::ControllerError;
 use crate::image::LogPosition;
@@ -19,7 +20,6 @@ use crate::image::record::MetadataRecord;
 use crate::image::voters::{Voter, VoterSet};
 use crate::membership::{MembershipStep, MembershipView, VoterChange};
 use crate::publisher::Reply;
-use crate::record::encoding;
 
 /// The maximum number of pending changes. Further ones are rejected.
 const CHANGES_MAX: usize = 16;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::snapshot::SnapshotError;
 use super::store::StoreError;
+use crate::encoding::RecordError;
 use crate::image::ApplyError;
-use crate::record::encoding::RecordError;
 
 /// An error that stops the node, because its state could otherwise diverge from the log.
 #[derive(Debug, thiserror::Error)]
@@ -53,9 +53,9 @@ impl RaftNodeError {
             Self::Store(StoreError::Corrupt { .. } | StoreError::Sled { .. })
             | Self::Apply { .. } => true,
             Self::Snapshot(SnapshotError::Record(source)) | Self::Record { source, .. } => {
-                !source.is_newer()
+                matches!(source, RecordError::Corrupt(_))
             }
-            Self::Snapshot(error) => !matches!(error, SnapshotError::NewerFormat(_)),
+            Self::Snapshot(error) => !matches!(error, SnapshotError::OtherFormat(_)),
             Self::Store(StoreError::Io { .. } | StoreError::NewerFormat { .. })
             | Self::Raft(_)
             | Self::Diverged

@@ -8,14 +8,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::node::{Proposal, RaftNode};
 use crate::command::{Command, CommandOutcome};
+use crate::encoding;
 use crate::error::ControllerError;
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::publisher::{Reply, panic_message};
-use crate::record::encoding;
 use crate::state::{CommandDecision, DecisionContext, decide};
 
-/// The maximum number of records per entry of a non-atomic command. A partition change takes about 80 bytes.
+/// The maximum number of records per entry of a non-atomic command. A partition change takes about 100 bytes.
 pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
 
 /// The maximum record bytes of a client request, as in Kafka. The entry must reach the followers before their election

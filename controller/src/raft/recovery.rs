@@ -26,9 +26,9 @@ use raft::eraftpb::{Message, MessageType};
 use simulation_hooks::RareBranch;
 
 use super::node::{RaftNode, RaftNodeError};
+use crate::encoding;
 use crate::image::history_of;
 use crate::image::voters::VoterSet;
-use crate::record::encoding;
 
 /// Message kinds of this module. The kinds of the raft crate end at 18.
 const PROBE: i8 = 64;

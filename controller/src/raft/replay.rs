@@ -4,8 +4,8 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::node_error::RaftNodeError;
 use crate::config::ControllerConfig;
+use crate::encoding;
 use crate::image::{LogPosition, MetadataImage};
-use crate::record::encoding;
 use crate::state::features;
 
 /// Applies one log entry to an image that includes all earlier entries.

@@ -1,18 +1,19 @@
 //! The snapshot format: a metadata image with a checksum.
 //!
 //! ```text
-//! snapshot := magic "BNMETA" (6), format u16 (1), index u64, term u64, length u64,
-//!             records (length bytes, see record::encoding), crc32c u32 of all before it
+//! snapshot := magic "BNMETA" (6), format u16 (2), index u64, term u64, length u64,
+//!             records (length bytes, see encoding), crc32c u32 of all before it
 //! ```
 //!
 //! All integers are little-endian.
 
+use crate::encoding::{self, RecordError};
 use crate::image::{ApplyError, LogPosition, MetadataImage};
-use crate::record::encoding::{self, RecordError};
 
 /// The first bytes of a snapshot.
 pub const MAGIC: &[u8; 6] = b"BNMETA";
-const FORMAT: u16 = 1;
+/// The format that this release reads and writes.
+pub(super) const FORMAT: u16 = 2;
 const HEADER_SIZE: usize = 6 + 2 + 8 + 8 + 8;
 const CRC_SIZE: usize = 4;
 
@@ -23,8 +24,10 @@ pub enum SnapshotError {
     Truncated(usize),
     #[error("it does not start with the snapshot magic bytes")]
     NotASnapshot,
-    #[error("it has format {0}, written by a newer release; this one reads format 1")]
-    NewerFormat(u16),
+    #[error(
+        "it has format {0}, but this release reads format {FORMAT}; run the release that wrote it"
+    )]
+    OtherFormat(u16),
     #[error("its checksum is {computed:08x} but should be {stored:08x}")]
     Checksum { stored: u32, computed: u32 },
     #[error("{0}")]
@@ -58,8 +61,8 @@ pub fn decode(bytes: &[u8]) -> Result<MetadataImage, SnapshotError> {
     let position = check(bytes)?;
     let records = &bytes[HEADER_SIZE..bytes.len() - CRC_SIZE];
     let mut image = MetadataImage::default();
-    for record in encoding::decode_record_sequence(records)? {
-        image.replay(&record)?;
+    for record in encoding::decode_records(records) {
+        image.replay(&record?)?;
     }
     image.last_applied = position;
     Ok(image)
@@ -85,7 +88,7 @@ pub fn check(bytes: &[u8]) -> Result<LogPosition, SnapshotError> {
     }
     match u16::from_le_bytes([body[6], body[7]]) {
         FORMAT => {}
-        other => return Err(SnapshotError::NewerFormat(other)),
+        other => return Err(SnapshotError::OtherFormat(other)),
     }
     let number = |at: usize| {
         let mut number = [0; 8];

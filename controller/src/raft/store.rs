@@ -15,9 +15,9 @@ use raft::eraftpb::{ConfState, EntryType, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::{conf_change, snapshot};
+use crate::encoding;
 use crate::image::LogPosition;
 use crate::image::voters::VoterSet;
-use crate::record::encoding;
 
 /// An error while opening, reading or writing the store.
 #[derive(Debug, thiserror::Error)]

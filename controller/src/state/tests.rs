@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use protocol_codec::BrokerId;
 
 use crate::command::{Command, CommandOutcome};
+use crate::encoding::{decode_entry, encode_entry};
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::log_reports::LogReports;
 use crate::mutation_quota::MutationBudget;
-use crate::record::encoding::{decode_entry, encode_entry};
 use crate::state::{DecisionContext, decide};
 use crate::testing::TestConfigRules;
 

@@ -59,9 +59,11 @@ impl SnapshotFiles {
                 "the file contains the snapshot of entry {}, term {}",
                 position.index, position.term
             ))),
-            Err(snapshot::SnapshotError::NewerFormat(found)) => {
-                Err(StoreError::NewerFormat { path, found: found.into(), known: 1 })
-            }
+            Err(snapshot::SnapshotError::OtherFormat(found)) => Err(StoreError::NewerFormat {
+                path,
+                found: found.into(),
+                known: snapshot::FORMAT.into(),
+            }),
             Err(error) => Err(corrupt(error.to_string())),
         }
     }

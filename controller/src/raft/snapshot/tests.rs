@@ -44,9 +44,9 @@ proptest! {
 #[test]
 fn rejects_newer_format() {
     let mut bytes = encode(&MetadataImage::default());
-    bytes[6] = 2;
+    bytes[6] = 3;
     let body = bytes.len() - 4;
     let crc = checksum(&bytes[..body]);
     bytes[body..].copy_from_slice(&crc.to_le_bytes());
-    assert_eq!(decode(&bytes), Err(SnapshotError::NewerFormat(2)));
+    assert_eq!(decode(&bytes), Err(SnapshotError::OtherFormat(3)));
 }

@@ -13,6 +13,7 @@ use crate::command::{
     CreateTopics, TopicRef,
 };
 use crate::config::ControllerConfig;
+use crate::encoding::encode_entry;
 use crate::error::ControllerError;
 use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
@@ -22,7 +23,6 @@ use crate::raft::mem_store::MemStore;
 use crate::raft::propose::RECORDS_PER_ENTRY_MAX;
 use crate::raft::sled_store::SledStore;
 use crate::raft::store::RaftStore;
-use crate::record::encoding::encode_entry;
 use crate::testing::{block_on, new_topic, register_and_unfence, start_without_peers};
 
 fn start(store: impl RaftStore + 'static) -> ControllerHandle {
@@ -118,8 +118,8 @@ fn rejects_metadata_of_a_newer_release() {
     );
     assert_eq!(
         startup_error(store_with_entry(vec![7]), "cluster"),
-        "entry 1 of the metadata log cannot be read: the entry has format 7, a newer release \
-         wrote it; this one reads format 1"
+        "entry 1 of the metadata log cannot be read: the entry has format 7, but this release \
+         reads format 2; run the release that wrote it"
     );
 }
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use controller::MetadataRecord;
-use controller::record::encoding::decode_entry;
+use controller::encoding::decode_entry;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 

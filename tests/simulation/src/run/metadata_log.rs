@@ -2,10 +2,10 @@
 //!
 //! No Kafka request returns the log, so the entries come from the disk of the active controller.
 
+use controller::encoding::decode_entry;
 use controller::image::topics::PartitionRegistration;
 use controller::raft::snapshot;
 use controller::raft::store::RaftStore as _;
-use controller::record::encoding::decode_entry;
 use controller::{LogPosition, MetadataImage};
 use raft::eraftpb::EntryType;
 

@@ -75,20 +75,26 @@ fn newer_reserved_directory_id_is_rejected() {
     );
 }
 
-/// Returns a metadata record with this kind, version and minimum reader version.
-fn record(header: [u8; 3], body: &[u8]) -> Vec<u8> {
-    [&header[..], &u32::try_from(body.len()).unwrap().to_le_bytes(), body].concat()
+/// Returns a metadata record in MessagePack. Each value is a string, or a number below 128.
+fn record(name: &str, fields: &[(&str, &str)]) -> Vec<u8> {
+    let value = |text: &str| match text.parse::<u8>() {
+        Ok(number) => vec![number],
+        Err(_) => [&[0xa0 + u8::try_from(text.len()).unwrap()], text.as_bytes()].concat(),
+    };
+    let header = [vec![0x81], value(name), vec![0x80 + u8::try_from(fields.len()).unwrap()]];
+    let fields = fields.iter().flat_map(|(name, text)| [value(name), value(text)]);
+    header.into_iter().chain(fields).flatten().collect()
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
 fn newer_snapshots_records_and_feature_levels_are_rejected() {
-    let feature = [&14_u32.to_le_bytes()[..], b"future.version", &1_i16.to_le_bytes()].concat();
+    let feature = record("FeatureLevel", &[("name", "future.version"), ("level", "1")]);
     let cases = [
-        (2_u16, Vec::new(), "checkpoint has format 2, written by a newer release"),
-        (1, record([200, 1, 1], &[]), "kind 200, version 1, was written by a newer release"),
-        (1, record([6, 2, 2], &[]), "kind 6, version 2, was written by a newer release"),
-        (1, record([2, 1, 1], &feature), "has finalized future.version at level 1"),
+        (3_u16, Vec::new(), "checkpoint has format 3"),
+        (2, record("Pin", &[]), "written by a newer release (unknown variant `Pin`"),
+        (2, record("Topic", &[("pin", "1")]), "written by a newer release (unknown field `pin`"),
+        (2, feature, "has finalized future.version at level 1"),
     ];
     for (format, record, expected) in cases {
         let fixture = FixtureNode::unpack(&current_fixture());
