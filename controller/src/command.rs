@@ -12,6 +12,7 @@ use protocol_codec::{BrokerId, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::{self, AclBinding, AclBindingFilter};
+use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature};
 use crate::image::client_quotas::{ClientQuotasImage, QuotaKey};
@@ -467,7 +468,7 @@ impl Command {
 
     /// Returns whether the command may use the space reserved for a full disk, because it frees space or because
     /// brokers need it to serve existing data.
-    pub(crate) fn may_use_reserve(&self) -> bool {
+    pub(crate) fn may_use_reserve(&self, rules: &dyn ConfigRules) -> bool {
         match self {
             Command::CreateTopics(create) => {
                 // Consumer groups need their coordinator's internal topic.
@@ -482,27 +483,19 @@ impl Command {
             Command::AlterUserScramCredentials(alter) => alter.upsertions.is_empty(),
             Command::CreateDelegationToken(_) => false,
             Command::AlterConfigs(alter) => {
-                alter.changes.iter().all(|change| change.operations.may_relieve_disks())
+                alter.changes.iter().all(|change| change.may_relieve_disks(rules))
             }
             _ => true,
         }
     }
 }
 
-impl ConfigOperations {
+impl ConfigChange {
     /// Returns whether the change may help to delete, move or consume the records on a full disk.
-    fn may_relieve_disks(&self) -> bool {
-        const DELETING: [&str; 6] =
-            ["retention", ".policy", "segment.", "delete.delay.ms", "clock.confirm.ms", "deletion"];
-        const MOVING: [&str; 6] =
-            ["log.dirs", "barnabas.balance", "reassignment", "throttled", "remote.", ".tier."];
-        const CONSUMING: [&str; 2] = ["min.insync.replicas", "auto.offset.reset"];
-        let is_remedy = |name: &str| {
-            DELETING.iter().chain(&MOVING).chain(&CONSUMING).any(|part| name.contains(part))
-        };
-        match self {
+    fn may_relieve_disks(&self, rules: &dyn ConfigRules) -> bool {
+        match &self.operations {
             ConfigOperations::Incremental(entries) => {
-                entries.iter().any(|(name, _)| is_remedy(name))
+                entries.iter().any(|(name, _)| rules.relieves_disks(self.resource.kind, name))
             }
             // Omitted configs revert to their defaults, which may retain less.
             ConfigOperations::Replace(_) => true,

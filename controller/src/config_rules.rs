@@ -112,6 +112,9 @@ pub trait ConfigRules: Send + Sync {
     /// Returns whether the config is a comma-separated list that supports appending.
     fn is_list(&self, kind: ConfigResourceType, name: &str) -> bool;
 
+    /// Returns whether changing the config may help to delete, move or consume the records on a full disk.
+    fn relieves_disks(&self, kind: ConfigResourceType, name: &str) -> bool;
+
     /// Returns the default value, which is the starting point for appending to an unset list.
     fn default_value(&self, kind: ConfigResourceType, name: &str) -> Option<String>;
 

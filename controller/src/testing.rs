@@ -47,6 +47,10 @@ impl ConfigRules for TestConfigRules {
         name == "cleanup.policy"
     }
 
+    fn relieves_disks(&self, _kind: ConfigResourceType, name: &str) -> bool {
+        name == "retention.ms"
+    }
+
     fn default_value(&self, _kind: ConfigResourceType, name: &str) -> Option<String> {
         (name == "cleanup.policy").then(|| "delete".to_owned())
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::group_protocols::STREAMS_ASSIGNOR;
 use super::settings::broker_key;
-use super::table::{self, ConfigType, Scope};
+use super::table::{self, ConfigKey, ConfigType, Scope};
 use super::value::{self, Value};
 use super::{BrokerConfig, log_config, schedule};
 
@@ -215,14 +215,21 @@ fn client_match(pattern: &str) -> Result<(), AlterConfigError> {
 
 /// Returns whether the config is a list, which supports APPEND and SUBTRACT.
 pub fn is_list(scope: Scope, name: &str) -> bool {
-    let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
-    key.is_some_and(|key| key.kind == ConfigType::List)
+    find_key(scope, name).is_some_and(|key| key.kind == ConfigType::List)
+}
+
+/// Returns [`ConfigKey::relieves_disks`], or `false` for an unknown key.
+pub fn relieves_disks(scope: Scope, name: &str) -> bool {
+    find_key(scope, name).is_some_and(|key| key.relieves_disks)
+}
+
+fn find_key(scope: Scope, name: &str) -> Option<&'static ConfigKey> {
+    if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) }
 }
 
 /// Returns the default of a list config, which is the starting point for APPEND on an unset list.
 pub fn list_default(scope: Scope, name: &str) -> Option<&'static str> {
-    let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
-    key?.default
+    find_key(scope, name)?.default
 }
 
 /// The prefix of Kafka's error for a config change that is addressed to another broker.

@@ -109,6 +109,10 @@ impl ConfigRules for LiveConfig {
         alter::is_list(scope(kind), name)
     }
 
+    fn relieves_disks(&self, kind: ConfigResourceType, name: &str) -> bool {
+        alter::relieves_disks(scope(kind), name)
+    }
+
     fn default_value(&self, kind: ConfigResourceType, name: &str) -> Option<String> {
         alter::list_default(scope(kind), name).map(str::to_owned)
     }

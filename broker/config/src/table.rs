@@ -108,7 +108,7 @@ pub const OWN_PREFIX: &str = "barnabas.";
 pub const POLICY_PREFIX: &str = "barnabas.policy.";
 
 /// The row that all keys of topic policies share.
-pub(crate) static POLICY_KEY: ConfigKey = row::string(POLICY_PREFIX).cluster_wide().implemented(
+pub(crate) static POLICY_KEY: ConfigKey = row::string(POLICY_PREFIX).cluster_wide().relieves_disks().implemented(
     "A part of a topic policy, which restricts the names, partitions, replicas and configs of topics.",
 );
 

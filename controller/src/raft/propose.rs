@@ -65,7 +65,7 @@ impl RaftNode {
         if bytes > REQUESTED_BYTES_MAX && command.is_from_client() {
             return reply(Err(ControllerError::TooLarge { bytes, max: REQUESTED_BYTES_MAX }));
         }
-        let may_use_reserve = command.may_use_reserve();
+        let may_use_reserve = command.may_use_reserve(&*self.rules);
         if bytes > 0 && !self.raw.mut_store().store.has_space(bytes, may_use_reserve) {
             return reply(Err(if self.resign_on_full_disk() {
                 ControllerError::NotController { leader: None }

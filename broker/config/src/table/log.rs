@@ -18,14 +18,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The codec of stored batches. producer keeps the producer's codec, and any other value recompresses."),
     int("compression.zstd.level").default("3").range(-131_072, 22).cluster_wide().implemented(
         "The compression level when the broker compresses with zstd."),
-    list("cordoned.log.dirs").default("").per_broker().implemented(
+    list("cordoned.log.dirs").default("").per_broker().relieves_disks().implemented(
         "The log directories that get no new replicas, or * for all of them. A broker gets no new replicas \
          if all of its directories are cordoned."),
     long("log.cleaner.backoff.ms").default("15000").min(0).cluster_wide().implemented(
         "How long the log cleaner sleeps when there is nothing to compact."),
     long("log.cleaner.dedupe.buffer.size").default("134217728").cluster_wide().implemented(
         "The total memory of all cleaner threads for deduplication."),
-    long("log.cleaner.delete.retention.ms").default("86400000").min(0).cluster_wide().implemented(
+    long("log.cleaner.delete.retention.ms").default("86400000").min(0).cluster_wide().relieves_disks().implemented(
         "How long a compacted topic retains tombstones. They are retained longer while a replica \
          is out of sync."),
     boolean("log.cleaner.enable").default("true").implemented("Whether compaction runs."),
@@ -46,7 +46,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("log.cleaner.threads").default("1").min(0).cluster_wide().implemented(
         "The number of log cleaner threads."),
     list("log.cleanup.policy").default("delete").one_of(&["compact", "delete"])
-        .cluster_wide().implemented(
+        .cluster_wide().relieves_disks().implemented(
         "How old records are removed. delete removes old segments, and compact keeps the last \
          record of each key. Both can be combined. An empty list retains everything."),
     list("log.dir").default("/tmp/kafka-logs").valid(Validator::NonEmptyList).implemented(
@@ -83,7 +83,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The source of record timestamps: the producer (CreateTime) or the broker (LogAppendTime)."),
     boolean("log.preallocate").default("false").cluster_wide().not_applicable(reasons::PREALLOCATE,
         "Whether a new segment file is preallocated to its full size."),
-    long("log.retention.bytes").default("-1").cluster_wide().implemented(
+    long("log.retention.bytes").default("-1").cluster_wide().relieves_disks().implemented(
         "The size of a partition's log above which old segments are deleted. -1 means unlimited."),
     long("log.retention.check.interval.ms").default("300000").min(1).implemented(
         "How often logs are checked for segments to delete."),
@@ -91,7 +91,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long records are retained, in hours. log.retention.minutes and log.retention.ms take precedence."),
     int("log.retention.minutes").implemented(
         "How long records are retained, in minutes. log.retention.ms takes precedence."),
-    long("log.retention.ms").cluster_wide().implemented(
+    long("log.retention.ms").cluster_wide().relieves_disks().implemented(
         "How long records are retained, in milliseconds. -1 means unlimited."),
     int("log.roll.hours").default("168").min(1).implemented(
         "A segment is rolled after this many hours even if it is not full. log.roll.ms takes precedence."),
@@ -102,9 +102,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The maximum random jitter, in milliseconds, subtracted from the roll time."),
     long("log.roll.ms").cluster_wide().implemented(
         "A segment is rolled after this many milliseconds even if it is not full."),
-    int("log.segment.bytes").default("1073741824").min(1_048_576).cluster_wide().implemented(
+    int("log.segment.bytes").default("1073741824").min(1_048_576).cluster_wide().relieves_disks().implemented(
         "The maximum size of a segment file."),
-    long("log.segment.delete.delay.ms").default("60000").min(0).cluster_wide().implemented(
+    long("log.segment.delete.delay.ms").default("60000").min(0).cluster_wide().relieves_disks().implemented(
         "How long the files of a deleted segment stay on disk."),
     int("max.decompressed.message.bytes").default("2147483639").range(1, 2_147_483_639)
         .cluster_wide().implemented("The maximum decompressed size of a record in a compressed batch."),

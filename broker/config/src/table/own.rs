@@ -8,25 +8,25 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "SCRAM users to create when this controller starts, as a comma-separated list of \
          SCRAM-SHA-512=[name=admin,password=secret]. Users that already exist or were deleted are \
          not changed."),
-    string("barnabas.balance").default("heal").one_of(&["off", "heal"]).cluster_wide().implemented(
+    string("barnabas.balance").default("heal").one_of(&["off", "heal"]).cluster_wide().relieves_disks().implemented(
         "heal: the active controller fills new brokers, replaces the replicas of lost brokers and \
          relieves full disks. off: it moves replicas only for a drain or a submitted plan."),
-    long("barnabas.balance.disk.percent").default("80").range(20, 100).cluster_wide().implemented(
+    long("barnabas.balance.disk.percent").default("80").range(20, 100).cluster_wide().relieves_disks().implemented(
         "The disk usage above which replicas move off a log directory, in percent. They move until the \
          usage is 10 points below this value. No move of the balancer, not even for a drain, fills a \
          directory to more than 5 points above this value."),
-    list("barnabas.balance.excluded.topics").default("").cluster_wide().implemented(
+    list("barnabas.balance.excluded.topics").default("").cluster_wide().relieves_disks().implemented(
         "The topics that only a drain or a submitted plan may move. A name that ends with * is a prefix."),
-    long("barnabas.balance.fill.delay.ms").default("300000").min(0).cluster_wide().implemented(
+    long("barnabas.balance.fill.delay.ms").default("300000").min(0).cluster_wide().relieves_disks().implemented(
         "The time for which all brokers must be online before a new broker gets its share of the \
          replicas. Brokers that join within this time are filled together."),
-    long("barnabas.balance.lost.broker.ms").default("1800000").min(0).cluster_wide().implemented(
+    long("barnabas.balance.lost.broker.ms").default("1800000").min(0).cluster_wide().relieves_disks().implemented(
         "The time for which a broker must be offline before its replicas are replaced. It must be \
          longer than any restart."),
-    long("barnabas.balance.moves.per.broker").default("4").range(1, 1000).cluster_wide().implemented(
+    long("barnabas.balance.moves.per.broker").default("4").range(1, 1000).cluster_wide().relieves_disks().implemented(
         "The maximum number of replicas that the balancer copies from one broker, and to one broker, \
          at a time. An empty partition counts as a tenth."),
-    long("barnabas.clock.confirm.ms").default("3600000").min(0).cluster_wide().implemented(
+    long("barnabas.clock.confirm.ms").default("3600000").min(0).cluster_wide().relieves_disks().implemented(
         "The time for which a majority of the brokers' clocks must show a new time, after a jump or a long \
          downtime, before data expires by that time. With 0, each broker trusts its own clock, as in Kafka."),
     string("barnabas.cluster.name").implemented(
@@ -56,7 +56,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Topics that this broker creates at startup if they do not exist, as a comma-separated list of \
          name:partitions:replicas or name:partitions:replicas:cleanup.policy. The broker is not ready \
          until they exist. KAFKA_CREATE_TOPICS also sets it."),
-    boolean("barnabas.default.deletion.protection").default("false").cluster_wide().implemented(
+    boolean("barnabas.default.deletion.protection").default("false").cluster_wide().relieves_disks().implemented(
         "The default of the topic config barnabas.deletion.protection. It can be set only as a dynamic config \
          for all brokers."),
     long("barnabas.deliver.index.bytes").default("33554432").min(1).cluster_wide().implemented(
@@ -120,7 +120,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.oauth.groups.claim").implemented(
         "The claim of OAuth and OIDC tokens that lists the groups of a user, as a name or a path like \
          $.realm_access.roles. The ACLs of Group:NAME apply to all members."),
-    long("barnabas.reassignment.max.bytes.per.second").default("104857600").min(1).cluster_wide().implemented(
+    long("barnabas.reassignment.max.bytes.per.second").default("104857600").min(1).cluster_wide()
+        .relieves_disks().implemented(
         "The maximum bytes per second at which a broker sends, and separately receives, existing records \
          for replicas that reassignments are adding. Newly produced records do not count. Kafka's \
          replication throttle takes precedence for the replicas that it lists."),

@@ -16,31 +16,31 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.tier.gc.interval.ms").default("300000").min(1).implemented(
         "The time between two rounds of garbage collection. A round lists the objects of the partitions \
          that have changed."),
-    long("barnabas.tier.max.lag.ms").default("3600000").min(-1).cluster_wide().implemented(
+    long("barnabas.tier.max.lag.ms").default("3600000").min(-1).cluster_wide().relieves_disks().implemented(
         "How long a record of a tiered topic can stay in the active segment before the segment is rolled \
          and can be uploaded. It limits the records that a restore loses. -1 sets no limit."),
     boolean("follower.fetch.last.tiered.offset.enable").default("false").cluster_wide()
         .not_applicable(reasons::TIER_FOLLOWER,
         "Whether a new follower starts from the end of the tiered part of the log."),
     long("log.local.retention.bytes").default("-2").min(-2).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "How many bytes of a tiered log are retained locally. -2 uses log.retention.bytes."),
     long("log.local.retention.ms").default("-2").min(-2).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "How long records of a tiered log are retained locally. -2 uses log.retention.ms."),
     long("log.remote.copy.lag.bytes").default("-1").min(-1).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "How many newer bytes must follow a sealed segment before it is uploaded, unless \
          log.remote.copy.lag.ms is reached first. 0 uploads at once, and -1 uses the local retention size."),
     long("log.remote.copy.lag.ms").default("0").min(-1).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "How old a sealed segment must be before it is uploaded, unless log.remote.copy.lag.bytes is \
          reached first. 0 uploads at once, and -1 uses the local retention time."),
     int("remote.fetch.max.wait.ms").default("500").min(1).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "How long a fetch waits for a download from the remote tier, if its own maximum wait is shorter."),
     long("remote.list.offsets.request.timeout.ms").default("30000").min(1).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "The timeout of an offset lookup in the remote tier."),
     long("remote.log.index.file.cache.total.size.bytes").default("1073741824").min(1)
         .cluster_wide().not_applicable(reasons::TIER_INDEXES,
@@ -49,10 +49,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .not_applicable(reasons::TIER_INDEXES,
         "How long an unused cached index of a remote segment is kept."),
     int("remote.log.manager.copier.thread.pool.size").default("10").min(1).cluster_wide()
-        .implemented(
+        .relieves_disks().implemented(
         "The maximum number of partitions that a broker uploads at a time."),
     long("remote.log.manager.copy.max.bytes.per.second").default("9223372036854775807")
-        .min(1).cluster_wide().implemented(
+        .min(1).cluster_wide().relieves_disks().implemented(
         "The maximum bytes per second copied to the remote tier."),
     int("remote.log.manager.copy.quota.window.num").default("11").min(1)
         .not_applicable(reasons::TIER_QUOTA,
@@ -64,7 +64,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .cluster_wide().not_applicable(reasons::THREADS,
         "The number of threads that delete expired remote segments."),
     long("remote.log.manager.fetch.max.bytes.per.second").default("9223372036854775807")
-        .min(1).cluster_wide().implemented(
+        .min(1).cluster_wide().relieves_disks().implemented(
         "The maximum bytes per second fetched from the remote tier."),
     int("remote.log.manager.fetch.quota.window.num").default("11").min(1)
         .not_applicable(reasons::TIER_QUOTA,

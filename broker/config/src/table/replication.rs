@@ -22,7 +22,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How many completed delayed Fetch requests Kafka keeps before it purges them."),
     long("leader.imbalance.check.interval.seconds").default("300").min(1).implemented(
         "How often the controller checks for partitions that are not led by their preferred replica."),
-    int("min.insync.replicas").default("1").min(1).cluster_wide().implemented(
+    int("min.insync.replicas").default("1").min(1).cluster_wide().relieves_disks().implemented(
         "The minimum ISR size at which a partition accepts writes with acks=all."),
     int("num.partitions").default("1").min(1).implemented(
         "The number of partitions of a topic that is created without a partition count."),

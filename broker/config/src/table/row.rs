@@ -132,6 +132,9 @@ pub struct ConfigKey {
     pub broker_defaults: &'static [&'static str],
     /// Not shown unless set, as in Kafka.
     pub internal: bool,
+    /// Whether a change may help to delete, move or consume the records on a full disk. The controller stores such a
+    /// change even if its own disk is full.
+    pub relieves_disks: bool,
     pub support: Support,
     /// Why the key is ignored. It is empty unless the key is not applicable.
     pub reason: &'static str,
@@ -192,6 +195,7 @@ impl ConfigKey {
             update: UpdateMode::ReadOnly,
             broker_defaults: &[],
             internal: false,
+            relieves_disks: false,
             support: Support::NotApplicable,
             reason: "",
             equivalents: &[],
@@ -238,6 +242,10 @@ impl ConfigKey {
     }
     pub(super) const fn internal(mut self) -> Self {
         self.internal = true;
+        self
+    }
+    pub(super) const fn relieves_disks(mut self) -> Self {
+        self.relieves_disks = true;
         self
     }
     pub(super) const fn implemented(self, doc: &'static str) -> Self {

@@ -14,7 +14,7 @@ const NAME_STRATEGIES: &[&str] = &[
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     boolean("barnabas.deletion.protection").default("false")
-        .falls_back_to(&["barnabas.default.deletion.protection"]).implemented(
+        .falls_back_to(&["barnabas.default.deletion.protection"]).relieves_disks().implemented(
         "Whether requests to delete the topic fail, even those of super users."),
     long("barnabas.deliver.delay.ms").min(0).implemented(
         "The delay of the records in a schedule topic that have no barnabas-deliver-at or barnabas-delay-ms \
@@ -30,7 +30,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
          of a schema of the subject, and full also requires data that matches the schema. count accepts all \
          records, and counts those that full would reject."),
     list("cleanup.policy").default("delete").one_of(&["compact", "delete"])
-        .falls_back_to(&["log.cleanup.policy"]).implemented(
+        .falls_back_to(&["log.cleanup.policy"]).relieves_disks().implemented(
         "How old records are removed. delete removes old segments, and compact keeps the last \
          record of each key. Both can be combined. An empty list retains everything."),
     int("compression.gzip.level").default("-1").valid(Validator::GzipLevel)
@@ -55,13 +55,13 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("confluent.value.subject.name.strategy").default(TOPIC_NAME_STRATEGY).one_of(NAME_STRATEGIES).implemented(
         "How validation derives the subject of a value. It must match the strategy of the producers."),
     long("delete.retention.ms").default("86400000").min(0)
-        .falls_back_to(&["log.cleaner.delete.retention.ms"]).implemented(
+        .falls_back_to(&["log.cleaner.delete.retention.ms"]).relieves_disks().implemented(
         "How long a compacted topic retains tombstones. They are retained longer while a replica \
          is out of sync."),
     boolean("errors.deadletterqueue.group.enable").default("false").implemented(
         "Whether share groups may use this topic as a DLQ."),
     long("file.delete.delay.ms").default("60000").min(0)
-        .falls_back_to(&["log.segment.delete.delay.ms"]).implemented(
+        .falls_back_to(&["log.segment.delete.delay.ms"]).relieves_disks().implemented(
         "How long the files of a deleted segment stay on disk."),
     long("flush.messages").default("9223372036854775807").min(1)
         .falls_back_to(&["log.flush.interval.messages"]).implemented(
@@ -70,21 +70,21 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .falls_back_to(&["log.flush.interval.ms", "log.flush.scheduler.interval.ms"]).implemented(
         "The maximum time between an append and the fsync of the log."),
     list("follower.replication.throttled.replicas").default("")
-        .valid(Validator::ThrottledReplicas).implemented(
+        .valid(Validator::ThrottledReplicas).relieves_disks().implemented(
         "The replicas to throttle on the follower side, as partition:broker, or * for all."),
     int("index.interval.bytes").default("4096").min(0)
         .falls_back_to(&["log.index.interval.bytes"]).implemented(
         "The number of record bytes between two entries of the offset index."),
-    int("internal.segment.bytes").internal().implemented(
+    int("internal.segment.bytes").internal().relieves_disks().implemented(
         "A segment size that may be below the usual minimum, for tests."),
     list("leader.replication.throttled.replicas").default("")
-        .valid(Validator::ThrottledReplicas).implemented(
+        .valid(Validator::ThrottledReplicas).relieves_disks().implemented(
         "The replicas to throttle on the leader side, as partition:broker, or * for all."),
     long("local.retention.bytes").default("-2").min(-2)
-        .falls_back_to(&["log.local.retention.bytes"]).implemented(
+        .falls_back_to(&["log.local.retention.bytes"]).relieves_disks().implemented(
         "How many bytes of a tiered log are retained locally. -2 uses retention.bytes."),
     long("local.retention.ms").default("-2").min(-2)
-        .falls_back_to(&["log.local.retention.ms"]).implemented(
+        .falls_back_to(&["log.local.retention.ms"]).relieves_disks().implemented(
         "How long records of a tiered log are retained locally. -2 uses retention.ms."),
     long("max.compaction.lag.ms").default("9223372036854775807").min(1)
         .falls_back_to(&["log.cleaner.max.compaction.lag.ms"]).implemented(
@@ -112,43 +112,45 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("min.compaction.lag.ms").default("0").min(0)
         .falls_back_to(&["log.cleaner.min.compaction.lag.ms"]).implemented(
         "The minimum time before a record of a compacted topic can be compacted."),
-    int("min.insync.replicas").default("1").min(1).falls_back_to(&["min.insync.replicas"]).implemented(
+    int("min.insync.replicas").default("1").min(1).falls_back_to(&["min.insync.replicas"])
+        .relieves_disks().implemented(
         "The minimum ISR size at which a partition accepts writes with acks=all."),
     boolean("preallocate").default("false").falls_back_to(&["log.preallocate"])
         .not_applicable(reasons::PREALLOCATE,
         "Whether a new segment file is preallocated to its full size."),
     long("remote.copy.lag.bytes").default("-1").min(-1)
-        .falls_back_to(&["log.remote.copy.lag.bytes"]).implemented(
+        .falls_back_to(&["log.remote.copy.lag.bytes"]).relieves_disks().implemented(
         "How many newer bytes must follow a sealed segment before it is uploaded, unless \
          remote.copy.lag.ms is reached first. 0 uploads at once, and -1 uses the local retention size."),
     long("remote.copy.lag.ms").default("0").min(-1)
-        .falls_back_to(&["log.remote.copy.lag.ms"]).implemented(
+        .falls_back_to(&["log.remote.copy.lag.ms"]).relieves_disks().implemented(
         "How old a sealed segment must be before it is uploaded, unless remote.copy.lag.bytes is \
          reached first. 0 uploads at once, and -1 uses the local retention time."),
-    boolean("remote.log.copy.disable").default("false").implemented(
+    boolean("remote.log.copy.disable").default("false").relieves_disks().implemented(
         "Whether uploads are stopped. The remote records stay readable until they expire. A compacted \
          topic cannot set it."),
     boolean("remote.log.delete.on.disable").default("false")
-        .implemented(
+        .relieves_disks().implemented(
         "Whether remote.storage.enable may change to false, which deletes all remote records. Records that \
          are no longer on a local disk are lost, including the keys of a compacted topic."),
-    boolean("remote.storage.enable").default("false").implemented(
+    boolean("remote.storage.enable").default("false").relieves_disks().implemented(
         "Whether sealed segments are uploaded to the bucket. Every broker needs barnabas.tier.url. Unlike \
          in Kafka, the topic may be compacted."),
-    long("retention.bytes").default("-1").falls_back_to(&["log.retention.bytes"]).implemented(
+    long("retention.bytes").default("-1").falls_back_to(&["log.retention.bytes"]).relieves_disks().implemented(
         "The size of a partition's log above which old segments are deleted. -1 means unlimited."),
     long("retention.ms").default("604800000").min(-1)
-        .falls_back_to(&["log.retention.ms", "log.retention.minutes", "log.retention.hours"]).implemented(
+        .falls_back_to(&["log.retention.ms", "log.retention.minutes", "log.retention.hours"])
+        .relieves_disks().implemented(
         "How long records are retained. -1 means unlimited."),
     int("segment.bytes").default("1073741824").min(1_048_576)
-        .falls_back_to(&["log.segment.bytes"]).implemented("The maximum size of a segment file."),
+        .falls_back_to(&["log.segment.bytes"]).relieves_disks().implemented("The maximum size of a segment file."),
     int("segment.index.bytes").default("10485760").min(4)
-        .falls_back_to(&["log.index.size.max.bytes"]).implemented("The maximum size of an index file."),
+        .falls_back_to(&["log.index.size.max.bytes"]).relieves_disks().implemented("The maximum size of an index file."),
     long("segment.jitter.ms").default("0").min(0)
-        .falls_back_to(&["log.roll.jitter.ms", "log.roll.jitter.hours"]).implemented(
+        .falls_back_to(&["log.roll.jitter.ms", "log.roll.jitter.hours"]).relieves_disks().implemented(
         "The maximum random jitter subtracted from segment.ms, so that logs do not all roll at once."),
     long("segment.ms").default("604800000").min(1)
-        .falls_back_to(&["log.roll.ms", "log.roll.hours"]).implemented(
+        .falls_back_to(&["log.roll.ms", "log.roll.hours"]).relieves_disks().implemented(
         "A segment is rolled after this time even if it is not full."),
     boolean("unclean.leader.election.enable").default("false")
         .falls_back_to(&["unclean.leader.election.enable"]).implemented(

@@ -37,7 +37,7 @@ pub(super) const GROUP_KEYS: &[ConfigKey] = &[
         .falls_back_to(&["group.share.assignor.offload.enable"]).internal()
         .not_applicable(reasons::ASSIGNOR_OFFLOAD,
         "Whether assignments are computed on a background thread."),
-    string("share.auto.offset.reset").default("latest").valid(Validator::OffsetReset).implemented(
+    string("share.auto.offset.reset").default("latest").valid(Validator::OffsetReset).relieves_disks().implemented(
         "Where a share group starts in a partition for which it has no state."),
     int("share.delivery.count.limit").default("5").min(2)
         .falls_back_to(&["group.share.delivery.count.limit"]).implemented(

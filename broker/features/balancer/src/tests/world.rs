@@ -36,6 +36,10 @@ impl ConfigRules for Rules {
     fn is_list(&self, _: ConfigResourceType, _: &str) -> bool {
         false
     }
+    fn relieves_disks(&self, _: ConfigResourceType, _: &str) -> bool {
+        false
+    }
+
     fn default_value(&self, _: ConfigResourceType, _: &str) -> Option<String> {
         None
     }
