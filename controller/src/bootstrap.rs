@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol_codec::BrokerId;
-use simulation_hooks::Defect;
 
 use crate::image::MetadataImage;
 use crate::image::voters::Voter;
@@ -117,10 +116,6 @@ impl BootstrapNode {
         let mut members = others.filter_map(|peer| Some((peer, peer.membership.as_ref()?)));
         if let Some((first, cluster)) = members.next() {
             self.check_cluster_id(first.from.node_id, cluster)?;
-            if Defect::FormsSecondCluster.is_injected() && first.has_predecessor_of(self.local) {
-                let alone = ClusterMembership { voters: vec![self.local], ..cluster.clone() };
-                return Ok(BootstrapAction::Create(alone));
-            }
             for (other, theirs) in members {
                 self.check_cluster_id(other.from.node_id, theirs)?;
                 if other.is_from_other_cluster_than(first) {
@@ -240,7 +235,6 @@ impl PeerInfo {
             && image.last_applied.history() == 0
             && image.controllers.get(self.from.node_id).is_none()
             && image.brokers.get(self.from.node_id).is_none()
-            && !Defect::FormsSecondCluster.is_injected()
     }
 
     /// Returns true if both nodes have metadata, and that metadata belongs to two different clusters.

@@ -18,7 +18,6 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Compression, LOG_OVERHEAD, ValidatedBatch, split_batches,
 };
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 use storage::log::Unwritable;
 use storage::{NotDurable, RequiredAcks};
 use tokio::runtime::Handle;
@@ -132,8 +131,7 @@ impl ReplicaLog {
             storage::AppendError::Unwritable(Unwritable::DirHung { .. }) => TryAppendError::Hung,
             error => AppendError::Storage(error.to_string()).into(),
         })?;
-        let must_wait = acks == RequiredAcks::All && !Defect::RespondsBeforeCommit.is_injected();
-        Ok(must_wait.then(|| (log.clone(), appended.last_offset + 1)))
+        Ok((acks == RequiredAcks::All).then(|| (log.clone(), appended.last_offset + 1)))
     }
 
     fn acks(&self, partition: &Partition) -> RequiredAcks {

@@ -24,7 +24,6 @@ use protocol_codec::ApiKey;
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{self, Request};
 use protocol_codec::wire::{DecodeError, Reader};
-use simulation_hooks::Defect;
 
 use crate::api::api_table;
 use crate::api::{Api, Serves, Waits, find};
@@ -252,10 +251,7 @@ fn record_usage(
         api: context.api_key,
         request_bytes,
         acquired_bytes: response.acquired_bytes(),
-        is_inter_broker: origin == Origin::Broker
-            || is_broker
-                && broker.is_own_request(context)
-                && !Defect::ThrottlesDeliveries.is_injected(),
+        is_inter_broker: origin == Origin::Broker || is_broker && broker.is_own_request(context),
     };
     let quotas = broker.client_quotas();
     let mut throttle = quotas.record(&usage);

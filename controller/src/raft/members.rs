@@ -6,7 +6,6 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 use raft::eraftpb::HardState;
 use raft::{ProgressState, SnapshotStatus};
-use simulation_hooks::RareBranch;
 
 use super::conf_change;
 use super::node::{RaftNode, RaftNodeError};
@@ -108,7 +107,6 @@ impl RaftNode {
 
     fn add_joining(&mut self, voter: Voter) {
         if self.image.voters.members().any(|old| old.node_id == voter.node_id) {
-            RareBranch::VoterReplaced.reach();
             self.contacts.mark_replaced(voter.node_id);
         }
         self.pending_membership.joining.retain(|other| other.node_id != voter.node_id);

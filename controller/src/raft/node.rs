@@ -17,7 +17,6 @@ use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Entry, EntryType, Message, Snapshot};
 use raft::{RawNode, StateRole};
-use simulation_hooks::RareBranch;
 
 use super::access_propagation::AccessPropagation;
 use super::contacts::PeerContacts;
@@ -412,7 +411,6 @@ impl RaftNode {
     }
 
     fn install_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), RaftNodeError> {
-        RareBranch::RaftSnapshotInstalled.reach();
         let image = snapshot::decode(&snapshot.data)?;
         self.raw.mut_store().install_snapshot(image.last_applied, &snapshot.data)?;
         self.raw.mut_store().set_conf_state(conf_change::conf_state(&image.voters));
@@ -473,7 +471,6 @@ impl RaftNode {
         self.release_propagated_replies();
         self.buckets = MutationBuckets::default();
         for proposal in std::mem::take(&mut self.proposals) {
-            RareBranch::RaftProposalAbandoned.reach();
             (proposal.reply)(Err(ControllerError::OutcomeUnknown));
         }
         self.fail_voter_changes();

@@ -23,7 +23,6 @@ use std::sync::Arc;
 use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Message, MessageType};
-use simulation_hooks::RareBranch;
 
 use super::node::{RaftNode, RaftNodeError};
 use crate::encoding;
@@ -249,7 +248,6 @@ impl RaftNode {
             self.raw.mut_store().store.set_restored(false)?;
             self.recovery.phase = RecoveryPhase::Done;
             if self.recovery.has_probed {
-                RareBranch::RestoredVoterRecovered.reach();
                 tracing::info!("The restored metadata is up to date, and this node votes again");
             }
             if self.is_only_member() {

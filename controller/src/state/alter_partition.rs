@@ -3,7 +3,6 @@
 //! request the leadership ([`IsrChange::take_over`]), and a leader can give it up ([`IsrChange::resign`]).
 
 use protocol_codec::{BrokerId, ErrorCode};
-use simulation_hooks::RareBranch;
 
 use super::partition_update::PartitionUpdate;
 use super::{DecisionContext, checked_broker, leadership};
@@ -60,7 +59,6 @@ fn alter(
     check(partition, broker_id, change)?;
     let config = context.rules.election(&image.configs, &topic.name);
     if change.take_over {
-        RareBranch::CompleteFollowerTakesOver.reach();
         let is_sender = |id| id == broker_id && leadership::may_lead(image, partition, id, None);
         let update =
             PartitionUpdate::new(partition, config, &is_sender).build(topic_id, partition_id)?;
@@ -113,7 +111,6 @@ fn check(
         return reject(ErrorCode::NotController);
     }
     if change.leader_epoch < partition.leader_epoch {
-        RareBranch::StaleIsrChange.reach();
         return reject(ErrorCode::FencedLeaderEpoch);
     }
     if change.take_over {

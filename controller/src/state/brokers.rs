@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
-use simulation_hooks::Defect;
 
 use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
@@ -51,10 +50,7 @@ pub(super) fn register(
         let is_repeated = request.incarnation_id == earlier.incarnation_id;
         // A directory that failed after the earlier registration may have dropped writes.
         let has_no_failed_dir = request.log_dirs.iter().all(|dir| earlier.log_dirs.contains(dir));
-        is_repeated
-            || has_no_failed_dir
-                && (request.previous_broker_epoch == Some(earlier.epoch)
-                    || Defect::TrustsPowerCut.is_injected())
+        is_repeated || has_no_failed_dir && request.previous_broker_epoch == Some(earlier.epoch)
     } else {
         // An unregistered broker may still be in an ELR, and it is unknown whether its shutdown was clean.
         false

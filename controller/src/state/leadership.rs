@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::{BrokerId, Uuid};
-use simulation_hooks::Defect;
 
 use super::partition_update::{PartitionUpdate, await_recovery};
 use super::{DecisionContext, schema_losses};
@@ -58,7 +57,7 @@ pub(super) fn apply_event(
             continue;
         }
         let is_healthier = |id| match event {
-            BrokerEvent::DirHung(hung, _) if !Defect::SlowDiskCountsAsHung.is_injected() => {
+            BrokerEvent::DirHung(hung, _) => {
                 context.log_reports.disks.is_healthier(partition, id, hung)
             }
             _ => true,
@@ -84,7 +83,6 @@ pub(super) fn apply_event(
         let config = context.rules.election(&image.configs, &topic.name);
         // Producers would gain nothing, and coordinators could no longer commit offsets or transaction markers.
         if matches!(event, BrokerEvent::DirFull(..))
-            && !Defect::FullReplicasLeaveIsr.is_injected()
             && partition.isr.len() <= partition.effective_min_isr(config.min_insync_replicas)
         {
             continue;

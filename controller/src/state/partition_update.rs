@@ -10,7 +10,6 @@
 //! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
 
 use protocol_codec::{BrokerId, Uuid};
-use simulation_hooks::{Defect, RareBranch};
 use storage_fs::ensure_invariant;
 use storage_fs::invariant::Violation;
 
@@ -183,9 +182,7 @@ impl<'a> PartitionUpdate<'a> {
         if let [last] = isr[..]
             && !self.removing.is_empty()
             && !(self.flushed && self.leader == Some(last))
-            && !Defect::ReassignsBeforeFsync.is_injected()
         {
-            RareBranch::ReassignmentAwaitsFsync.reach();
             self.last_remaining = Some(last);
             return;
         }
@@ -242,12 +239,10 @@ impl<'a> PartitionUpdate<'a> {
             }
             self.leader = Some(leader);
             if self.isr.is_empty() {
-                RareBranch::ElectionFromElr.reach();
                 self.isr.push(leader);
                 self.elr.retain(|id| *id != leader);
             }
         } else if let Some(recovery) = self.recovery {
-            RareBranch::UncleanRecovery.reach();
             self.recover(recovery);
         } else {
             self.leader = None;

@@ -6,7 +6,6 @@
 use std::ops::Range;
 
 use protocol_codec::{BrokerId, ErrorCode, ProducerId};
-use simulation_hooks::Defect;
 
 use super::random::SeededRandom;
 use super::{DecisionContext, checked_broker};
@@ -24,9 +23,6 @@ pub(super) const RANDOM_IDS: Range<i64> = (1 << 40)..(1 << 52);
 
 /// Returns a random multiple of 2^32 in [`RANDOM_IDS`]. Brokers discard their cached blocks after a jump of this size.
 pub(super) fn random_start(random: &mut SeededRandom) -> ProducerId {
-    if Defect::SharesProducerIds.is_injected() {
-        return ProducerId(RANDOM_IDS.start);
-    }
     let choices = (RANDOM_IDS.end - RANDOM_IDS.start) >> 32;
     ProducerId(RANDOM_IDS.start + ((random.below(choices as usize) as i64) << 32))
 }

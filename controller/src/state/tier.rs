@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch};
-use simulation_hooks::Defect;
 
 use crate::command::{PointerCommit, RegisterBroker, StartAdvance, TierCommand};
 use crate::config_rules::ConfigMap;
@@ -85,9 +84,6 @@ pub(super) fn decide(
 
 fn commit(image: &MetadataImage, owner: BucketOwner, request: &PointerCommit) -> Change {
     let PointerCommit { partition, leader_epoch, pointer: new } = *request;
-    if Defect::AcceptsStaleCommits.is_injected() && image.topics.by_id(&partition.0).is_some() {
-        return Ok(Some(TierRecord::Pointer { partition, pointer: new }));
-    }
     let old = image.tier.pointer(partition);
     check_leader(image, partition, leader_epoch)?;
     if image.tier.confirmed_owner() != Some(owner) {

@@ -17,7 +17,6 @@
 use std::collections::BTreeSet;
 
 use protocol_codec::{BrokerId, Offset};
-use simulation_hooks::Defect;
 
 use super::partition_update::{PartitionUpdate, RecoveredLeader};
 use super::{DecisionContext, checked_broker, leadership};
@@ -90,7 +89,6 @@ pub(super) fn choose(
     if replicas.iter().any(|replica| replica.is_active && replica.log.is_none()) {
         return None;
     }
-    let allow_data_loss = allow_data_loss || Defect::ElectsUncleanly.is_injected();
     automatic(&replicas).or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
 }
 
@@ -142,7 +140,7 @@ impl RecoveryReplica {
 
     /// Returns whether the contents of the log are known.
     fn is_known(&self) -> bool {
-        self.position().is_some() || self.is_absent() && !Defect::WaitsForWipedReplica.is_injected()
+        self.position().is_some() || self.is_absent()
     }
 }
 
@@ -184,11 +182,6 @@ fn unclean(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
 fn most_complete<'a>(
     replicas: impl DoubleEndedIterator<Item = &'a RecoveryReplica> + Clone,
 ) -> Option<&'a RecoveryReplica> {
-    if Defect::ElectsLastLeader.is_injected()
-        && let Some(first) = replicas.clone().find(|it| it.is_holder && it.position().is_some())
-    {
-        return Some(first);
-    }
     let logs = replicas.rev().filter_map(|replica| Some((replica, replica.position()?)));
     // A log whose records were all deleted has no last epoch, but everything before its end was committed.
     let emptied =

@@ -29,7 +29,6 @@ use protocol_codec::records::{
     PlainRecords, RecordView, TimestampType,
 };
 use protocol_codec::{Offset, ProducerId};
-use simulation_hooks::Defect;
 use storage_types::{AbortedTxn, Compaction};
 use thiserror::Error;
 
@@ -181,7 +180,6 @@ impl BatchFilter {
         let custom = match compaction {
             Compaction::ByKey => None,
             Compaction::NeedsFilter => return None,
-            Compaction::Filtered(_) if Defect::CompactsLikeAnyTopic.is_injected() => None,
             Compaction::Filtered(filter) => Some(FilterState::new(filter.clone())),
         };
         Some(Self { custom, ..Self::default() })

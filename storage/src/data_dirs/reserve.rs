@@ -8,8 +8,6 @@
 use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use simulation_hooks::RareBranch;
-
 use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
 use crate::fs::{DiskSpace, Fs, OpenMode, remove_if_exists};
 
@@ -113,7 +111,6 @@ fn headroom(space: DiskSpace) -> u64 {
 /// Deletes the reserve to free its space.
 pub(crate) fn release(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
-        RareBranch::ReserveReleased.reach();
         dir.space_budget().released.store(RESERVE_BYTES, Ordering::Relaxed);
         tracing::warn!(dir = %dir.path().display(), "Released the reserved space because the disk is full");
     }

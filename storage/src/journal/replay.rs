@@ -17,7 +17,6 @@ use std::thread;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use protocol_codec::topic_partition::{TopicPartition, is_legal_topic_name};
-use simulation_hooks::RareBranch;
 
 use super::JournalError;
 use super::dirty_table::{DurableEndNote, PartitionKey};
@@ -393,7 +392,6 @@ impl<'a> JournalReader<'a> {
             read_exact_at(&*self.file, &mut expected_bytes, piece.at)?;
             let read = read_at_most(&*file, &mut existing, piece.position)?;
             if read < piece.bytes || expected_bytes != existing {
-                RareBranch::JournalRestoresBytes.reach();
                 retry_with_reserve(self.fs, dir, || {
                     write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)
                 })?;

@@ -9,7 +9,6 @@
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Offset;
-use simulation_hooks::Defect;
 
 use super::Log;
 use crate::segment::SegmentError;
@@ -32,9 +31,6 @@ pub enum PrefixRetention {
 impl Log {
     /// Returns the offset below which all replicas may delete their records.
     pub fn confirmed_start_offset(&self) -> Offset {
-        if Defect::FollowsUnconfirmedStart.is_injected() {
-            return self.log_start_offset();
-        }
         let committed = self.remote().map_or(Offset::ZERO, |range| range.start_offset);
         self.stored_confirmed_start().max(committed).min(self.log_start_offset())
     }

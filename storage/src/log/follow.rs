@@ -14,7 +14,6 @@ use bytes::Bytes;
 use protocol_codec::records::control::{ControlError, EndTransactionMarker};
 use protocol_codec::records::{BatchError, BatchHeader, SplitError, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 use storage_types::LogConfig;
 use thiserror::Error;
 
@@ -200,8 +199,6 @@ impl Writer {
             Some(marker) => self.end_transaction(header, *marker, offset),
             // Compaction has emptied this marker, so it ends no transaction.
             None if header.attributes.is_control() => {}
-            None if Defect::ForgetsProducers.is_injected()
-                && !header.attributes.is_transactional() => {}
             None => self.producers.update(&ProducerBatch::from(header), offset),
         }
         self.assign_epoch(LeaderEpoch::from_wire(header.partition_leader_epoch), offset);

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 use thiserror::Error;
 
 use super::role::ReplicaRole;
@@ -280,8 +279,7 @@ impl Log {
     /// only on a sole in-sync replica. Otherwise the records are replicated but may not be fsynced.
     fn safe_end(&self, is_sole_replica: bool) -> Offset {
         let committed = self.high_watermark();
-        let needs_fsync = is_sole_replica && !Defect::AcknowledgesUnsynced.is_injected();
-        if needs_fsync { committed.min(self.durable_end()) } else { committed }
+        if is_sole_replica { committed.min(self.durable_end()) } else { committed }
     }
 
     /// Collects the notifications after the high watermark or durable end offset has moved. `before` is the previous
@@ -336,26 +334,13 @@ impl Log {
 impl Writer {
     fn advance_high_watermark(&mut self) {
         let committed = match self.committed {
-            CommitLimit::SoleReplica if Defect::AcknowledgesUnsynced.is_injected() => {
-                self.next_offset
-            }
             CommitLimit::SoleReplica => self.unsynced_commits.first().unwrap_or(self.next_offset),
             CommitLimit::SoleReplicaUpTo(offset) => {
                 offset.min(self.unsynced_commits.first().unwrap_or(self.next_offset))
             }
-            CommitLimit::UpTo(_) if self.commits_alone() => self.next_offset,
             CommitLimit::UpTo(offset) => offset.min(self.next_offset),
         };
         self.high_watermark = self.high_watermark.max(committed);
-    }
-
-    /// Returns whether an injected defect makes the high watermark ignore the other replicas.
-    fn commits_alone(&self) -> bool {
-        match self.role {
-            ReplicaRole::Leader { .. } => Defect::LeaderCommitsAlone.is_injected(),
-            ReplicaRole::Follower { .. } => Defect::FollowerCommitsAlone.is_injected(),
-            ReplicaRole::Resigned { .. } => false,
-        }
     }
 
     /// Initializes the high watermark when the log is loaded.

@@ -1,7 +1,6 @@
 //! The invariants of a log's offsets that release builds check. See docs/internals/invariants.md.
 
 use protocol_codec::Offset;
-use simulation_hooks::Defect;
 
 use super::role::ReplicaRole;
 use super::writer::Writer;
@@ -77,7 +76,6 @@ impl Log {
             self.topic_partition,
             "expected retention to stop at the high watermark {high_watermark}, but it would delete up to offset {end}"
         );
-        let remote_end = remote_end.filter(|_| !Defect::DeletesBeforeCommit.is_injected());
         let limit = remote_end.unwrap_or(Offset::MAX).max(self.stored_start_offset());
         ensure_invariant!(
             end <= limit,

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
-use simulation_hooks::RareBranch;
 use storage_types::AbortedTxn;
 
 use super::transactions::producer_marker;
@@ -119,7 +118,6 @@ pub(super) fn load(
                 break;
             }
             Err(error) => {
-                RareBranch::CorruptProducerSnapshot.reach();
                 let reason = error.to_string();
                 tracing::warn!(path = %path.display(), reason, "Deleting a corrupt producer snapshot");
                 remove(fs, &path);

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Offset;
-use simulation_hooks::Defect;
 use storage_types::LogConfig;
 use thiserror::Error;
 
@@ -394,11 +393,7 @@ impl Log {
             && self.check_remote(&range)? == RemoteAgreement::Agrees
         {
             limits.start_offset = limits.start_offset.max(self.min_local_offset(&range));
-            limits.end_offset = if Defect::DeletesBeforeCommit.is_injected() {
-                Offset::MAX
-            } else {
-                range.end_offset
-            };
+            limits.end_offset = range.end_offset;
         }
         Ok(limits)
     }

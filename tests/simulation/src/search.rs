@@ -7,12 +7,15 @@ mod seeds;
 use std::time::Duration;
 
 use clap::{Args, Parser};
-use simulation_hooks::{Defect, RareBranch};
+use simulation_hooks::RARE_BRANCHES;
 
+use self::defects::Defect;
 use self::seeds::{Search, Totals};
 use crate::kernel;
 use crate::run::plan::{Feature, Plan};
 use crate::run::simulate;
+
+const NO_HOOKS: &str = "this build has no hooks; run the same command with `./test simulation`";
 
 /// Simulates a cluster of whole nodes under faults.
 #[derive(Parser)]
@@ -40,7 +43,7 @@ enum Command {
         /// Stops after this many failures.
         #[arg(long, default_value_t = 10)]
         failures: usize,
-        /// Fails if no seed reaches one of the rare branches.
+        /// Counts the rare branches, and fails if no seed reaches one of them.
         #[arg(long)]
         all_branches: bool,
         #[command(flatten)]
@@ -90,11 +93,14 @@ pub(crate) fn main() -> Result<(), String> {
             let mut plan = Plan::new(seed);
             plan.features.retain(|feature| !changes.without.contains(feature));
             plan.features.extend(changes.with);
-            changes.defect.into_iter().for_each(Defect::inject);
+            changes.defect.into_iter().for_each(simulation_hooks::inject);
             kernel::prepare_process(core.unwrap_or(std::process::id() as usize));
             simulate(plan, log)
         }
         Command::Search { range, seconds, failures, all_branches, changes } => {
+            if all_branches && RARE_BRANCHES.is_empty() {
+                return Err(NO_HOOKS.to_owned());
+            }
             println!("Starting at seed {}", range.from);
             let time = seconds.map(Duration::from_secs);
             let totals = Search { range, changes, time, failures_max: failures }.run(|_| true);
@@ -106,9 +112,11 @@ pub(crate) fn main() -> Result<(), String> {
 }
 
 fn check(totals: &Totals, all_branches: bool) -> Result<(), String> {
-    let is_missed = |branch: &&RareBranch| !totals.counts.contains_key(&format!("{branch:?}"));
-    let missed: Vec<_> = RareBranch::ALL.iter().filter(is_missed).collect();
-    println!("Rare branches that no seed has reached: {missed:?}");
+    let is_missed = |branch: &&&str| !totals.counts.contains_key(**branch);
+    let missed: Vec<_> = RARE_BRANCHES.iter().filter(is_missed).collect();
+    if all_branches {
+        println!("Rare branches that no seed has reached: {missed:?}");
+    }
     if let Some(seed) = totals.failed.first() {
         Err(format!(
             "{} seeds have failed; run `./test simulation replay {seed}` with the same --with, --without and --defect options",

@@ -24,7 +24,6 @@ fn two_clusters_take_over_from_each_other() {
     let output = simulate("search --from 1 --seeds 2 --with mirroring,transactions,data-loss");
     assert!(output.contains(" 8 cutovers\n"), "{output}");
     assert!(output.contains(" 2 detected divergences\n"), "{output}");
-    simulate("defects --from 1 --seeds 20 --jobs 1 MirrorsUncappedOffsets");
 }
 
 #[test]
@@ -32,15 +31,6 @@ fn a_seed_replays_identically_at_any_log_level() {
     let log = simulate("replay 3 --log debug");
     assert!(log == simulate("replay 3 --log debug"), "the logs differ");
     assert_eq!(log.lines().last(), simulate("replay 3 --log off").lines().last());
-}
-
-/// `./test simulation defects` also finds those that need many seeds.
-#[test]
-fn the_checks_find_injected_defects() {
-    simulate(
-        "defects --from 1 --seeds 100 --jobs 1 AcknowledgesEarly CompletesEarly AssignsBeforeRevocation \
-         SkipsReleasedRecord LeaksObjects DeliversEarly ExpiresBySystemClock",
-    );
 }
 
 #[test]

@@ -9,13 +9,12 @@ use super::{assert_no_offenders, read};
 /// Names omit the prefix `broker-`. Dev-dependencies are exempt.
 const ALLOWED: &[(&str, &str)] = &[
     ("controller/crates/protobuf-build", ""),
-    ("tests/simulation/hooks", ""),
     ("protocol-codec", ""),
     ("protocol-codec/crates/rng", ""),
     ("storage/crates/fs", "seeded-rng"),
     ("storage/crates/types", "protocol-codec"),
-    ("storage", "simulation-hooks storage-fs storage-types"),
-    ("controller/crates/common", "protocol-codec simulation-hooks storage-fs"),
+    ("storage", "storage-fs storage-types"),
+    ("controller/crates/common", "protocol-codec storage-fs"),
     ("controller", "node-common storage-types"),
     ("broker/config", "controller"),
     ("broker/features/bucket", "config"),
@@ -44,7 +43,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker", "console"),
     ("tests", "bucket storage"),
     ("tests/bench", "tests"),
-    ("tests/simulation", "server"),
+    ("tests/simulation/hooks", ""),
+    ("tests/simulation", "server simulation-hooks"),
     ("tests/tidy", ""),
 ];
 
@@ -62,6 +62,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
         "balancer bucket import mirror registry restore schedule schema telemetry tier",
         "optional features plug into extension points",
     ),
+    ("broker", "simulation-hooks", "only a patched copy of the sources has the hooks"),
     ("server", "admin", "an edit to the admin client must not rebuild the server"),
 ];
 

@@ -1,12 +1,13 @@
 //! Checks the repository conventions from CONTRIBUTING.md that can be automated.
 //!
-//! The checks read the sources as text and have no dependencies, so `./test tidy` compiles nothing else.
+//! The checks read the sources as text and use no product crate, so `./test tidy` compiles quickly.
 
 #![cfg(test)]
 
 mod crates;
 mod dependencies;
 mod documentation;
+mod hooks;
 mod ignored;
 mod lexer;
 mod line_endings;

@@ -6,7 +6,6 @@
 //! this terminates.
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use simulation_hooks::{Defect, RareBranch};
 use storage::log::leader_epoch_cache::EpochEndOffset;
 
 /// The `partition_max_bytes` with which a follower reports that its disk is full. The leader then decides whether to
@@ -83,7 +82,6 @@ pub(crate) fn next_action(
             log_start_offset: response.log_start_offset,
         };
     };
-    RareBranch::FollowerDiverged.reach();
     let to = match own_end_of(theirs.epoch) {
         // The local log has no epoch that old, so the leader's end offset is the only bound.
         None => theirs.end_offset,
@@ -92,9 +90,6 @@ pub(crate) fn next_action(
     };
     if to < own.start {
         return FollowerAction::StartAt(response.log_start_offset.unwrap_or_default());
-    }
-    if Defect::NeverTruncates.is_injected() {
-        return FollowerAction::Wait(WaitReason::ForMetadata);
     }
     FollowerAction::Truncate { to: to.min(own.end) }
 }

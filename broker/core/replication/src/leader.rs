@@ -25,7 +25,6 @@ use std::sync::Arc;
 
 use controller::command::InSyncReplica;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
-use simulation_hooks::RareBranch;
 
 use crate::fetch_tags::FollowerTags;
 use crate::isr_reason::IsrReason;
@@ -388,7 +387,6 @@ impl LeaderState {
         match std::mem::replace(&mut self.change, PendingIsr::None) {
             PendingIsr::None => {}
             PendingIsr::Unknown(isr) => {
-                RareBranch::IsrProposalResent.reach();
                 self.change = PendingIsr::InFlight(isr.clone());
                 return Some(self.proposal(isr));
             }

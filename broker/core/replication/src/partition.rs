@@ -29,7 +29,6 @@ use node_common::clock::Clock;
 use parking_lot::Mutex;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
-use simulation_hooks::Defect;
 use storage::fs::watch::IoMutex;
 use storage::{
     AbortedTxn, Admission, AdvancedOffset, AppendError, AppendInfo, CommittedRead, EndTransaction,
@@ -335,9 +334,6 @@ impl Partition {
         } else {
             *self.followers.lock() = None;
             log.become_follower(epoch);
-            if Defect::TruncatesToHighWatermark.is_injected() {
-                let _ = log.truncate_to(log.high_watermark(), epoch);
-            }
         }
         self.awaits_reset.store(awaits_reset, Ordering::Release);
     }

@@ -13,7 +13,6 @@ use std::time::Duration;
 use node_common::callback::always_called;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 use storage::{Durable, Log, NotDurable, wake_or_defer};
 
 use crate::Partition;
@@ -103,8 +102,6 @@ impl DelayedProduce {
             let mut progress = progress.lock();
             match result {
                 Some(Ok(_durable)) => {}
-                Some(Err(NotDurable::NotLeader))
-                    if Defect::AcknowledgesAfterLeaderChange.is_injected() => {}
                 Some(Err(error)) => progress.failed.push((number, error.into())),
                 None => progress.failed.push((number, NotCommitted::Unknown)),
             }

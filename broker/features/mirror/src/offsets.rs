@@ -15,7 +15,6 @@ use broker_client::json_api::mirror::groups::{GroupCommit, OffsetsStatus, Partit
 use node_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::offset_fetch::OffsetFetchResponsePartition;
 use protocol_codec::{ErrorCode, Uuid};
-use simulation_hooks::Defect;
 
 use self::read::SourceGroup;
 pub(crate) use self::write::commit;
@@ -228,8 +227,7 @@ impl Target {
         let index = self.partitions.binary_search_by_key(&entry.partition_index, |it| it.partition);
         let local = index.ok().and_then(|index| self.partitions.get(index));
         let local = local.ok_or("the partition has no leader in this cluster")?;
-        let is_capped = entry.committed_offset > local.high_watermark
-            && !Defect::MirrorsUncappedOffsets.is_injected();
+        let is_capped = entry.committed_offset > local.high_watermark;
         // The high watermark of a new leader can be lower than the one that the promotion has checked.
         if is_capped && is_final && local.lag() != Some(0) {
             return Err("the partition has not caught up".to_owned());

@@ -17,7 +17,6 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, BatchBuilder, BatchHeader, Compression, ValidatedBatch,
 };
 use protocol_codec::{ErrorCode, Offset, ProducerId};
-use simulation_hooks::{Defect, RareBranch};
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -155,7 +154,6 @@ impl<H: Host> Delivery<'_, H> {
     /// Delivers at most one batch. Returns whether there may be more to do right away.
     async fn step(&mut self) -> Result<bool, DeliveryError> {
         let now_ms = self.host.now_ms();
-        let now_ms = if Defect::DeliversEarly.is_injected() { now_ms + 1_000 } else { now_ms };
         let barrier = Barrier { now_ms, end: self.partition.log.log_end_offset() };
         self.load_progress().await?;
         self.update_index().await?;
@@ -223,9 +221,6 @@ impl<H: Host> Delivery<'_, H> {
             end = base;
         }
         self.progress = found.unwrap_or_default();
-        if self.progress.in_flight.is_some() {
-            RareBranch::DeliveryResumed.reach();
-        }
         (self.is_loaded, self.is_committed) = (true, self.progress.in_flight.is_none());
         Ok(())
     }

@@ -18,7 +18,6 @@ use node_common::blocking;
 use node_common::prometheus::exposition::Exposition;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
-use simulation_hooks::Defect;
 use storage::{RequiredAcks, TopicPartition};
 use tokio::sync::Notify;
 
@@ -131,9 +130,6 @@ async fn commit_progress(
     let end = appended.map_err(|error| error.to_string())?.last_offset + 1;
     let mut wait = DelayedProduce::default();
     wait.add_replicated((partition, log), end, epoch, 0);
-    if Defect::DeliversBeforeCommit.is_injected() {
-        return Ok(());
-    }
     wait.wait(REPLICATION_TIMEOUT).await.pop().map_or(Ok(()), |(_, error)| Err(error.to_string()))
 }
 

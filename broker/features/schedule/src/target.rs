@@ -10,7 +10,6 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Header, RecordView,
 };
 use protocol_codec::{BrokerId, ProducerId};
-use simulation_hooks::Defect;
 use storage::{CompressionType, TopicPartition};
 
 use crate::error::DeliveryError;
@@ -168,11 +167,7 @@ pub(crate) fn stamp(
     let batch = Batch::read(batch)?;
     let payload = batch.payload();
     let mut header = BatchHeader {
-        producer_id: if Defect::DeliversWithoutProducerId.is_injected() {
-            -1
-        } else {
-            producer_id.0
-        },
+        producer_id: producer_id.0,
         producer_epoch: 0,
         base_sequence: sequence,
         base_timestamp: now_ms,

@@ -15,7 +15,6 @@ use std::time::Duration;
 use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
 use controller::image::tier::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::{Defect, RareBranch};
 use storage::Log;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::producer_state::snapshot;
@@ -173,9 +172,7 @@ async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, St
     let manifest =
         tier.manifest(key, id, pointer.end_offset).await.map_err(|error| error.to_string())?;
     let (end_offset, epochs) = (pointer.end_offset, manifest.epochs.clone());
-    let last =
-        manifest.segments.last().filter(|_| !Defect::BootstrapForgetsProducers.is_injected());
-    let Some(&segment) = last else {
+    let Some(&segment) = manifest.segments.last() else {
         return Ok(RemoteState { end_offset, epochs, producer_snapshot: None });
     };
     let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
@@ -200,7 +197,6 @@ fn reset(log: &Arc<Log>, state: RemoteState, leader_epoch: LeaderEpoch) -> Resul
         if previous_end >= end_offset {
             return Ok(());
         }
-        RareBranch::FollowerStartsAtRemoteEnd.reach();
         let reset = own.reset(end_offset, &epochs, producer_snapshot.as_deref(), leader_epoch);
         reset.map_err(|error| error.to_string())?;
         tracing::info!(

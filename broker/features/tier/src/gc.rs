@@ -21,7 +21,6 @@ use broker_bucket::ObjectInfo;
 use controller::command::TierCommand;
 use futures_util::future::join_all;
 use protocol_codec::Uuid;
-use simulation_hooks::{Defect, RareBranch};
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
 use tokio::time::{Instant, sleep};
 
@@ -57,7 +56,7 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     let Some(owner) = image.tier.confirmed_owner() else { return Ok(()) };
     schedule.observe(&image, Instant::now());
     let mut due = schedule.due(Instant::now(), tier.tier_config().gc_grace);
-    if due.is_empty() || Defect::LeaksObjects.is_injected() {
+    if due.is_empty() {
         return Ok(());
     }
     // A restore writes its marker and then reads the newest backup. If the marker is not there after this listing, the
@@ -66,10 +65,8 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     if tier.verify_owner().await? != owner {
         return Ok(());
     }
-    if !tier.backups.lock().is_put_failing || Defect::CollectsOnlyAfterBackup.is_injected() {
+    if !tier.backups.lock().is_put_failing {
         due.retain(|it| backup.is_some_and(|backup| it.position <= backup.position()));
-    } else {
-        RareBranch::CollectionWithoutBackup.reach();
     }
     let mut first_error = None;
     for chunk in due.chunks(CONCURRENT_PREFIXES_MAX) {
@@ -150,9 +147,8 @@ fn garbage(objects: Vec<ObjectInfo>, observed: Observed, manifest: &Manifest) ->
             ObjectKind::Manifest => observed.manifest == Some(id),
             ObjectKind::Part(_) => segments.contains(&id),
         };
-        let may_be_committed = id.version > observed.version
-            && id.leader_epoch >= observed.leader_epoch
-            && !Defect::CollectsUploadsInProgress.is_injected();
+        let may_be_committed =
+            id.version > observed.version && id.leader_epoch >= observed.leader_epoch;
         !is_referenced && !may_be_committed
     };
     let keys = objects.into_iter().map(|object| object.key);

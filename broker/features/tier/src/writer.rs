@@ -15,7 +15,6 @@ use controller::command::PointerCommit;
 use controller::image::tier::ManifestPointer;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
-use simulation_hooks::{Defect, RareBranch};
 use storage::Violation;
 use storage::remote::{Manifest, ObjectId};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
@@ -97,7 +96,7 @@ impl Tier {
         let (image, (topic_id, index)) = (self.image(), partition.key);
         let topic = image.topics.by_id(&topic_id).filter(|topic| image.is_tiered(&topic.name));
         let epoch = topic.and_then(|topic| topic.partition(index)).map(|state| state.leader_epoch);
-        if epoch != Some(partition.leader_epoch) && !Defect::AcceptsStaleCommits.is_injected() {
+        if epoch != Some(partition.leader_epoch) {
             return Err(TierError::NotLeader);
         }
         self.check_owner().map(|_| ())
@@ -227,7 +226,6 @@ impl PreparedCommit {
                     return Err(error);
                 }
             }
-            RareBranch::PointerCommitRetried.reach();
             failures = failures.saturating_add(1);
             sleep(tier.backoff(failures)).await;
         }

@@ -36,7 +36,6 @@ use protocol_codec::messages::produce::{
 use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, ValidatedBatch};
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, StrBytes};
-use simulation_hooks::Defect;
 use storage::{
     Admission, AppendError, AppendInfo, Log, Occupancy, ProducerBatch, ProducerCharge,
     Verification, VerificationGuard, with_group_commit,
@@ -287,8 +286,7 @@ impl<'a> ProduceContext<'a> {
             // Wait for the new leader, or the client's metadata would still name this broker.
             self.broker.replicas().leadership_transfer().wait_complete().await;
         }
-        let Some(wait) = self.wait.take().filter(|_| !Defect::AcknowledgesEarly.is_injected())
-        else {
+        let Some(wait) = self.wait.take() else {
             return;
         };
         let failed = wait.wait(timeout).await;

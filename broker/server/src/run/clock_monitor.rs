@@ -18,7 +18,6 @@ use node_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting,
 use node_common::clock::{Clock, boot_ms, system_ms};
 use node_common::task::spawn;
 use protocol_codec::ApiKey;
-use simulation_hooks::RareBranch;
 use storage::fs::{Fs, OpenMode, read_file, write_all_at};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -99,7 +98,6 @@ async fn run(
             }
             if starting.is_none() && was_suspect != problem.is_some() {
                 was_suspect = problem.is_some();
-                RareBranch::ClockSuspicionChanged.reach();
                 log_change(problem);
             }
         }

@@ -11,7 +11,6 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use node_common::watchdog;
-use simulation_hooks::RareBranch;
 use storage::fs::watch::BlockDevice;
 use storage::{LogDir, catch_panic};
 use tokio::runtime::Handle;
@@ -146,7 +145,6 @@ impl MonitoredDir {
 
     fn try_resume(&self, broker: &Broker) {
         if self.dir.io().try_resume() {
-            RareBranch::HungDiskResumed.reach();
             tracing::info!(dir = %self.dir.path().display(), "Log directory responds again");
             // The coordinators have postponed their timers.
             broker.groups().replicas_changed();

@@ -36,7 +36,6 @@ use protocol_codec::messages::write_txn_markers::{
 };
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, StrBytes};
-use simulation_hooks::{Defect, RareBranch};
 use storage::{
     EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, catch_panic,
     with_group_commit,
@@ -125,13 +124,10 @@ async fn write_markers(context: &Arc<TransactionContext>, scheduled: &ShardTask<
             .collect::<Vec<TopicPartitionKey>>()
     };
     let mut left: Vec<TopicPartitionKey> = task.partitions.iter().flat_map(of_topic).collect();
-    if Defect::CompletesEarly.is_injected() {
-        left.truncate(1);
-    }
     let mut backoff = RETRY_BACKOFF;
     loop {
         left = send_to_leaders(context, end, left).await;
-        if left.is_empty() || Defect::SendsMarkersOnce.is_injected() {
+        if left.is_empty() {
             break;
         }
         if !context.transactions.is_active(partition, shard) {
@@ -161,8 +157,7 @@ async fn send_to_leaders(
     let mut by_leader: BTreeMap<Option<BrokerId>, Vec<Destination>> = BTreeMap::new();
     for (name, index) in targets {
         let Some((leader, target)) = marker_target(&image, &name, index) else { continue };
-        let is_fenced = !Defect::UnfencedMarkers.is_injected();
-        let destination = ((name, index), is_fenced.then_some(MarkerFence { target, attempt }));
+        let destination = ((name, index), Some(MarkerFence { target, attempt }));
         by_leader.entry(leader).or_default().push(destination);
     }
     let local = by_leader.remove(&Some(context.node.node_id));
@@ -330,7 +325,6 @@ pub(crate) async fn write(
             Err(error) => error,
         };
         if matches!(error, ErrorCode::FencedLeaderEpoch | ErrorCode::DuplicateSequenceNumber) {
-            RareBranch::StaleMarkerRejected.reach();
             context.metrics.transactions.stale_marker();
         }
         errors.push(error);

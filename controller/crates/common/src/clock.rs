@@ -14,7 +14,6 @@ pub mod trust;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
-use simulation_hooks::Defect;
 use storage_fs::clock_reading::ClockReading;
 
 use self::trust::{Bounds, SharedTrust, Trust};
@@ -78,11 +77,7 @@ impl Clock {
     }
 
     fn bounds(self) -> Bounds {
-        let mut bounds = self.trust().bounds(system_ms(), boot_ms());
-        if Defect::ExpiresBySystemClock.is_injected() {
-            bounds.earliest_ms = system_ms();
-        }
-        bounds
+        self.trust().bounds(system_ms(), boot_ms())
     }
 
     /// Returns the upper bound of the time, for timestamps. Never delete data by it.
@@ -97,9 +92,6 @@ impl Clock {
 
     /// Returns the most likely time.
     pub fn estimate_ms(self) -> i64 {
-        if Defect::DeliversBySystemClock.is_injected() {
-            return system_ms();
-        }
         self.bounds().estimate_ms
     }
 

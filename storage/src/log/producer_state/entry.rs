@@ -2,7 +2,6 @@
 
 use protocol_codec::records::header::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP};
 use protocol_codec::{Offset, ProducerId};
-use simulation_hooks::Defect;
 
 use super::admission::ProducerCharge;
 use super::{EndTxnMarker, MarkerAttempt, ProducerBatch};
@@ -99,9 +98,6 @@ impl ProducerStateEntry {
     /// Applies the next snapshot entry of the same producer, and keeps the batches of earlier ones.
     pub(super) fn merge(&mut self, next: &Self) {
         self.change_epoch(next.producer_epoch);
-        if Defect::SnapshotKeepsLastBatch.is_injected() {
-            self.batches_len = 0;
-        }
         next.batches().iter().for_each(|batch| self.push_batch(*batch));
         *self = Self { batches: self.batches, batches_len: self.batches_len, ..next.clone() };
     }

@@ -6,7 +6,6 @@
 use std::io;
 
 use protocol_codec::Offset;
-use simulation_hooks::RareBranch;
 
 use super::saved_tail::{self, SavedTail};
 use super::scan::LogCorruption;
@@ -33,7 +32,6 @@ impl LogLoader<'_> {
                 log_dir,
             });
         }
-        RareBranch::RecoveryTruncatesLog.reach();
         let follows = self.next_valid_batch(number, valid_bytes, next_offset)?;
         let tail = self.save_tail(number, valid_bytes)?;
         self.remove(number, valid_bytes)?;

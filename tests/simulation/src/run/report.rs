@@ -5,7 +5,6 @@ use std::fmt::{Debug, Display, Write as _};
 use std::sync::LazyLock;
 
 use parking_lot::Mutex;
-use simulation_hooks::RareBranch;
 use tokio::sync::watch;
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata, Subscriber, span};
@@ -48,8 +47,8 @@ pub(super) fn pass() -> ! {
     for (name, count) in &*COUNTS.lock() {
         println!("{COUNT}{count} {name}");
     }
-    for branch in RareBranch::ALL.iter().filter(|branch| branch.count() > 0) {
-        println!("{COUNT}{} {branch:?}", branch.count());
+    for (branch, count) in simulation_hooks::reached() {
+        println!("{COUNT}{count} {branch}");
     }
     println!("{COUNT}{} {SIMULATED_SECONDS}", kernel::now().as_secs());
     println!("passed with the trace {:016x}", kernel::trace());

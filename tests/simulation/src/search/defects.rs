@@ -1,27 +1,35 @@
 //! Shows that the checks can fail, by finding each injected defect with random seeds.
 
-use simulation_hooks::Defect;
+use simulation_hooks::DEFECTS;
 
 use super::seeds::Search;
-use super::{Changes, Range};
+use super::{Changes, NO_HOOKS, Range};
 use crate::run::plan::{Feature, Plan};
+
+/// One of [`DEFECTS`].
+pub(super) type Defect = &'static str;
 
 /// The defects that need `--with mirroring`.
 const MIRRORING: &[Defect] = &[
-    Defect::MirrorsWithoutComparing,
-    Defect::FailoverKeepsTransactions,
-    Defect::MirrorsUncappedOffsets,
-    Defect::SharesProducerIds,
+    "MirrorsWithoutComparing",
+    "FailoverKeepsTransactions",
+    "MirrorsUncappedOffsets",
+    "SharesProducerIds",
 ];
 
 pub(super) fn parse(name: &str) -> Result<Defect, String> {
-    let found = Defect::ALL.iter().find(|defect| format!("{defect:?}") == name);
-    found.copied().ok_or_else(|| format!("expected one of {:?}", Defect::ALL))
+    let all = all()?;
+    let found = all.iter().find(|defect| **defect == name);
+    found.copied().ok_or_else(|| format!("expected one of {}", all.join(", ")))
+}
+
+fn all() -> Result<&'static [Defect], &'static str> {
+    if DEFECTS.is_empty() { Err(NO_HOOKS) } else { Ok(DEFECTS) }
 }
 
 pub(super) fn find_all(selected: &[Defect], range: Range) -> Result<(), String> {
-    let defects = if selected.is_empty() { Defect::ALL } else { selected };
-    let missed: Vec<_> = defects.iter().filter(|defect| !find(**defect, range)).collect();
+    let defects = if selected.is_empty() { all()? } else { selected };
+    let missed: Vec<_> = defects.iter().filter(|defect| !find(defect, range)).collect();
     if missed.is_empty() { Ok(()) } else { Err(format!("no seed finds {missed:?}")) }
 }
 
@@ -33,72 +41,73 @@ fn find(defect: Defect, range: Range) -> bool {
     let found = totals.failed.first();
     match found {
         Some(seed) => {
-            println!("{defect:?} is found by seed {seed}, after {} others", totals.passed)
+            println!("{defect} is found by seed {seed}, after {} others", totals.passed)
         }
-        None => println!("{defect:?} is NOT found by {} seeds", totals.passed),
+        None => println!("{defect} is NOT found by {} seeds", totals.passed),
     }
     found.is_some()
 }
 
 /// Returns whether a plan has the features and the replicas that a defect needs. Skipping other seeds only saves time.
 fn can_show(defect: Defect, plan: &Plan) -> bool {
-    use Defect::*;
     use Feature::*;
     let (replicas, min_insync) = (plan.replication_factor, plan.min_insync_replicas);
     let is_cluster = *plan.brokers.end() > 1;
     let (is_possible, features): (bool, &[Feature]) = match defect {
-        ElectsLastLeader | TrustsPowerCut => (replicas == 2, &[PowerFailure]),
-        WaitsForWipedReplica | FormsSecondCluster => (min_insync > 1, &[ReplaceNode]),
-        AcknowledgesUnsynced => (replicas == 1, &[PowerFailure, SlowDisk]),
-        ElectsUncleanly | IgnoresElr => ((replicas, min_insync) == (2, 1), &[Kill]),
-        AcknowledgesEarly
-        | LeaderCommitsAlone
-        | IgnoresDivergence
-        | NeverTruncates
-        | AcknowledgesAfterLeaderChange
-        | TruncatesToHighWatermark => (replicas > 1, &[NetworkPartition, Kill]),
-        FollowerCommitsAlone => (replicas == 3, &[FollowerReads, NetworkPartition, Kill]),
-        ForgetsProducers | IdlePartitionSleeps => (replicas > 1, &[IdlePartitions]),
-        SnapshotKeepsLastBatch => (replicas == 1, &[Shutdown]),
-        IgnoresRemovalOffset => (min_insync > 1, &[Compaction, RestoreNode]),
-        UnfencedMarkers => (is_cluster, &[Transactions, UnreliableNetwork]),
-        SkipsVerification | EndsAnyTransaction => (true, &[Transactions, UnreliableNetwork]),
-        SendsMarkersOnce | CompletesEarly | RespondsBeforeCommit => {
+        "ElectsLastLeader" | "TrustsPowerCut" => (replicas == 2, &[PowerFailure]),
+        "WaitsForWipedReplica" | "FormsSecondCluster" => (min_insync > 1, &[ReplaceNode]),
+        "AcknowledgesUnsynced" => (replicas == 1, &[PowerFailure, SlowDisk]),
+        "ElectsUncleanly" | "IgnoresElr" => ((replicas, min_insync) == (2, 1), &[Kill]),
+        "AcknowledgesEarly"
+        | "LeaderCommitsAlone"
+        | "IgnoresDivergence"
+        | "NeverTruncates"
+        | "AcknowledgesAfterLeaderChange"
+        | "TruncatesToHighWatermark" => (replicas > 1, &[NetworkPartition, Kill]),
+        "FollowerCommitsAlone" => (replicas == 3, &[FollowerReads, NetworkPartition, Kill]),
+        "ForgetsProducers" | "IdlePartitionSleeps" => (replicas > 1, &[IdlePartitions]),
+        "SnapshotKeepsLastBatch" => (replicas == 1, &[Shutdown]),
+        "IgnoresRemovalOffset" => (min_insync > 1, &[Compaction, RestoreNode]),
+        "UnfencedMarkers" => (is_cluster, &[Transactions, UnreliableNetwork]),
+        "SkipsVerification" | "EndsAnyTransaction" => (true, &[Transactions, UnreliableNetwork]),
+        "SendsMarkersOnce" | "CompletesEarly" | "RespondsBeforeCommit" => {
             (replicas > 1, &[Transactions, NetworkPartition])
         }
-        AssignsBeforeRevocation => (true, &[ConsumerGroup]),
-        SkipsReleasedRecord => (true, &[ShareGroup]),
-        DeletesBeforeCommit => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
-        AcceptsStaleCommits => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
-        CollectsUploadsInProgress | LeaksObjects => (true, &[Tiering]),
-        CollectsOnlyAfterBackup => (plan.mixes_tiering, &[Tiering, BucketFaults]),
-        LeaderIgnoresBucket => (
+        "AssignsBeforeRevocation" => (true, &[ConsumerGroup]),
+        "SkipsReleasedRecord" => (true, &[ShareGroup]),
+        "DeletesBeforeCommit" => (plan.local_retention_ms >= 0, &[Tiering, BucketFaults]),
+        "AcceptsStaleCommits" => (replicas > 1, &[Tiering, BucketFaults, NetworkPartition]),
+        "CollectsUploadsInProgress" | "LeaksObjects" => (true, &[Tiering]),
+        "CollectsOnlyAfterBackup" => (plan.mixes_tiering, &[Tiering, BucketFaults]),
+        "LeaderIgnoresBucket" => (
             is_cluster && replicas == 1 && plan.local_retention_ms < 0,
             &[Tiering, DataLoss, RestoreNode],
         ),
-        BootstrapForgetsProducers => {
+        "BootstrapForgetsProducers" => {
             (min_insync > 1 && !plan.mixes_tiering, &[Tiering, ReplaceNode])
         }
-        DeliversEarly | CompactsLikeAnyTopic | ThrottlesDeliveries | RejectsLargeDeliveries => {
-            (true, &[DelayedDelivery])
-        }
-        DeliversBeforeCommit | DeliversWithoutProducerId => {
+        "DeliversEarly"
+        | "CompactsLikeAnyTopic"
+        | "ThrottlesDeliveries"
+        | "RejectsLargeDeliveries" => (true, &[DelayedDelivery]),
+        "DeliversBeforeCommit" | "DeliversWithoutProducerId" => {
             (replicas > 1, &[DelayedDelivery, NetworkPartition])
         }
-        RegistersWithoutCatchUp => (replicas > 1, &[Schemas, NetworkPartition]),
-        DeliversBySystemClock => (true, &[DelayedDelivery, ClockJump]),
-        KeepsIncompleteReplica | FollowsUnconfirmedStart => {
+        "RegistersWithoutCatchUp" => (replicas > 1, &[Schemas, NetworkPartition]),
+        "DeliversBySystemClock" => (true, &[DelayedDelivery, ClockJump]),
+        "KeepsIncompleteReplica" | "FollowsUnconfirmedStart" => {
             (min_insync > 1 && plan.local_retention_ms < 0, &[Tiering, ToggleTiering, ReplaceNode])
         }
-        MirrorsWithoutComparing => (true, &[DataLoss]),
-        FailoverKeepsTransactions => (true, &[Transactions]),
-        MirrorsUncappedOffsets | SharesProducerIds => (true, &[]),
-        ExpiresBySystemClock => (true, &[ClockJump]),
-        ReassignsBeforeFsync => (is_cluster && replicas == 1, &[Reassign, PowerFailure]),
-        SlowDiskCountsAsHung => (replicas > 1, &[SlowDisk]),
-        FullFollowersStopFetching | FullReplicasLeaveIsr => {
+        "MirrorsWithoutComparing" => (true, &[DataLoss]),
+        "FailoverKeepsTransactions" => (true, &[Transactions]),
+        "MirrorsUncappedOffsets" | "SharesProducerIds" => (true, &[]),
+        "ExpiresBySystemClock" => (true, &[ClockJump]),
+        "ReassignsBeforeFsync" => (is_cluster && replicas == 1, &[Reassign, PowerFailure]),
+        "SlowDiskCountsAsHung" => (replicas > 1, &[SlowDisk]),
+        "FullFollowersStopFetching" | "FullReplicasLeaveIsr" => {
             (min_insync > 1, &[FullDisk, DeleteRecords])
         }
+        _ => panic!("add the defect {defect} to `can_show`"),
     };
     let hides_loss =
         plan.has(FlushEveryMessage) || plan.has(DataLoss) && !features.contains(&DataLoss);

@@ -87,7 +87,7 @@ fn run_seed(seed: u64, changes: &Changes, job: usize) -> Result<String, String> 
         let values = features.iter().filter_map(|feature| feature.to_possible_value());
         command.args(values.map(|value| format!("--{option}={}", value.get_name())));
     }
-    command.args(changes.defect.map(|defect| format!("--defect={defect:?}")));
+    command.args(changes.defect.map(|defect| format!("--defect={defect}")));
     let output = command.output().expect("the program can start itself");
     let text = String::from_utf8_lossy(&output.stdout);
     match text.split_once(FAILED) {

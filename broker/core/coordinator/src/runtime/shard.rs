@@ -18,7 +18,6 @@ use controller::MetadataImage;
 use node_common::callback::always_called;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::ErrorCode;
-use simulation_hooks::RareBranch;
 use storage::catch_panic;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
@@ -287,7 +286,6 @@ impl<M: StateMachine> Shard<M> {
     fn fail(&self, mut inner: MutexGuard<'_, ShardState<M>>, error: &AppendError) {
         let was_alive = inner.machine.is_some();
         if was_alive {
-            RareBranch::CoordinatorWriteFailed.reach();
             inner.failure = Some(error.clone());
         }
         inner.close(error.error_code());

@@ -11,7 +11,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode};
-use simulation_hooks::Defect;
 
 use super::{FetchKey, FetchPosition, SentOffsets};
 use crate::Partition;
@@ -179,9 +178,7 @@ impl FetchSession {
             }
         }
         for slot in self.changes.as_ref().map(|changes| changes.take()).unwrap_or_default() {
-            if !Defect::IdlePartitionSleeps.is_injected()
-                && let Some(entry) = self.activate(slot)
-            {
+            if let Some(entry) = self.activate(slot) {
                 entry.is_watched = false;
             }
         }
@@ -191,7 +188,7 @@ impl FetchSession {
 
     /// Activates the next [`SWEEP_PARTITIONS`] partitions, if that is due.
     pub fn sweep(&mut self, now_ms: i64) {
-        if now_ms < self.next_sweep_ms || Defect::IdlePartitionSleeps.is_injected() {
+        if now_ms < self.next_sweep_ms {
             return;
         }
         self.next_sweep_ms = now_ms + SWEEP_INTERVAL_MS;

@@ -5,7 +5,6 @@
 //! which leaves the follower's reserved space to the coordinators.
 
 use protocol_codec::BrokerId;
-use simulation_hooks::Defect;
 
 use super::LeaderState;
 
@@ -19,9 +18,6 @@ impl LeaderState {
 
     /// Returns whether a follower with a full disk should receive records and be in the ISR.
     pub(crate) fn needs_full_follower(&self, id: BrokerId, min_isr: usize) -> bool {
-        if Defect::FullReplicasLeaveIsr.is_injected() {
-            return false;
-        }
         self.isr.len() < self.effective_min_isr(min_isr)
             || self.isr.contains(&id) && self.depends_on_full_disks(min_isr)
     }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
-use simulation_hooks::{Defect, RareBranch};
 use storage::Log;
 use storage::log::confirmed_start::PrefixRetention;
 
@@ -141,8 +140,7 @@ impl Partition {
         let Some(log) = self.log() else { return LeaderTags::default() };
         LeaderTags {
             confirmed_start: Some(log.confirmed_start_offset()).filter(|start| *start < log_start),
-            removal_offset: Some(log.removal_offset())
-                .filter(|end| *end > fetch_offset && !Defect::IgnoresRemovalOffset.is_injected()),
+            removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
             is_tiered: log.config().remote_storage_enable,
             must_recopy: self.completeness.has_recopies.load(Ordering::SeqCst)
                 && fetch_offset > first_copied_offset(log)
@@ -163,7 +161,6 @@ impl Partition {
             log.mark_compacted();
         }
         if state.must_discard(id) && fetch.offset <= first_copied_offset(log) {
-            RareBranch::IncompleteFollowerRecopies.reach();
             state.discarded(id);
             self.shared.start_checks.record_recopy(self, id, fetch.broker_epoch);
         }

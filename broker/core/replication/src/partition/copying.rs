@@ -14,7 +14,6 @@ use controller::image::mirrors::{CutoverPoint, MirrorState, PartitionId};
 use node_common::blocking;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
-use simulation_hooks::Defect;
 use storage::log::follow::{FollowerAppendError, FollowerAppendInfo};
 use storage::log::retention::DeleteRecordsError;
 use storage::log::truncate::TruncateError;
@@ -234,7 +233,7 @@ impl Partition {
             // A new epoch drops the batches, of which another producer with this ID could seem to send duplicates.
             let fences = !producer.batches().is_empty() && must_fence(producer.producer_id());
             let is_open = producer.current_txn_first_offset().is_some();
-            if fences || is_open && !Defect::FailoverKeepsTransactions.is_injected() {
+            if fences || is_open {
                 let coordinator_epoch = producer.coordinator_epoch().max(0);
                 let end = EndTransaction {
                     producer_id: producer.producer_id(),

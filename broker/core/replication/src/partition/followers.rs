@@ -6,7 +6,6 @@ use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, Offset};
-use simulation_hooks::{Defect, RareBranch};
 use storage::{AppendError, CommitLimit, Log, catch_panic};
 
 use super::Partition;
@@ -221,7 +220,6 @@ impl Partition {
                 }
             });
             if log.durable_end() >= target {
-                RareBranch::LeaderAwaitsFsync.reach();
                 state.flushed();
             }
         }
@@ -278,7 +276,7 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
         partition_epoch: registration.partition_epoch,
         replicas: &registration.replicas,
         isr: &registration.isr,
-        has_elr: registration.has_elr() && !Defect::IgnoresElr.is_injected(),
+        has_elr: registration.has_elr(),
         last_remaining: registration.last_remaining_replica(),
     }
 }

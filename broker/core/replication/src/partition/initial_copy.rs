@@ -10,7 +10,6 @@
 use std::sync::atomic::Ordering;
 
 use protocol_codec::Offset;
-use simulation_hooks::Defect;
 use storage::Log;
 
 use super::Partition;
@@ -30,7 +29,7 @@ impl Partition {
         let Some(log) = self.log().filter(|_| is_copying) else { return false };
         let committed = Offset(self.leader_high_watermark.load(Ordering::Relaxed));
         let end = log.log_end_offset();
-        if end < committed || Defect::ReassignsBeforeFsync.is_injected() {
+        if end < committed {
             return false;
         }
         if log.durable_end() < end {

@@ -12,7 +12,6 @@ use std::task::Wake;
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::LeaderEpoch;
-use simulation_hooks::{Defect, RareBranch};
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::truncate::TruncateError;
 use storage::{Log, RemoteAgreement};
@@ -48,7 +47,6 @@ impl Partition {
             // This entry makes a follower that has another epoch there truncate below the committed end offset.
             let last =
                 remote.last_epoch.map(|epoch| EpochEntry { epoch, start_offset: offset - 1 });
-            RareBranch::LeaderResetsToRemoteEnd.reach();
             own.reset(offset, last.as_slice(), None, leader_epoch)?;
             tracing::info!(
                 partition = %own.topic_partition(), epoch = leader_epoch.0, end,
@@ -81,7 +79,7 @@ impl Wake for Partition {
 /// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded
 /// transactions, or cannot be checked now.
 pub(super) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
-    let Some(remote) = log.remote().filter(|_| !Defect::LeaderIgnoresBucket.is_injected()) else {
+    let Some(remote) = log.remote() else {
         return false;
     };
     log.is_blocked()

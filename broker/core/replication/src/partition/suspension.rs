@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use protocol_codec::BrokerId;
-use simulation_hooks::RareBranch;
 
 use super::{Partition, PartitionError};
 
@@ -51,7 +50,6 @@ impl Partition {
             Some(log) => log.become_leader(self.leadership().epoch),
             None => {}
         }
-        RareBranch::ReplicaSuspended.reach();
         self.is_suspended.store(suspended, Ordering::Release);
         drop(followers);
         self.update_hwm_and_isr();

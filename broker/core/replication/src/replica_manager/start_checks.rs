@@ -11,7 +11,6 @@ use std::time::Duration;
 use controller::ControllerHandle;
 use controller::command::{Command, IsrChange};
 use controller::image::tier::PartitionId;
-use simulation_hooks::Defect;
 use tokio::time::{Instant, sleep};
 
 use crate::leader::FollowerStart;
@@ -111,10 +110,7 @@ impl StartChecks {
                 continue;
             };
             check.set_result(partition.compare_starts(), now);
-            if now - check.since < REPAIR_DELAY
-                || Defect::KeepsIncompleteReplica.is_injected()
-                || Defect::FollowsUnconfirmedStart.is_injected()
-            {
+            if now - check.since < REPAIR_DELAY {
                 continue;
             }
             check.log_once(&partition);

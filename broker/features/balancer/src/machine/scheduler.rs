@@ -6,7 +6,6 @@
 use broker_client::json_api::balancer::Blocked;
 use controller::command::MoveChange;
 use controller::image::balancer::MoveReason;
-use simulation_hooks::RareBranch;
 
 use crate::planner::Disks;
 use crate::planner::model::{Model, Partition, Presence, Replicas, Slot};
@@ -212,7 +211,6 @@ impl Scheduler<'_> {
         let awaited = model.slots(awaited.iter().copied().filter(is_missing));
         let brokers = || awaited.iter().map(|slot| &model.brokers[*slot]);
         if let Some(offline) = brokers().find(|broker| broker.presence != Presence::Online) {
-            RareBranch::MoveAwaitsOfflineBroker.reach();
             return Err(Blocked::BrokerOffline { broker: offline.id.0 });
         }
         awaited.iter().for_each(|slot| self.occupy(partition, *slot, is_stalled));

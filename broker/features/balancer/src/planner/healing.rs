@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 
 use broker_client::json_api::balancer::Blocked;
 use controller::image::balancer::{DrainOptions, MoveReason};
-use simulation_hooks::RareBranch;
 
 use super::Planner;
 use super::level::Role;
@@ -35,7 +34,6 @@ impl Planner<'_> {
                         (broker.presence == Presence::Lost && !is_excluded).then_some(options)
                     };
                     let Some(options) = options else { continue };
-                    RareBranch::BalancerEvacuatesReplica.reach();
                     let fitted = if partition.is_external() {
                         Err(Blocked::ExternalReassignment)
                     } else {

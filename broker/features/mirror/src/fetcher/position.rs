@@ -14,7 +14,6 @@ use bytes::Bytes;
 use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
 use protocol_codec::records::{BatchHeader, SplitError, split_batches};
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 
 use super::leader::Problem;
 
@@ -68,7 +67,6 @@ impl Position {
     /// Creates the position of a log that ends at `end`, with its last batch and epoch as far as they are available.
     pub(super) fn new(end: Offset, last: Option<BatchHeader>, epoch: Option<LeaderEpoch>) -> Self {
         let check = match last {
-            _ if Defect::MirrorsWithoutComparing.is_injected() => Check::Passed,
             // The mirror writes such a batch itself to skip offsets.
             Some(last) if last.records_count == 0 && !last.has_producer_id() => Check::Passed,
             Some(last) => Check::Batch(last),

@@ -14,7 +14,6 @@ use node_common::blocking;
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 use storage::{RequiredAcks, Verification};
 
 use super::Registry;
@@ -44,9 +43,7 @@ impl Registry {
         let state = state.ok_or("its leader has changed")?;
         let (epoch, losses) = (state.leader_epoch, possible_schema_losses(state));
         let (log, _) = partition.leader_log(Some(epoch))?;
-        if !Defect::RegistersWithoutCatchUp.is_injected() {
-            self.replay().await.map_err(|error| error.message)?;
-        }
+        self.replay().await.map_err(|error| error.message)?;
         let mut replayed = self.tail.replayed();
         let writer = Writer { topic_id: partition.topic_id(), epoch: epoch.0, losses };
         let mut records = begin_epoch(writer, &mut replayed)?;
@@ -80,9 +77,7 @@ impl Registry {
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
             return Err("it has fewer in-sync replicas than min.insync.replicas".into());
         }
-        if replayed.position.map(|it| Offset(it.offset)) != Some(log.log_end_offset())
-            && !Defect::RegistersWithoutCatchUp.is_injected()
-        {
+        if replayed.position.map(|it| Offset(it.offset)) != Some(log.log_end_offset()) {
             return Err("earlier records are not committed yet".into());
         }
         records.extend(outcome.records);

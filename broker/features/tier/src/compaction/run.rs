@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use node_common::blocking;
 use protocol_codec::Offset;
-use simulation_hooks::RareBranch;
 use storage::remote::{Manifest, RemoteSegment};
 use storage::{DirtyRange, KeyMapper, LogConfig, StreamFilter, group_remote_segments};
 
@@ -161,7 +160,6 @@ async fn clean_group(
     }
     let Some(output) = output else { return Ok(false) };
     output.commit(clean_end).await?;
-    RareBranch::RemoteSegmentsCompacted.reach();
     target.tier.compaction.stats.lock().records_removed += records_removed;
     Ok(true)
 }

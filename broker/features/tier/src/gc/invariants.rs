@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use controller::MetadataImage;
 use protocol_codec::Uuid;
-use simulation_hooks::Defect;
 use storage::remote::{Manifest, ObjectKey, ObjectKind};
 use storage::{TopicPartition, Violation, ensure_invariant};
 
@@ -51,7 +50,7 @@ pub(super) fn check_garbage(
             ObjectKind::Part(_) => retained.contains(&object.id),
         };
         ensure_invariant!(
-            !is_needed || Defect::CollectsUploadsInProgress.is_injected(),
+            !is_needed,
             name,
             "expected object {object} to be garbage, but it is in use"
         );

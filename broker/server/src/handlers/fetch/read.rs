@@ -12,7 +12,6 @@ use broker_replication::partition::{PartitionData, PartitionError};
 use broker_replication::purgatory::OffsetKind;
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
-use simulation_hooks::Defect;
 
 use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
@@ -291,8 +290,7 @@ pub(crate) fn diverging_epoch(
     log: &Log,
     wanted: &FetchPosition,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-    let last_epoch = wanted.last_fetched_epoch.filter(|_| !Defect::IgnoresDivergence.is_injected());
-    let Some(last_epoch) = last_epoch else { return Ok(None) };
+    let Some(last_epoch) = wanted.last_fetched_epoch else { return Ok(None) };
     let end = log.end_offset_for_epoch(last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
     let has_diverged = end.epoch < last_epoch || end.end_offset < wanted.fetch_offset;
     Ok(has_diverged.then_some((end.epoch, end.end_offset)))

@@ -17,7 +17,6 @@ use controller::MetadataImage;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
-use simulation_hooks::RareBranch;
 use storage::Log;
 
 use super::read::{PartitionRead, diverging_epoch};
@@ -145,7 +144,6 @@ impl Follower {
         if wanted.max_bytes != FULL_DISK_MAX_BYTES {
             return Some(wanted.max_bytes);
         }
-        RareBranch::FullFollowerFetches.reach();
         let is_needed = partition.needs_full_follower(log, self.broker_id);
         is_needed.then(|| broker.config().replication.replica_fetch_max_bytes)
     }

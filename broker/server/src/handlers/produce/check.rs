@@ -10,7 +10,6 @@ use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
     validate_produce_copying,
 };
-use simulation_hooks::Defect;
 use storage::{Compaction, CompressionType, LogConfig, TimestampType, TopicPartition};
 
 use super::queue::Turn;
@@ -55,7 +54,7 @@ impl BatchValidator {
     ) -> Option<Result<ValidatedBatch, RecordError>> {
         let now_ms = self.now_ms;
         let mut rules = produce_rules(config, self.version, self.compressed);
-        if self.is_own_write && !Defect::RejectsLargeDeliveries.is_injected() {
+        if self.is_own_write {
             rules.max_record_bytes = ProduceRules::default().max_record_bytes;
             rules.max_message_bytes = rules.max_record_bytes;
             (rules.timestamp_before_max_ms, rules.timestamp_after_max_ms) = (i64::MAX, i64::MAX);

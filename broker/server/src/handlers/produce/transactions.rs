@@ -14,7 +14,6 @@ use bytes::Bytes;
 use protocol_codec::messages::produce::Response;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, StrBytes};
-use simulation_hooks::Defect;
 use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
 use super::queue::{GaveWay, Placement};
@@ -92,7 +91,6 @@ impl ProduceContext<'_> {
                         _ if pending.producer != producer => {
                             Some(ErrorCode::InvalidProducerIdMapping.into())
                         }
-                        _ if Defect::SkipsVerification.is_injected() => None,
                         Ok(missing) if !contains(missing, &pending.partition) => None,
                         Ok(_) => Some(self.not_in_transaction()),
                         Err(error) => Some(self.verification_failed(*error)),

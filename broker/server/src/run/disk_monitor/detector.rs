@@ -7,7 +7,6 @@
 use std::mem;
 use std::time::Duration;
 
-use simulation_hooks::Defect;
 use storage::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
 
 /// The time between two samples.
@@ -72,9 +71,6 @@ impl HangDetector {
         }
         if is_hung && calls == Calls::Completed {
             return Some(MonitorAction::Resume);
-        }
-        if Defect::SlowDiskCountsAsHung.is_injected() && self.blocked >= PROBE_AFTER && !is_hung {
-            return Some(MonitorAction::MarkHung);
         }
         if is_probing {
             let threshold = hang_threshold(self.timeout, self.last_stall());

@@ -1,7 +1,6 @@
 //! Removes members on timeout: an expired session, an unused member ID, or a missing SyncGroup after the join phase.
 
 use protocol_codec::StrBytes;
-use simulation_hooks::RareBranch;
 use tracing::info;
 
 use super::group::ClassicGroup;
@@ -27,7 +26,6 @@ pub(crate) fn on_session_timer(
             // The member is already gone, or it has a pending request whose response restarts the timer.
             Some(_) | None => return,
         }
-        RareBranch::ClassicMemberExpired.reach();
         info!("Member {member_id} in group {} has failed, removing it from the group", group.id);
         if let Some(member) = group.remove(member_id) {
             ctx.on_member_removed(&group.id, member);

@@ -2,7 +2,6 @@
 
 use controller::ApiError;
 use protocol_codec::{ErrorCode, StrBytes};
-use simulation_hooks::RareBranch;
 use tracing::{info, warn};
 
 use super::assigning::schedule_assignment;
@@ -72,7 +71,6 @@ pub(crate) fn expire<P: Protocol>(
     reason: &str,
 ) {
     if group.members.contains_key(member_id) {
-        RareBranch::ModernMemberExpired.reach();
         info!("[GroupId {}] Member {member_id} fenced from the group because {reason}", group.id);
         remove(ctx, group, std::slice::from_ref(member_id));
     }

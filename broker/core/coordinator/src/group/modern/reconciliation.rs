@@ -9,8 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use simulation_hooks::{Defect, RareBranch};
-
 use super::epochs::MemberEpochs;
 
 /// Partition numbers by resource.
@@ -124,13 +122,9 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         for (key, parts) in target {
             for part in parts.iter().filter(|part| !contains(&self.assigned, key, **part)) {
                 // Partitions that this member has just revoked are also available to it.
-                if is_free(key, *part)
-                    || self.holds(key, *part)
-                    || Defect::AssignsBeforeRevocation.is_injected()
-                {
+                if is_free(key, *part) || self.holds(key, *part) {
                     assigned.entry(key.clone()).or_default().insert(*part, target_epoch);
                 } else {
-                    RareBranch::PartitionAwaitsRevocation.reach();
                     state = MemberState::UnreleasedPartitions;
                 }
             }

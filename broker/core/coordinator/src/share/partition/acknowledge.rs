@@ -4,7 +4,6 @@
 //! until their original locks expire.
 
 use broker_config::share_group::SharePartitionConfig;
-use simulation_hooks::{Defect, RareBranch};
 
 use super::{AckOutcome, ArchiveReason, DeliveryState, InFlightState, SharePartition};
 
@@ -115,9 +114,6 @@ impl SharePartition {
     fn outcome_of(&self, now_ms: i64, kind: AckType, deliveries: i16) -> AckOutcome {
         match kind {
             AckType::Accept => AckOutcome::Acknowledged,
-            AckType::Release if Defect::SkipsReleasedRecord.is_injected() => {
-                AckOutcome::Acknowledged
-            }
             AckType::Release if deliveries < self.config.deliveries_max => {
                 AckOutcome::Available { from_ms: self.available_from(now_ms, deliveries) }
             }
@@ -171,7 +167,6 @@ impl SharePartition {
             if *by != write {
                 continue;
             }
-            RareBranch::ShareAckRolledBack.reach();
             self.wake_at(lock.until_ms);
             let record = range.value.with_state(DeliveryState::Acquired(lock.clone()));
             self.records.set(range.first, range.last, record);

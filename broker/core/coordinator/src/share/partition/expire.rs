@@ -1,7 +1,5 @@
 //! Releases records whose acquisition lock expired or whose member's session ended, and tracks retry backoffs.
 
-use simulation_hooks::RareBranch;
-
 use super::{ArchiveReason, DeliveryState, InFlightState, SharePartition};
 use crate::share::offset_ranges::OffsetRange;
 
@@ -13,7 +11,6 @@ impl SharePartition {
         }
         let is_expired = |state: &DeliveryState| matches!(state, DeliveryState::Acquired(lock) if lock.until_ms <= now_ms);
         for range in self.ranges_where(is_expired) {
-            RareBranch::ShareLockExpired.reach();
             self.unlock(&range);
         }
         self.deadline_ms = self.earliest_deadline(now_ms);

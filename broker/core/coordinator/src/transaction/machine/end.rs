@@ -7,7 +7,6 @@
 use std::borrow::Cow;
 
 use protocol_codec::{ErrorCode, StrBytes};
-use simulation_hooks::{Defect, RareBranch};
 
 use super::event::{EndTxn, Event, Now, Outcome, Token, TxnResponse};
 use super::record::TxnRecord;
@@ -37,14 +36,8 @@ enum EndAction {
 }
 
 impl TransactionMachine {
-    pub(super) fn end(&mut self, now: Now, out: &mut Outcome, token: Token, mut end: EndTxn) {
+    pub(super) fn end(&mut self, now: Now, out: &mut Outcome, token: Token, end: EndTxn) {
         let id = end.transactional_id.clone();
-        if Defect::EndsAnyTransaction.is_injected()
-            && let Some(open) = self.transactions.get(&id)
-            && open.state == TransactionState::Ongoing
-        {
-            end.producer = open.producer;
-        }
         let current = self.transactions.get(&id).ok_or(ErrorCode::InvalidProducerIdMapping);
         let claimed = current
             .and_then(|current| current.match_producer(end.producer).map(|claim| (current, claim)));
@@ -110,7 +103,6 @@ impl TransactionMachine {
     pub(super) fn resume(&mut self, out: &mut Outcome, id: &StrBytes) {
         let Some(transaction) = self.transactions.get(id).map(Cow::into_owned) else { return };
         let TransactionState::Prepare(decision) = transaction.state else { return };
-        RareBranch::TransactionResumed.reach();
         out.tasks.push(markers(id, &transaction, decision));
         self.write(out, id, transaction);
     }
@@ -165,7 +157,6 @@ impl TransactionMachine {
             transactional_id = %id, producer_id = next.producer.id, epoch = next.producer.epoch,
             timeout_ms = next.timeout_ms, "Aborting a transaction that timed out"
         );
-        RareBranch::TransactionTimedOut.reach();
         next.fence();
         self.prepare(now, out, id, next, Decision::Abort);
     }

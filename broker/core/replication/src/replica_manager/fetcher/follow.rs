@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use simulation_hooks::{Defect, RareBranch};
 use storage::log::confirmed_start::PrefixRetention;
 use storage::log::leader_epoch_cache::EpochEndOffset;
 use storage::log::truncate::TruncateError;
@@ -48,9 +47,6 @@ struct LeaderLog {
 /// Returns the position for a partition's next fetch, or `None` if its log is unavailable.
 pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
-    if Defect::FullFollowersStopFetching.is_injected() && log.dir().is_full() {
-        return None;
-    }
     // Read the epoch first: an end offset read earlier might not be valid in that epoch.
     let leader_epoch = partition.leadership().epoch;
     let end = log.log_end_offset();
@@ -172,7 +168,6 @@ impl Partition {
             own.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
         };
         if run_job(log, "truncate the log fully", job) {
-            RareBranch::FollowerRestartsLog.reach();
             return Followup::Advanced;
         }
         if log.dir().is_full() {
@@ -204,7 +199,6 @@ impl Partition {
         let is_dispensable =
             log.log_end_offset() < high_watermark || !self.replication().is_electable_here;
         if log.size() > 0 && is_dispensable {
-            RareBranch::FollowerMissedTombstones.reach();
             let cause = format!(
                 "the leader has removed tombstones or transaction markers below offset {removal_offset}"
             );
