@@ -24,7 +24,7 @@
 //! | `filter.rs` | filtering the records of a batch and rebuilding it | |
 //! | `obsolete.rs` | keyless and obsolete records of a log with a compaction filter | |
 //! | `group.rs` | grouping segments to merge | |
-//! | `throttle.rs`, `status.rs` | I/O throttling and metrics | |
+//! | `status.rs` | metrics | |
 //! | `clean.rs`: `mapping.rs`, then `rewrite.rs`; `reader.rs` | compacting one log in two passes | yes |
 //! | `stream.rs` | the same two passes over the bytes of remote segments, for tiered logs | |
 //!
@@ -43,7 +43,6 @@ pub(crate) mod reader;
 mod rewrite;
 pub(crate) mod status;
 pub(crate) mod stream;
-pub(crate) mod throttle;
 pub(crate) mod transactions;
 
 use storage_types::CleanerConfig;

@@ -15,8 +15,8 @@
 //! | [`log_manager`] | all logs of a node, across its log directories |
 //! | [`inspect`] | inspection, verification and repair of files |
 //!
-//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], `delay`, `isolate`,
-//! `lazy_box` and `threads`.
+//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], [`RateLimiter`], `delay`,
+//! `isolate`, `lazy_box` and `threads`.
 //!
 //! Invariants of the crate:
 //!
@@ -39,6 +39,7 @@ pub mod log_manager;
 #[cfg(test)]
 mod property_tests;
 pub mod random_id;
+mod rate_limiter;
 pub mod remote;
 mod segment;
 mod threads;
@@ -75,6 +76,7 @@ pub use log_manager::{
     TickReport, Truncation,
 };
 pub use protocol_codec::TopicPartition;
+pub use rate_limiter::RateLimiter;
 pub use segment::SegmentError;
 pub use storage_fs::ensure_invariant;
 pub use storage_fs::invariant::Violation;

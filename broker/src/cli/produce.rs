@@ -2,8 +2,8 @@
 
 pub(super) mod batches;
 pub(super) mod input;
+pub(super) mod pace;
 mod parse;
-pub(super) mod rate_limiter;
 mod schemas;
 mod target;
 
@@ -19,8 +19,8 @@ use protocol_codec::records::Header;
 
 use self::batches::BatchArgs;
 use self::input::{Input, InputBlock};
+use self::pace::Pace;
 use self::parse::LineParser;
-use self::rate_limiter::RateLimiter;
 use self::schemas::{RecordPart, SchemaEncoder};
 use self::target::TargetTopic;
 use super::failure::{Failure, FailureKind};
@@ -177,7 +177,7 @@ impl ProduceArgs {
         parser: &LineParser,
         time: Option<Header<'_>>,
     ) -> Result<(), Failure> {
-        let mut pace = self.rate.map(RateLimiter::new);
+        let mut pace = self.rate.map(Pace::new);
         let mut schemas =
             SchemaEncoder::new(schema::source(cluster, self.registry.as_deref()), &self.topic);
         let mut line = 0;

@@ -14,11 +14,9 @@ use protocol_codec::Offset;
 use storage_types::CleanerConfig;
 
 use super::LogManager;
-use crate::TopicPartition;
 use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
 use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
-use crate::cleaner::throttle::Throttle;
 use crate::cleaner::{CleanerStatus, thread_limits, usable_cleaner_threads};
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
@@ -26,6 +24,7 @@ use crate::isolate::{Panic, isolated};
 use crate::log::Log;
 use crate::log_manager::cleaner_threads::{self, CleanerClock};
 use crate::threads::{StopSignal, ThreadGroup};
+use crate::{RateLimiter, TopicPartition};
 
 /// Delay before compaction of a log is retried after the disk was full.
 const NO_SPACE_BACKOFF_MS: i64 = 300_000;
@@ -34,7 +33,7 @@ const NO_SPACE_BACKOFF_MS: i64 = 300_000;
 #[derive(Debug)]
 pub(super) struct Cleaners {
     config: Mutex<CleanerConfig>,
-    throttle: Mutex<Throttle>,
+    throttle: Mutex<RateLimiter>,
     state: Mutex<CleanerState>,
     last: Mutex<HashMap<usize, LastCleaning>>,
     threads: Mutex<Option<ThreadGroup>>,
@@ -62,7 +61,7 @@ impl Cleaners {
     pub(super) fn new() -> Self {
         let config = CleanerConfig::default();
         Self {
-            throttle: Mutex::new(Throttle::new(config.io_max_bytes_per_second)),
+            throttle: Mutex::new(RateLimiter::new(config.io_rate(), Duration::ZERO)),
             config: Mutex::new(config),
             state: Mutex::default(),
             last: Mutex::default(),
@@ -110,7 +109,7 @@ impl LogManager {
                 config.dedupe_buffer_size
             );
         }
-        *self.cleaners.throttle.lock() = Throttle::new(config.io_max_bytes_per_second);
+        *self.cleaners.throttle.lock() = RateLimiter::new(config.io_rate(), Duration::ZERO);
         *self.cleaners.config.lock() = config;
         *self.cleaners.threads.lock() = Some(cleaner_threads::start(self, count, &clock)?);
         Ok(())
@@ -256,8 +255,12 @@ impl LogManager {
         clock: &dyn CleanerClock,
     ) -> Result<CleanedStats, CleanError> {
         let throttle = |bytes: u64| {
-            let wait_ms = self.cleaners.throttle.lock().record(bytes, clock.monotonic_ms());
-            if wait_ms == 0 { !stop.is_set() } else { stop.wait(Duration::from_millis(wait_ms)) }
+            let now_ms = clock.monotonic_ms();
+            let mut limiter = self.cleaners.throttle.lock();
+            limiter.record(bytes, now_ms);
+            let delay = limiter.delay(now_ms);
+            drop(limiter);
+            if delay.as_millis() == 0 { !stop.is_set() } else { stop.wait(delay) }
         };
         let before_replacing = |offset: Offset| {
             ensure_durable(&selected.log) && self.checkpoint_recovery_point(&selected.log, offset)

@@ -1,8 +1,7 @@
 //! Rate limits for out-of-sync replicas, on the leader and on the follower.
 //!
-//! Transferred bytes fill a leaky bucket that drains at the configured rate, and throttled replicas wait until it is
-//! empty. In-sync replicas are never throttled, because producers wait for them. An out-of-sync replica has at most one
-//! of two limits:
+//! A throttled replica waits until the earlier transfers are within the configured rate. In-sync replicas are never
+//! throttled, because producers wait for them. An out-of-sync replica has at most one of two limits:
 //!
 //! - Kafka's replication quota (KIP-73), if the broker has a rate and the topic lists the replica.
 //! - Otherwise, the limit in [`reassignment`], if a reassignment is adding the replica. It derives from the partition's
@@ -19,6 +18,7 @@ use controller::image::configs::ConfigResource;
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Offset};
+use storage::RateLimiter;
 
 pub use self::reassignment::Transfer;
 use self::reassignment::{ReassignmentLimit, ReplicaKey};
@@ -44,16 +44,11 @@ pub struct ReplicationQuota {
     replicas: &'static str,
     /// Returns the rate in bytes per second.
     rate: fn(&ReplicationConfig) -> Option<u64>,
-    bucket: Mutex<LeakyBucket>,
+    /// The limiter of Kafka's quota, which allows no burst.
+    limiter: Mutex<RateLimiter>,
     reassignments: Mutex<ReassignmentLimit>,
     /// The bytes transferred for replicas that reassignments were adding.
     reassignment_bytes: AtomicU64,
-}
-
-#[derive(Debug, Default)]
-struct LeakyBucket {
-    bytes: f64,
-    at_ms: i64,
 }
 
 impl Default for Throttles {
@@ -61,7 +56,7 @@ impl Default for Throttles {
         let throttle = |replicas, rate| ReplicationQuota {
             replicas,
             rate,
-            bucket: Mutex::default(),
+            limiter: Mutex::default(),
             reassignments: Mutex::default(),
             reassignment_bytes: AtomicU64::new(0),
         };
@@ -106,7 +101,9 @@ impl ReplicationQuota {
     ) -> Duration {
         let now_ms = node.clock.monotonic_ms();
         if let Some(rate) = self.rate_of(node, partition) {
-            return self.bucket.lock().delay(rate, now_ms);
+            let mut limiter = self.limiter.lock();
+            limiter.set_rate(rate);
+            return limiter.delay(now_ms).min(DELAY_MAX);
         }
         let added = added_replica(node, partition, replica);
         let Some(key) = added.filter(|_| !is_below_min_isr(partition)) else {
@@ -114,7 +111,7 @@ impl ReplicationQuota {
         };
         let produced = (replica != node.node_id).then(|| log_size(partition));
         let rate = node.config().replication.reassignment_rate;
-        self.reassignments.lock().delay(key, log_end, produced, rate, now_ms)
+        self.reassignments.lock().delay(key, log_end, produced, rate, now_ms).min(DELAY_MAX)
     }
 
     /// Records a transfer to an out-of-sync replica.
@@ -125,12 +122,15 @@ impl ReplicationQuota {
         replica: BrokerId,
         transfer: Transfer,
     ) {
-        let (added, now_ms) = (added_replica(node, partition, replica), node.clock.monotonic_ms());
+        let added = added_replica(node, partition, replica);
+        let now_ms = node.clock.monotonic_ms();
         if added.is_some() {
             self.reassignment_bytes.fetch_add(transfer.bytes as u64, Ordering::Relaxed);
         }
         if let Some(rate) = self.rate_of(node, partition) {
-            self.bucket.lock().add(transfer.bytes, rate, now_ms);
+            let mut limiter = self.limiter.lock();
+            limiter.set_rate(rate);
+            limiter.record(transfer.bytes as u64, now_ms);
         } else if let Some(key) = added.filter(|_| !is_below_min_isr(partition)) {
             let rate = node.config().replication.reassignment_rate;
             self.reassignments.lock().record(key, transfer, rate, now_ms);
@@ -201,60 +201,9 @@ fn lists_replica(replicas: &str, partition: i32, broker_id: BrokerId) -> bool {
     replicas.split(',').map(str::trim).any(|replica| replica == "*" || replica == own)
 }
 
-impl LeakyBucket {
-    fn add(&mut self, bytes: usize, rate: u64, now_ms: i64) {
-        self.drain(rate, now_ms);
-        self.bytes += bytes as f64;
-    }
-
-    fn delay(&mut self, rate: u64, now_ms: i64) -> Duration {
-        self.drain(rate, now_ms);
-        if self.bytes <= 0.0 {
-            return Duration::ZERO;
-        }
-        let seconds = self.bytes / rate as f64;
-        Duration::try_from_secs_f64(seconds).unwrap_or(DELAY_MAX).min(DELAY_MAX)
-    }
-
-    fn drain(&mut self, rate: u64, now_ms: i64) {
-        let seconds = (now_ms - self.at_ms) as f64 / 1000.0;
-        self.bytes = (self.bytes - seconds * rate as f64).max(0.0);
-        self.at_ms = now_ms;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn bucket_drains_at_the_current_rate() {
-        let mut bucket = LeakyBucket::default();
-        assert_eq!(bucket.delay(0, 5), Duration::ZERO);
-        bucket.add(1000, 2000, 5);
-        assert_eq!(bucket.delay(2000, 5), Duration::from_millis(500));
-        assert_eq!(bucket.delay(2000, 255), Duration::from_millis(250));
-        assert_eq!(bucket.delay(0, 1_000_000), DELAY_MAX, "a rate of 0 lets nothing pass");
-        assert_eq!(bucket.delay(5000, 1_000_000), Duration::from_millis(100));
-        assert_eq!(bucket.delay(5000, 1_000_100), Duration::ZERO);
-    }
-
-    #[test]
-    fn throttled_transfer_matches_the_rate() {
-        const RATE: u64 = 1_000_000;
-        const RESPONSE_BYTES: usize = 300_000;
-        let (mut bucket, mut sent, mut now_ms) = (LeakyBucket::default(), 0, 0);
-        while now_ms < 10_000 {
-            let delay = bucket.delay(RATE, now_ms);
-            if delay.is_zero() {
-                bucket.add(RESPONSE_BYTES, RATE, now_ms);
-                sent += RESPONSE_BYTES;
-            }
-            now_ms += i64::try_from(delay.as_millis()).unwrap().max(1);
-        }
-        let allowed = 10 * usize::try_from(RATE).unwrap();
-        assert!((allowed..=allowed + RESPONSE_BYTES).contains(&sent), "{sent}");
-    }
 
     #[test]
     fn replicas_are_listed_by_partition_and_broker() {

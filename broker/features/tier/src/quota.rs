@@ -2,46 +2,45 @@
 
 use std::time::Duration;
 
+use storage::RateLimiter;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// The unused quota of this period may be used at once. It is also the interval at which a waiter rereads the rate.
 const BURST: Duration = Duration::from_secs(1);
 
-/// A token bucket that serves its callers in order. A transfer may exceed the balance, and the next one waits longer.
-#[derive(Debug, Default)]
-pub(crate) struct RateLimiter {
-    /// The available bytes, which may be negative, and the time at which they were computed.
-    balance: Mutex<Option<(f64, Instant)>>,
+/// A rate limit that serves its callers in order.
+#[derive(Debug)]
+pub(crate) struct Quota {
+    limiter: Mutex<RateLimiter>,
+    created: Instant,
 }
 
-impl RateLimiter {
+impl Default for Quota {
+    fn default() -> Self {
+        Self { limiter: Mutex::new(RateLimiter::full(0, BURST)), created: Instant::now() }
+    }
+}
+
+impl Quota {
     /// Waits until earlier transfers are within the limit, charges `bytes`, and returns the time spent waiting.
     /// `rate` returns the current limit in bytes per second.
     pub(crate) async fn acquire(&self, bytes: u64, rate: impl Fn() -> u64) -> Duration {
-        let (started, mut is_throttled) = (Instant::now(), false);
-        let mut state = match self.balance.try_lock() {
-            Ok(state) => state,
-            Err(_) => {
-                is_throttled = true;
-                self.balance.lock().await
-            }
+        let started = Instant::now();
+        let (mut limiter, mut is_throttled) = match self.limiter.try_lock() {
+            Ok(limiter) => (limiter, false),
+            Err(_) => (self.limiter.lock().await, true),
         };
         loop {
-            let (per_second, now) = (rate().max(1) as f64, Instant::now());
-            let burst = per_second * BURST.as_secs_f64();
-            let refill = |(balance, at): (f64, Instant)| {
-                (balance + per_second * (now - at).as_secs_f64()).min(burst)
-            };
-            let balance = state.map_or(burst, refill);
-            if balance >= 0.0 {
-                *state = Some((balance - bytes as f64, now));
-                return if is_throttled { now - started } else { Duration::ZERO };
+            let now_ms = self.created.elapsed().as_millis() as i64;
+            limiter.set_rate(rate().max(1));
+            let delay = limiter.delay(now_ms);
+            if delay.is_zero() {
+                limiter.record(bytes, now_ms);
+                return if is_throttled { started.elapsed() } else { Duration::ZERO };
             }
-            *state = Some((balance, now));
             is_throttled = true;
-            let wait = (-balance / per_second).clamp(0.001, BURST.as_secs_f64());
-            sleep(Duration::from_secs_f64(wait)).await;
+            sleep(delay.clamp(Duration::from_millis(1), BURST)).await;
         }
     }
 }
@@ -52,7 +51,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_transfer_waits_for_the_excess_of_the_previous_one() {
-        let limiter = RateLimiter::default();
+        let limiter = Quota::default();
         let mut waited = Vec::new();
         for bytes in [500, 3_500, 2_000, 1] {
             waited.push(limiter.acquire(bytes, || 1_000).await.as_secs());
@@ -62,7 +61,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_raised_rate_releases_a_waiter() {
-        let (limiter, started) = (RateLimiter::default(), Instant::now());
+        let (limiter, started) = (Quota::default(), Instant::now());
         let rate = || if started.elapsed().as_secs() < 5 { 1 } else { u64::MAX };
         limiter.acquire(1 << 30, rate).await;
         assert_eq!(limiter.acquire(1, rate).await.as_secs(), 5);

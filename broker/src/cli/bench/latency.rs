@@ -16,7 +16,7 @@ use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::rate_limiter::RateLimiter;
+use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench latency\n      Send 2,000 records at 500 per second with \
@@ -92,7 +92,7 @@ impl LatencyArgs {
 
     async fn write(&self, mut producer: Producer, run: &LatencyRun) -> Result<(), Failure> {
         let mut payload = Payload::new((self.size - MARK_BYTES) as usize);
-        let mut pace = RateLimiter::new(self.rate);
+        let mut pace = Pace::new(self.rate);
         for number in 0..u64::from(self.records) {
             pace.wait().await;
             let value = [&run.id[..], &number.to_be_bytes(), payload.next()].concat();

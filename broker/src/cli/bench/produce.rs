@@ -11,7 +11,7 @@ use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::rate_limiter::RateLimiter;
+use crate::cli::produce::pace::Pace;
 use crate::cli::zone::now_ms;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench produce\n      Write 500,000 records of 1,000 bytes to one \
@@ -68,7 +68,7 @@ impl Workload {
         // With acks=0 there is no acknowledgement to measure.
         let latencies = (config.acks != Acks::Zero).then(|| producer.measure());
         let mut payload = Payload::new(self.size as usize);
-        let mut pace = self.rate.map(RateLimiter::new);
+        let mut pace = self.rate.map(Pace::new);
         let progress = Progress::new(Some(self.records));
         let started = Instant::now();
         let work = async {

@@ -16,6 +16,14 @@ pub struct CleanerConfig {
     pub backoff_ms: u64,
 }
 
+impl CleanerConfig {
+    /// Returns the limit on the cleaner's I/O in bytes per second, or `u64::MAX` if the config is not positive.
+    pub fn io_rate(&self) -> u64 {
+        let rate = self.io_max_bytes_per_second;
+        if rate > 0.0 { rate.ceil() as u64 } else { u64::MAX }
+    }
+}
+
 impl Default for CleanerConfig {
     fn default() -> Self {
         Self {
@@ -27,5 +35,18 @@ impl Default for CleanerConfig {
             io_max_bytes_per_second: f64::MAX,
             backoff_ms: 15_000,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_rate_is_unlimited() {
+        let io_rate =
+            |rate| CleanerConfig { io_max_bytes_per_second: rate, ..Default::default() }.io_rate();
+        assert_eq!([f64::MAX, f64::INFINITY, 0.0, -1.0, f64::NAN].map(io_rate), [u64::MAX; 5]);
+        assert_eq!([0.5, 1000.0].map(io_rate), [1, 1000]);
     }
 }

@@ -14,16 +14,16 @@ use protocol_codec::Uuid;
 
 use super::LogMove;
 use super::task::{MoveStep, MoveTask};
-use crate::TopicPartition;
 use crate::log::copy::CHUNK_BYTES;
 use crate::log_manager::cleaner_threads::CleanerClock;
 use crate::log_manager::{LogManager, ManagedDir};
 use crate::threads::StopSignal;
+use crate::{RateLimiter, TopicPartition};
 
 /// The wait of a move that is throttled or blocked.
 const BACKOFF: Duration = Duration::from_millis(50);
 /// The throttle saves unused capacity for at most this long.
-const BURST_SECONDS: f64 = 0.2;
+const BURST: Duration = Duration::from_millis(200);
 
 /// Called after a log has moved, with its partition, its topic ID and the ID of its new log directory.
 pub type MoveListener = Box<dyn Fn(&TopicPartition, Uuid, Uuid) + Send + Sync>;
@@ -42,33 +42,26 @@ pub struct MoveStatus {
 }
 
 /// The state that the threads share.
-#[derive(Default)]
 pub(in crate::log_manager) struct Mover {
     /// No thread starts before this is set.
     environment: OnceLock<(Arc<dyn CleanerClock>, MoveListener)>,
-    throttle: Mutex<TokenBucket>,
+    throttle: Mutex<RateLimiter>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     stop: StopSignal,
     pub(super) copied_bytes: AtomicU64,
     pub(super) failures: AtomicU64,
 }
 
-#[derive(Debug, Default)]
-struct TokenBucket {
-    bytes_per_second: u64,
-    /// Negative if several threads have used the same bytes.
-    bytes: f64,
-    refilled_ms: Option<i64>,
-}
-
-impl TokenBucket {
-    /// Returns the number of bytes that may be copied at `now_ms`.
-    fn available(&mut self, now_ms: i64) -> u64 {
-        let elapsed_ms = now_ms.saturating_sub(self.refilled_ms.replace(now_ms).unwrap_or(now_ms));
-        let rate = self.bytes_per_second as f64;
-        let refilled = self.bytes + rate * elapsed_ms as f64 / 1000.0;
-        self.bytes = refilled.min((rate * BURST_SECONDS).max(1.0));
-        self.bytes as u64
+impl Default for Mover {
+    fn default() -> Self {
+        Self {
+            environment: OnceLock::new(),
+            throttle: Mutex::new(RateLimiter::new(0, BURST)),
+            threads: Mutex::default(),
+            stop: StopSignal::default(),
+            copied_bytes: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+        }
     }
 }
 
@@ -97,7 +90,7 @@ impl LogManager {
     /// Limits the total rate of all moves. Records that are appended during a move are copied in addition, so a move
     /// completes at any positive rate.
     pub fn set_move_rate(&self, bytes_per_second: u64) {
-        self.mover.throttle.lock().bytes_per_second = bytes_per_second;
+        self.mover.throttle.lock().set_rate(bytes_per_second);
     }
 
     /// Returns the metrics of the moves between log directories.
@@ -163,11 +156,12 @@ impl LogManager {
         while !self.mover.stop.is_set() {
             let previous_size = mem::replace(&mut size, log.size());
             appended += size.saturating_sub(previous_size);
-            let available = self.mover.throttle.lock().available(clock.monotonic_ms());
+            let now_ms = clock.monotonic_ms();
+            let available = self.mover.throttle.lock().available(now_ms);
             let max_bytes = available.saturating_add(appended).min(CHUNK_BYTES);
             match self.step_move(&mut task, max_bytes) {
                 MoveStep::Copied(bytes) => {
-                    self.mover.throttle.lock().bytes -= bytes.saturating_sub(appended) as f64;
+                    self.mover.throttle.lock().record(bytes.saturating_sub(appended), now_ms);
                     appended = appended.saturating_sub(bytes);
                 }
                 MoveStep::Blocked => {
@@ -190,21 +184,5 @@ impl LogManager {
             // The thread catches the panics of its work.
             let _ = thread.join();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn token_bucket_refills_at_its_rate_and_limits_bursts() {
-        let mut bucket = TokenBucket { bytes_per_second: 1000, ..TokenBucket::default() };
-        assert_eq!((bucket.available(5000), bucket.available(5100)), (0, 100));
-        bucket.bytes -= 150.0;
-        assert_eq!((bucket.available(5140), bucket.available(5160)), (0, 10));
-        assert_eq!(bucket.available(60_000), 200);
-        bucket.bytes_per_second = u64::MAX;
-        assert!(bucket.available(60_001) > CHUNK_BYTES);
     }
 }

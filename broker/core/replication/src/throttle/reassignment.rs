@@ -10,8 +10,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use protocol_codec::{BrokerId, Offset, Uuid};
-
-use super::LeakyBucket;
+use storage::RateLimiter;
 
 /// Transfers may run this far ahead of the rate, so that round trips and timer granularity do not lower it.
 const BURST: Duration = Duration::from_millis(50);
@@ -23,9 +22,9 @@ const IDLE_MS: i64 = 60_000;
 pub(super) type ReplicaKey = (Uuid, i32, BrokerId);
 
 /// The limit of one broker in one direction.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ReassignmentLimit {
-    bucket: LeakyBucket,
+    limiter: RateLimiter,
     replicas: HashMap<ReplicaKey, Progress>,
     pruned_at_ms: i64,
 }
@@ -46,8 +45,8 @@ struct Progress {
     last: Transfer,
     /// The amount that was produced during the move and has not paid for a transfer yet.
     credit: i64,
-    /// The replica has found the bucket empty, and has not been charged since. Without this, a growing partition would
-    /// spend each opportunity on a free transfer while other moves refill the bucket.
+    /// The replica has found no delay, and has not been charged since. Without this, a growing partition would
+    /// spend each opportunity on a free transfer while other moves use up the rate.
     has_turn: bool,
     used_at_ms: i64,
 }
@@ -63,6 +62,12 @@ impl Progress {
     }
 }
 
+impl Default for ReassignmentLimit {
+    fn default() -> Self {
+        Self { limiter: RateLimiter::full(0, BURST), replicas: HashMap::new(), pruned_at_ms: 0 }
+    }
+}
+
 impl ReassignmentLimit {
     /// Returns how long the next transfer must wait. `log_end` is the log end offset of the new replica, and `produced`
     /// is the current value of [`Transfer::produced`], if it is known.
@@ -74,7 +79,8 @@ impl ReassignmentLimit {
         rate: u64,
         now_ms: i64,
     ) -> Duration {
-        let delay = self.bucket.delay(rate, now_ms).saturating_sub(BURST);
+        self.limiter.set_rate(rate);
+        let delay = self.limiter.delay(now_ms);
         if let Some(progress) = self.replicas.get_mut(&key) {
             progress.has_turn |= delay.is_zero();
             progress.earn(produced.unwrap_or(progress.last.produced), now_ms);
@@ -102,7 +108,8 @@ impl ReassignmentLimit {
         progress.has_turn &= free == amount;
         progress.last = Transfer { amount, ..transfer };
         let charged = transfer.bytes as f64 * (amount - free) as f64 / amount as f64;
-        self.bucket.add(charged as usize, rate, now_ms);
+        self.limiter.set_rate(rate);
+        self.limiter.record(charged as u64, now_ms);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use storage::RateLimiter;
 use tokio::time::Instant;
 
 /// The unused time that a rate limit credits, so that round trips do not lower the rate. A response has at most this
@@ -11,38 +12,17 @@ const BURST: Duration = Duration::from_millis(250);
 /// The time constant of the moving average of [`Throughput`], in seconds.
 const AVERAGE_SECONDS: f64 = 5.0;
 
-/// This broker's share of the rate limit of a mirror.
-#[derive(Debug, Default)]
-pub(super) struct RateLimit {
-    bytes_per_second: Option<u64>,
-    next_fetch: Option<Instant>,
+/// Sets this broker's share of the rate limit of a mirror. A change ends the delay that the old limit has caused.
+pub(super) fn set_limit(limiter: &mut RateLimiter, bytes_per_second: Option<u64>) {
+    let rate = bytes_per_second.unwrap_or(u64::MAX).max(1);
+    if limiter.rate() != rate {
+        *limiter = RateLimiter::new(rate, BURST);
+    }
 }
 
-impl RateLimit {
-    /// Sets the limit. A change ends the delay that the old limit has caused.
-    pub(super) fn set(&mut self, bytes_per_second: Option<u64>) {
-        if self.bytes_per_second != bytes_per_second {
-            *self = Self { bytes_per_second, next_fetch: None };
-        }
-    }
-
-    /// Returns the size limit of one response.
-    pub(super) fn response_bytes_max(&self) -> i32 {
-        let per_burst = |rate: u64| ((rate as f64 * BURST.as_secs_f64()) as i32).max(1);
-        self.bytes_per_second.map_or(i32::MAX, per_burst)
-    }
-
-    /// Charges a response.
-    pub(super) fn record(&mut self, bytes: usize, now: Instant) {
-        let Some(rate) = self.bytes_per_second else { return };
-        let start = self.next_fetch.unwrap_or(now).max(now.checked_sub(BURST).unwrap_or(now));
-        self.next_fetch = Some(start + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64));
-    }
-
-    /// Returns the time until the next fetch may be sent.
-    pub(super) fn delay(&self, now: Instant) -> Duration {
-        self.next_fetch.unwrap_or(now).saturating_duration_since(now)
-    }
+/// Returns the size limit of one response.
+pub(super) fn response_bytes_max(limiter: &RateLimiter) -> i32 {
+    ((limiter.rate() as f64 * BURST.as_secs_f64()) as i32).max(1)
 }
 
 /// The exponential moving average of the bytes that one partition copies.
@@ -84,17 +64,19 @@ mod tests {
 
     #[test]
     fn limit_accumulates_delays_but_not_idle_time() {
-        let (mut limit, now) = (RateLimit::default(), Instant::now());
-        limit.set(Some(1000));
-        limit.record(1000, now);
-        limit.record(2000, now);
-        limit.set(Some(1000));
-        assert_eq!((limit.delay(now), limit.response_bytes_max()), (3 * SECOND, 250));
-        let later = now + 60 * SECOND;
-        limit.record(1000, later);
-        assert_eq!(limit.delay(later), SECOND - BURST);
-        limit.set(None);
-        assert_eq!(limit.delay(later), Duration::ZERO);
+        let mut limiter = RateLimiter::default();
+        set_limit(&mut limiter, Some(1000));
+        limiter.record(1000, 0);
+        limiter.record(2000, 0);
+        set_limit(&mut limiter, Some(1000));
+        assert_eq!((limiter.delay(0), response_bytes_max(&limiter)), (3 * SECOND, 250));
+        limiter.record(1000, 60_000);
+        assert_eq!(limiter.delay(60_000), SECOND - BURST);
+        set_limit(&mut limiter, None);
+        assert_eq!(
+            (limiter.delay(60_000), response_bytes_max(&limiter)),
+            (Duration::ZERO, i32::MAX)
+        );
     }
 
     #[test]

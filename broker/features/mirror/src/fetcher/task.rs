@@ -29,6 +29,7 @@ use tokio::time::{Instant, sleep};
 use super::append;
 use super::leader::{Assignment, Problem, Shared};
 use super::position::{Accepted, Fetched, Position};
+use super::rate;
 
 /// The last Fetch version with topic names, and the last one that a mirror uses with topic IDs.
 const VERSION_WITH_NAMES: i16 = 12;
@@ -176,8 +177,8 @@ impl FetchTask {
 
     /// Returns the time until the rate limit and the source's quota allow the next request.
     fn delay(&self) -> Duration {
-        let now = Instant::now();
-        self.shared.limit.lock().delay(now).max(self.throttled_until.saturating_duration_since(now))
+        let limited = self.shared.limit.lock().delay(self.shared.node.clock.monotonic_ms());
+        limited.max(self.throttled_until.saturating_duration_since(Instant::now()))
     }
 
     fn max_wait(&self) -> Duration {
@@ -221,7 +222,7 @@ impl FetchTask {
         request.max_wait_ms =
             if self.is_probing { PROBE_WAIT_MS } else { self.max_wait().as_millis() as i32 };
         request.max_bytes =
-            self.shared.limit.lock().response_bytes_max().min(self.response_bytes_max);
+            rate::response_bytes_max(&self.shared.limit.lock()).min(self.response_bytes_max);
         Ok(Some((self.broker.client().try_send(version, &request)?, now)))
     }
 
@@ -313,7 +314,7 @@ impl FetchTask {
                 }
             }
         }
-        self.shared.limit.lock().record(bytes, now);
+        self.shared.limit.lock().record(bytes as u64, self.shared.node.clock.monotonic_ms());
         (appends, out_of_range, unvalidated)
     }
 

@@ -48,11 +48,7 @@ impl Target {
 
     /// Charges `bytes` to `log.cleaner.io.max.bytes.per.second`.
     pub(super) async fn throttle(&self, bytes: u64) {
-        let rate = || {
-            let rate = self.tier.config().storage.cleaner.io_max_bytes_per_second;
-            // As in the local cleaner, an invalid rate means no limit.
-            if rate > 0.0 { rate as u64 } else { u64::MAX }
-        };
+        let rate = || self.tier.config().storage.cleaner.io_rate();
         self.tier.compaction.throttle.acquire(bytes, rate).await;
     }
 

@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 
 use crate::error::TierError;
-use crate::quota::RateLimiter;
+use crate::quota::Quota;
 use crate::read::RemoteReadError;
 
 /// The activity of remote compaction on one broker. The counters are totals since startup.
@@ -30,7 +30,7 @@ pub struct CompactionStats {
 pub(crate) struct CompactionState {
     pub(super) stats: Mutex<CompactionStats>,
     /// Enforces `log.cleaner.io.max.bytes.per.second`.
-    pub(super) throttle: RateLimiter,
+    pub(super) throttle: Quota,
 }
 
 /// The reason that a run did not finish. The groups that it has committed stay compacted.

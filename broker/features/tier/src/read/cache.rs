@@ -26,7 +26,7 @@ use super::pool::{Found, Held, Pool, Ticket};
 use super::segment::{SegmentLocation, range_of, read_footer, read_range};
 use crate::error::TierError;
 use crate::manifests::{ManifestCache, memory_bytes};
-use crate::quota::RateLimiter;
+use crate::quota::Quota;
 use crate::{PartitionKey, WallClock};
 
 /// The maximum number of concurrent downloads.
@@ -83,7 +83,7 @@ pub(super) struct Cache {
     pub(super) blocks: Arc<Pool<BlockData>>,
     pub(super) downloads: Semaphore,
     pub(super) activity: Mutex<Activity>,
-    quota: RateLimiter,
+    quota: Quota,
 }
 
 impl Cached for Arc<Manifest> {
@@ -112,7 +112,7 @@ impl Cache {
             blocks: Pool::new(parts.cache_bytes - 2 * metadata_bytes),
             downloads: Semaphore::new(DOWNLOADS_MAX),
             activity: Mutex::default(),
-            quota: RateLimiter::default(),
+            quota: Quota::default(),
             parts,
         })
     }
