@@ -51,16 +51,17 @@ mod style;
 mod table;
 mod token;
 mod topic;
-mod translation;
 mod txn;
 mod unreachable;
+mod usage_error;
 mod user;
 mod zone;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use broker_config::Sources;
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 
 use self::acl::AclCommand;
 use self::apply::{ApplyArgs, ExportArgs};
@@ -261,32 +262,12 @@ pub fn parse() -> Invocation {
         let command = Command::KafkaTool(call);
         return Invocation::Run(Box::new(CliCommand { command, environment: Vec::new() }));
     }
-    invocation(parse_or_translate(&words), std::env::vars_os().filter_map(as_text).collect())
-}
-
-/// Parses a Barnabas command line, or else one in the style of rpk or kcat.
-fn parse_or_translate(words: &[std::ffi::OsString]) -> Cli {
-    let arguments: Option<Vec<String>> =
-        words.iter().skip(1).map(|word| word.to_str().map(str::to_owned)).collect();
-    let arguments = arguments.unwrap_or_default();
-    let parsed = Cli::try_parse_from(words);
-    let may_be_foreign = parsed.as_ref().is_err_and(clap::Error::use_stderr)
-        || translation::has_kcat_format(&arguments);
-    match may_be_foreign.then(|| translation::translate(&Cli::command(), &arguments)).flatten() {
-        None => parsed.unwrap_or_else(|error| error.exit()),
-        Some(Ok(translated)) => {
-            translation::announce(&translated);
-            Cli::parse_from(["barnabas".to_owned()].into_iter().chain(translated))
-        }
-        Some(Err(advice)) => {
-            output::print_stderr(&advice);
-            std::process::exit(failure::FailureKind::Usage as i32)
-        }
-    }
+    let cli = Cli::try_parse_from(&words).unwrap_or_else(|error| usage_error::exit(&error, &words));
+    invocation(cli, std::env::vars_os().filter_map(as_text).collect())
 }
 
 /// Converts an environment variable to UTF-8. A variable that is not UTF-8 cannot be one of ours.
-fn as_text((name, value): (std::ffi::OsString, std::ffi::OsString)) -> Option<(String, String)> {
+fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.into_string().ok()?))
 }
 
@@ -303,6 +284,8 @@ fn invocation(cli: Cli, environment: Vec<(String, String)>) -> Invocation {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory as _;
+
     use super::*;
 
     fn parsed(arguments: &[&str]) -> Invocation {

@@ -124,7 +124,7 @@ pub(super) struct StatusArgs {
     #[arg(long, requires = "can_stop")]
     wait: bool,
     /// Exit with code 3 unless a controller is active, all nodes are online, all partitions are fully replicated and no
-    /// log directory is full, hung or offline. barnabas cluster health is the same command.
+    /// log directory is full, hung or offline.
     #[arg(long, conflicts_with = "can_stop")]
     check: bool,
     /// Refresh the status every second.

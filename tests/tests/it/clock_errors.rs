@@ -96,7 +96,7 @@ fn nothing_expires_until_a_jump_is_confirmed() {
         create_topic(client, topic, 1, &[("remote.storage.enable", is_tiered)]);
         PartitionClient::new(bootstrap, topic).write(&[Record::new("kept")]);
     }
-    let _ = run_cli(bootstrap, "group seek readers --to start --topics local --yes").ok();
+    let _ = run_cli(bootstrap, "group seek readers --to start --topic local --yes").ok();
     let _ = Producer::start(client, "idle");
     create_topics(client, &[]);
     let mut topics = Topics::new(bootstrap);
@@ -161,7 +161,7 @@ fn data_from_a_backward_jump_keeps_its_age() {
     clock.set(-JUMP);
     PartitionClient::new(bootstrap, "kept").write(&[Record::new("kept")]);
     PartitionClient::new(bootstrap, "keys").write(&[Record::tombstone("deleted")]);
-    let _ = run_cli(bootstrap, "group seek readers --to start --topics kept --yes").ok();
+    let _ = run_cli(bootstrap, "group seek readers --to start --topic kept --yes").ok();
     assert_eq!(compact_and_count_tombstones(), 1);
 
     clock.set(JUMP);

@@ -20,7 +20,9 @@ fn quota_metrics_do_not_reveal_an_incarnation_id() {
     for command in [
         "quota set --client-defaults --requests 1000".to_owned(),
         format!("topic create {TARGET} --replica-assignment 2"),
-        format!("topic create {SCHEDULE} --replica-assignment 1 -c barnabas.deliver.to={TARGET}"),
+        format!(
+            "topic create {SCHEDULE} --replica-assignment 1 --set barnabas.deliver.to={TARGET}"
+        ),
     ] {
         let _ = run_cli(&cluster.bootstrap_of(2), &command).ok();
     }

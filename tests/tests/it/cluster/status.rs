@@ -42,7 +42,11 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
         let overview = http_request(console, "GET /api/overview", "Host: localhost");
         overview.contains(r#""under_min_isr":["alone-strict-0"]"#).then_some(())
     });
-    assert!(run_cli(&cluster.bootstrap_of(1), "cluster health").failed().contains("is unhealthy"));
+    assert!(
+        run_cli(&cluster.bootstrap_of(1), "cluster status --check")
+            .failed()
+            .contains("is unhealthy")
+    );
     let _ = run_cli(&cluster.bootstrap_of(1), "topic delete alone-strict --yes").ok();
     let records =
         http_request(console, "GET /api/topics/alone/records?from=start", "Host: localhost");

@@ -1,5 +1,5 @@
-//! The conventions that all commands share: JSON field names, colour, confirmation lines, and the command lines of rpk
-//! and kcat.
+//! The conventions that all commands share: JSON field names, colour, confirmation lines, and the hints for users of
+//! rpk and kcat.
 
 use std::path::Path;
 use std::process::Command;
@@ -51,12 +51,12 @@ fn assert_snake_case_json(args: &str, output: &ToolOutput) {
 }
 
 #[test]
-fn commands_share_output_conventions_and_accept_foreign_syntax() {
+fn commands_share_output_conventions() {
     let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let node = node.with("offsets.topic.num.partitions", "1");
     let broker = node.start();
     let address = broker.bootstrap();
-    check_foreign_syntax(&address);
+    check_confirmations(&address);
     check_colour(&address);
     for args in [
         "topic create other --dry-run",
@@ -95,57 +95,52 @@ fn commands_share_output_conventions_and_accept_foreign_syntax() {
     }
 }
 
-/// Creates the resources for the other checks with the syntax of rpk and kcat.
-fn check_foreign_syntax(address: &str) {
+/// Creates the resources for the other checks.
+fn check_confirmations(address: &str) {
     for (args, input, confirmation) in [
-        ("topic create letters -c retention.ms=1d", "", "Created topic letters.\n"),
-        ("topic produce letters", "a\nb\n", ""),
-        ("-P -t letters -K:", "k:c\n", ""),
+        ("topic create letters --set retention.ms=1d", "", "Created topic letters.\n"),
+        ("produce letters", "a\nb\n", ""),
+        ("produce letters -K :", "k:c\n", ""),
         (
-            "topic alter-config letters -d retention.ms --no-confirm",
+            "topic alter letters --unset retention.ms --yes",
             "",
             "Changed 1 config of topic letters.\n",
         ),
         (
-            "group seek readers --to start --topics letters --no-confirm",
+            "group seek readers --to start --topic letters --yes",
             "",
             "Reset 1 offset of group readers.\n",
         ),
-        ("security user create bob", "secret\n", "Added user bob.\n"),
+        ("user add bob", "secret\n", "Added user bob.\n"),
         (
-            "security acl create --allow-principal bob --operation read,write --topic other",
+            "acl add --user bob --operation read --operation write --topic other",
             "",
             "Added 2 ACLs.\n",
         ),
         ("quota set --user bob --produce 1M", "", "Set 1 quota.\n"),
         ("topic delete letters --dry-run", "", "Dry run: nothing was changed.\n"),
     ] {
-        let output = run(&format!("{args} --brokers {address}"), input, &[]);
+        let output = run(&format!("{args} -b {address}"), input, &[]);
         assert!(output.success, "{args}: {output:?}");
         assert_eq!(output.stderr, confirmation, "{args}");
     }
-    for (args, expected) in [
-        ("consume letters -o beginning", "a\nb\nc\n"),
-        ("consume letters -f %o", "012"),
-        ("topic consume letters -o 1:2 -f %v", "b"),
-        ("-C -t letters -o -1 -e -K=", "k=c\n"),
-    ] {
-        assert_eq!(run(&format!("-X brokers={address} {args}"), "", &[]).ok(), expected, "{args}");
-    }
-    assert!(run_cli(address, "-L").ok().contains("letters"));
-    assert!(run_cli(address, "cluster info").ok().contains(address));
-    let ambiguous = run_cli(address, "topic add-partitions letters --num 1").failed();
-    assert!(ambiguous.contains("barnabas topic alter TOPIC --partitions N"), "{ambiguous}");
-    for (args, advice) in [
-        ("group reset g", "barnabas group seek GROUP"),
-        ("group seek g --to-earliest --topic letters", "confirmation required"),
-        ("cluster decommission 1", "barnabas cluster drain ID"),
-        ("config unset --topic letters retention.ms", "config set --unset KEY"),
-    ] {
-        let error = run_cli(address, args).failed();
-        assert!(error.contains(advice), "{args}: {error}");
-    }
+    let unconfirmed = run_cli(address, "group seek g --to start --topic letters").failed();
+    assert!(unconfirmed.contains("confirmation required"), "{unconfirmed}");
     let _ = run_cli_until(address, "quota list", "bob");
+}
+
+#[test]
+fn commands_of_other_tools_fail_with_a_hint() {
+    for (args, hint) in [
+        ("-b localhost:1 -C -t letters", "barnabas consume TOPIC --follow"),
+        ("topic add-partitions letters --num 1", "barnabas topic alter TOPIC --partitions"),
+        ("group reset g", "barnabas group seek GROUP"),
+        ("cluster decommission 1", "barnabas cluster drain ID"),
+        ("config unset --topic letters retention.ms", "barnabas config set --unset KEY"),
+    ] {
+        let error = run(args, "", &[]).failed();
+        assert!(error.contains(hint), "{args}: {error}");
+    }
 }
 
 fn check_colour(address: &str) {
@@ -170,8 +165,8 @@ fn check_colour(address: &str) {
 /// other name must appear in a string literal.
 #[test]
 fn sources_have_no_camel_case_json_names() {
-    /// These files print or read Kafka's own names, or list kcat's option letters.
-    const EXEMPT: [&str; 4] = ["translation/kcat.rs", "kafka_tools", "log/dump", "tests.rs"];
+    /// These files print or read Kafka's own names.
+    const EXEMPT: [&str; 3] = ["kafka_tools", "log/dump", "tests.rs"];
     /// The REST API of schema registries defines these names.
     const REGISTRY_FIELDS: [&str; 3] = ["schemaType", "compatibilityLevel", "ruleSet"];
     fn check(path: &Path, offenders: &mut Vec<String>) {

@@ -70,7 +70,7 @@ fn the_cli_and_the_console_report_a_full_disk() {
     let console = broker.process().wait_for_line("Web console: ");
     let mut load = NumberedProducer::new(&node.bootstrap(), "full", 1);
     load.produce_until_acked(10);
-    let health = || run_cli(&node.bootstrap(), "cluster health");
+    let health = || run_cli(&node.bootstrap(), "cluster status --check");
     let _ = health().ok();
 
     // The file system still has free space, but less than the broker's headroom.

@@ -105,7 +105,7 @@ fn commands_cover_the_partitions_of_all_brokers() {
     cluster.start_all();
     let bootstrap = &cluster.bootstrap_of(1);
     let _ = run_cli(bootstrap, "topic create orders --replica-assignment 1,1,1").ok();
-    let create = "topic create later --replica-assignment 1,2,3 -c barnabas.deliver.to=orders";
+    let create = "topic create later --replica-assignment 1,2,3 --set barnabas.deliver.to=orders";
     let _ = run_cli(bootstrap, create).ok();
     for (partition, delay, input) in [(0, 3, "c:\nall:\n"), (1, 1, "a:\n"), (2, 2, "b:\nall:\n")] {
         let args = format!("later -K : -p {partition} --delay {delay}h");
