@@ -24,6 +24,7 @@
 //! | `timestamps.rs` | offset lookup by timestamp |
 //! | `roll.rs` | rolling a new segment |
 //! | `role.rs` | leader or follower role, and its epoch |
+//! | `replication_view.rs` | the state of the other replicas |
 //! | `high_watermark.rs` | the high watermark and its waiters |
 //! | `durable.rs` | durability by fsyncing the log's own files |
 //! | `finish_queue.rs` | writing indexes and leader epochs without delaying commits |
@@ -83,6 +84,7 @@ pub mod read;
 pub mod recover;
 mod removal_offset;
 pub(crate) mod replace;
+pub mod replication_view;
 pub mod retention;
 pub mod role;
 mod roll;
@@ -127,6 +129,7 @@ use leader_epoch_cache::{EpochEndOffset, EpochEntry};
 use location::{Location, Locations};
 use log_end::{AtomicLogEnd, LogEnd};
 use producer_state::ProducerStateEntry;
+use replication_view::{AtomicView, ReplicationView};
 use retention::DeletedFiles;
 use sync_queue::{QueueState, SyncQueue};
 use tiering::RemoteRange;
@@ -176,12 +179,8 @@ pub struct Log {
     confirmed_start: AtomicOffset,
     /// See [`Log::is_start_expired`].
     expired_end: AtomicOffset,
-    /// See [`Log::set_replicated`].
-    is_replicated: AtomicBool,
     /// See `removal_offset.rs`.
     removal_offset: AtomicOffset,
-    /// See [`Log::set_awaits_followers`].
-    awaits_followers: AtomicBool,
     /// This replica's addition to [`RemoteRange::min_local_offset`]. See `uploaded_transactions.rs`.
     min_local: AtomicOffset,
     remote: ArcSwapOption<RemoteRange>,
@@ -195,8 +194,7 @@ pub struct Log {
     recovery_point: AtomicOffset,
     /// The first offset not yet compacted, or -1 if the log has never been cleaned.
     first_dirty_offset: AtomicI64,
-    /// See [`Log::set_replicas_in_sync`].
-    replicas_in_sync: AtomicBool,
+    view: AtomicView,
     /// The log is in its directory's list of changed logs.
     is_changed: AtomicBool,
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
@@ -293,9 +291,7 @@ impl Log {
             local_start: AtomicOffset::new(start),
             confirmed_start: AtomicOffset::new(Offset::ZERO),
             expired_end: AtomicOffset::new(Offset::ZERO),
-            is_replicated: AtomicBool::new(false),
             removal_offset: AtomicOffset::new(Offset::ZERO),
-            awaits_followers: AtomicBool::new(false),
             min_local: AtomicOffset::new(Offset::ZERO),
             remote: ArcSwapOption::empty(),
             has_remote: AtomicBool::new(false),
@@ -304,7 +300,7 @@ impl Log {
             durable_end: AtomicOffset::new(end.offset),
             recovery_point: AtomicOffset::new(end.offset),
             first_dirty_offset: AtomicI64::new(-1),
-            replicas_in_sync: AtomicBool::new(true),
+            view: AtomicView::new(ReplicationView::default()),
             is_changed: AtomicBool::new(false),
             maintenance_lock: IoMutex::new(()),
             sync_lock: IoMutex::new(()),

@@ -136,7 +136,7 @@ impl CompactionRun<'_> {
             map: &work.map,
             last_records: &work.last_records,
             high_watermark: self.log.high_watermark(),
-            replicas_in_sync: self.log.are_replicas_in_sync(),
+            replicas_in_sync: self.log.view().are_replicas_in_sync,
             delete_retention_ms: self.now.extend(work.config.delete_retention_ms),
             now_ms: self.now.earliest_ms,
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,

@@ -89,16 +89,6 @@ impl Log {
         self.first_dirty_offset.fetch_max(self.stored_start_offset().0, Ordering::AcqRel);
     }
 
-    /// Sets whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers,
-    /// because a lagging replica could otherwise resurrect deleted or aborted records.
-    pub fn set_replicas_in_sync(&self, are_in_sync: bool) {
-        self.replicas_in_sync.store(are_in_sync, Ordering::Release);
-    }
-
-    pub(crate) fn are_replicas_in_sync(&self) -> bool {
-        self.replicas_in_sync.load(Ordering::Acquire)
-    }
-
     /// Fsyncs the partition directory, so that deleted files do not reappear. Returns `false` if that fails or the log
     /// is not writable.
     pub(crate) fn sync_partition_dir(&self) -> bool {

@@ -50,14 +50,9 @@ impl Log {
         self.confirmed_start.fetch_min(offset, Ordering::AcqRel);
     }
 
-    /// Sets whether the partition has other replicas. The default is `false`.
-    pub fn set_replicated(&self, is_replicated: bool) {
-        self.is_replicated.store(is_replicated, Ordering::Release);
-    }
-
     /// Returns whether another replica may have undeleted records below `offset`.
     pub fn may_others_retain_before(&self, offset: Offset) -> bool {
-        self.is_replicated.load(Ordering::Acquire) && self.confirmed_start_offset() < offset
+        self.view().is_replicated && self.confirmed_start_offset() < offset
     }
 
     /// Returns whether retention has deleted the records before the log start offset, in this process and with the

@@ -27,12 +27,6 @@ const SEGMENT_SPAN: i64 = i32::MAX as i64;
 const BRIDGING_BATCHES_MAX: usize = 1 << 14;
 
 impl Log {
-    /// Makes [`Log::become_leader`] start a copying leader in the epochs below `epoch`. The default is zero. Followers
-    /// need the value too, to compare their logs with the bucket.
-    pub fn set_first_local_epoch(self: &Arc<Self>, epoch: LeaderEpoch) {
-        self.change_or_defer(move |_, mut writer| writer.first_local_epoch = epoch);
-    }
-
     /// Appends the complete batches in `records` as the copying leader of `leader_epoch`, and skips those that the log
     /// already has. A batch without an epoch gets that of the previous batch, or zero. The batches become visible like
     /// those of `acks=all`.

@@ -35,16 +35,6 @@ impl Log {
             || self.config().cleanup_policy.compact
     }
 
-    /// Sets whether a replica that could become the leader has yet to report whether it was compacted.
-    pub fn set_awaits_followers(&self, awaits: bool) {
-        self.awaits_followers.store(awaits, Ordering::Release);
-    }
-
-    /// Returns the value of [`Log::set_awaits_followers`]. The default is `false`.
-    pub fn awaits_followers(&self) -> bool {
-        self.awaits_followers.load(Ordering::Acquire)
-    }
-
     /// Durably raises the removal offset to that of the leader whose log this one is about to copy.
     ///
     /// # Errors
@@ -71,7 +61,7 @@ impl Log {
     pub(crate) fn store_removal_offset(&self) {
         let _maintenance = self.maintenance_lock.lock();
         let path = self.path().join(REMOVAL_OFFSET_FILE);
-        if self.is_replicated.load(Ordering::Acquire)
+        if self.view().is_replicated
             && self.lock_to_write().is_ok()
             && !self.fs().exists(&path).unwrap_or(false)
             && let Err(error) = self.raise_removal_offset(Offset::ZERO)

@@ -130,7 +130,7 @@ impl Log {
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
         if let Some(offset) = cleaned.removal_offset {
             self.raise_removal_offset(offset).map_err(failed)?;
-            if !self.are_replicas_in_sync() {
+            if !self.view().are_replicas_in_sync {
                 return Ok(ReplaceOutcome::SegmentsChanged);
             }
         }

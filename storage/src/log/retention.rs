@@ -403,7 +403,7 @@ impl Log {
     fn size_for_retention(&self, config: &LogConfig) -> Result<u64, SegmentError> {
         let size = self.size();
         let is_above_limit = u64::try_from(config.retention_bytes).is_ok_and(|limit| size > limit);
-        if !is_above_limit || !self.is_replicated.load(Ordering::Acquire) {
+        if !is_above_limit || !self.view().is_replicated {
             return Ok(size);
         }
         Ok(size.saturating_sub(self.size_from(self.high_watermark())?))

@@ -53,13 +53,15 @@ impl Log {
     ///
     /// The high watermark stays where it is until [`Log::set_committed`] is called.
     pub fn become_leader(self: &Arc<Self>, epoch: LeaderEpoch) {
-        self.change_or_defer(move |log, writer| log.begin_leading(writer, epoch));
+        // A deferred change must not use a later view.
+        let is_copying = epoch < self.view().first_local_epoch;
+        self.change_or_defer(move |log, writer| log.begin_leading(writer, epoch, is_copying));
     }
 
-    fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch) {
+    fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch, is_copying: bool) {
         let next_offset = writer.next_offset;
-        writer.is_copying = epoch < writer.first_local_epoch;
-        if writer.is_copying {
+        writer.is_copying = is_copying;
+        if is_copying {
             // An earlier local epoch without records can be higher than the epoch of the next copied batch.
             writer.epochs.truncate_from_end(next_offset);
         } else if writer.epochs.latest().is_none_or(|latest| latest.epoch < epoch) {

@@ -114,7 +114,8 @@ impl Log {
         // This applies only after the remote range, because the log has not diverged within it.
         let last = writer.epochs.entries().iter().rfind(|it| it.start_offset < writer.next_offset);
         // A copying leader has no record of its own epoch, and all copies of its source have the same markers.
-        let commit_epoch = range.commit_epoch.filter(|epoch| *epoch >= writer.first_local_epoch);
+        let commit_epoch =
+            range.commit_epoch.filter(|epoch| *epoch >= self.view().first_local_epoch);
         let may_have_other_markers = range.has_records()
             && writer.next_offset > range.end_offset
             && last.map(|last| last.epoch) < commit_epoch

@@ -27,8 +27,6 @@ pub(super) struct Writer {
     pub(super) active: Arc<Segment>,
     pub(super) next_offset: Offset,
     pub(super) role: ReplicaRole,
-    /// See [`Log::set_first_local_epoch`].
-    pub(super) first_local_epoch: LeaderEpoch,
     /// Whether this is a leader that appends only copied batches. It changes only with the role.
     pub(super) is_copying: bool,
     /// The commit position that replication last reported to the log.
@@ -235,7 +233,6 @@ impl Writer {
             active,
             next_offset,
             role: ReplicaRole::Follower { epoch: None },
-            first_local_epoch: LeaderEpoch(0),
             is_copying: false,
             committed: CommitLimit::UpTo(next_offset),
             high_watermark: next_offset,

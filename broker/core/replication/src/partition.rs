@@ -225,7 +225,6 @@ impl Partition {
             }));
         }
         partition.set_write_mode(write_mode);
-        partition.note_replicas(registration);
         partition.take_role(registration, false);
         partition.update_hwm_and_isr();
         partition
@@ -301,8 +300,8 @@ impl Partition {
         let (before, leadership) = (self.leadership(), Leadership::from_registration(registration));
         let replication = ReplicaSummary::new(registration, self.shared.node_id);
         self.replication.store(replication.pack(), Ordering::SeqCst);
-        self.note_replicas(registration);
         let isr_changed = if before == leadership && !self.awaits_reset() {
+            self.publish_view(registration, false);
             self.update_leader_state(registration)
         } else {
             self.take_role(registration, self.is_leader() && !self.awaits_reset());
@@ -319,11 +318,11 @@ impl Partition {
     /// `has_led` is true if the log was the leader in the previous epoch, so that it matches tiered storage.
     fn take_role(&self, registration: &PartitionRegistration, has_led: bool) {
         let Some(log) = &self.log else { return };
+        self.publish_view(registration, true);
         self.reset_completeness();
         let epoch = registration.leader_epoch;
         let is_leader = registration.leader == Some(self.shared.node_id);
         if is_leader {
-            log.set_awaits_followers(registration.replicas.len() > 1);
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
         }

@@ -7,7 +7,7 @@ const EPOCH: LeaderEpoch = LeaderEpoch(100);
 
 fn copying(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create().lead_alone(50);
-    log.set_first_local_epoch(LeaderEpoch(i32::MAX));
+    log.set_view(ReplicationView { first_local_epoch: LeaderEpoch(i32::MAX), ..log.view() });
     log.lead_alone(EPOCH.0)
 }
 
@@ -35,7 +35,7 @@ fn accepts_either_copied_or_local_batches_in_one_epoch() {
     assert_eq!(read(&log, 0), records);
 
     let local = LeaderEpoch(101);
-    log.set_first_local_epoch(local);
+    log.set_view(ReplicationView { first_local_epoch: local, ..log.view() });
     let write = |epoch| log.append_as_leader(&batch(1, 0), epoch, RequiredAcks::Leader, 0);
     assert!(matches!(write(EPOCH), Err(AppendError::NotLeader { .. })));
     log.lead_alone(local.0);

@@ -76,7 +76,10 @@ fn upload_by_a_copying_leader_keeps_the_local_copies_readable() {
         write(&log, 0, 7, 0);
         end(&log, 0, 7, true);
         log.set_remote(uploaded(2, 4));
-        log.set_first_local_epoch(LeaderEpoch(first_local_epoch));
+        log.set_view(ReplicationView {
+            first_local_epoch: LeaderEpoch(first_local_epoch),
+            ..log.view()
+        });
         assert_eq!(log.check_uploaded_transactions(EPOCH), is_verified, "{first_local_epoch}");
     }
 }

@@ -32,7 +32,7 @@ pub struct WriteMode {
     pub(super) is_read_only: bool,
     /// Whether clients cannot read either. A consumer would get a position among records that may be replaced.
     pub(super) is_fenced: bool,
-    /// See [`Log::set_first_local_epoch`].
+    /// See [`storage::ReplicationView::first_local_epoch`].
     pub(super) first_local_epoch: LeaderEpoch,
     /// The end of the records that the source has too, until all replicas have removed the later ones.
     pub(super) common_end: Option<CutoverPoint>,
@@ -121,11 +121,8 @@ impl Partition {
 
     /// Applies `mode`. Call it before [`Partition::update`] with the same metadata.
     pub(crate) fn set_write_mode(&self, mode: WriteMode) {
-        let before = std::mem::replace(&mut *self.write_mode.lock(), mode);
+        *self.write_mode.lock() = mode;
         self.is_read_only.store(mode.is_read_only, Ordering::Release);
-        if let Some(log) = self.log().filter(|_| before != mode) {
-            log.set_first_local_epoch(mode.first_local_epoch);
-        }
     }
 
     /// Returns whether copied batches leave enough disk space for producers. It performs no I/O.

@@ -6,7 +6,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, Offset};
-use storage::{AppendError, CommitLimit, Log, catch_panic};
+use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic};
 
 use super::Partition;
 use super::completeness::lacks_remote_tombstones;
@@ -16,14 +16,21 @@ use crate::leader::{
 };
 
 impl Partition {
-    /// Informs the log whether all replicas are in sync. Followers need this too, because any of them may become the
-    /// leader and have to serve returning replicas.
-    pub(super) fn note_replicas(&self, registration: &PartitionRegistration) {
-        if let Some(log) = &self.log {
-            let is_in_sync = |id| registration.isr.contains(id);
-            log.set_replicated(registration.replicas.len() > 1);
-            log.set_replicas_in_sync(registration.replicas.iter().all(is_in_sync));
-        }
+    /// Replaces the log's view of the replicas. Followers need it too, because any of them may become the leader and
+    /// have to serve returning replicas. In a new role, no follower has fetched yet.
+    pub(super) fn publish_view(&self, registration: &PartitionRegistration, is_new_role: bool) {
+        let Some(log) = &self.log else { return };
+        let first_local_epoch = self.write_mode.lock().first_local_epoch;
+        let is_replicated = registration.replicas.len() > 1;
+        let is_in_sync = |id| registration.isr.contains(id);
+        // This lock excludes the other change of the view, which ends `awaits_followers`.
+        let _followers = self.followers.lock();
+        log.set_view(ReplicationView {
+            is_replicated,
+            are_replicas_in_sync: registration.replicas.iter().all(is_in_sync),
+            awaits_followers: is_replicated && (is_new_role || log.view().awaits_followers),
+            first_local_epoch,
+        });
     }
 
     /// Initializes the leader state, for a partition with or without followers.
@@ -32,7 +39,6 @@ impl Partition {
         self.depends_on_full_disks.store(false, Ordering::Relaxed);
         if registration.replicas.len() <= 1 {
             *followers = None;
-            log.set_awaits_followers(false);
             log.set_committed(CommitLimit::SoleReplica);
             if log.durable_end() < log.log_end_offset() {
                 // Records that were appended during the last step of a reassignment have no second copy anymore.
@@ -184,8 +190,8 @@ impl Partition {
         let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return false };
         let now_ms = self.shared.clock.monotonic_ms();
         state.apply_idle_fetches();
-        if log.awaits_followers() && state.have_successors_fetched() {
-            log.set_awaits_followers(false);
+        if log.view().awaits_followers && state.have_successors_fetched() {
+            log.set_view(ReplicationView { awaits_followers: false, ..log.view() });
         }
         state.limit_epoch_start(log.log_end_offset());
         let min_isr = self.min_isr(log);

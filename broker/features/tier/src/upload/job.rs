@@ -35,7 +35,7 @@ fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
 fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
     // All replicas delete the offsets that a commit skips. A follower that has them takes over and uploads them.
     from > pointer.end_offset && log.may_others_retain_before(from)
-        || pointer.manifest.is_none() && log.awaits_followers()
+        || pointer.manifest.is_none() && log.view().awaits_followers
 }
 
 impl JobState {

@@ -127,9 +127,9 @@ fn retains_obsolete_records_with_keys_while_a_replica_is_out_of_sync() {
     let log = filtered_log();
     put_ranked(&log, &[(None, Some(10)), (A, Some(10))]);
     mark_obsolete(&log, 2, 20);
-    log.set_replicas_in_sync(false);
+    log.set_view(ReplicationView { are_replicas_in_sync: false, ..log.view() });
     assert_eq!(cleaned(&log, NOW_MS), [1, 2]);
-    log.set_replicas_in_sync(true);
+    log.set_view(ReplicationView { are_replicas_in_sync: true, ..log.view() });
     mark_obsolete(&log, 2, 20);
     assert_eq!(cleaned(&log, NOW_MS), [3]);
 }

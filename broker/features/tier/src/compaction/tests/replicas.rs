@@ -190,7 +190,7 @@ impl Replicas {
     /// Runs the local cleaner of one replica once.
     pub(super) fn compact_locally(&self, node: usize) {
         let (tier, log) = (&self.tiers[node], self.log(node));
-        log.set_replicas_in_sync(true);
+        log.set_view(storage::ReplicationView { are_replicas_in_sync: true, ..log.view() });
         log.flush().unwrap();
         let _no_dirty_range =
             tier.logs().clean_now(log.topic_partition(), &FixedClock(tier.wall_ms()));

@@ -1,0 +1,97 @@
+//! The facts about a partition's replicas that a log needs but cannot observe.
+//!
+//! Replication owns these facts, and replaces all of them at once with [`Log::set_view`]. The log never changes them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use protocol_codec::LeaderEpoch;
+
+use super::Log;
+
+/// The state of a partition's replicas. The default describes the only replica of an ordinary partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicationView {
+    /// Whether the partition has other replicas.
+    pub is_replicated: bool,
+    /// Whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers, because a
+    /// lagging replica could otherwise resurrect deleted or aborted records.
+    pub are_replicas_in_sync: bool,
+    /// Whether a replica that could become the leader has yet to report to this leader whether it was compacted.
+    pub awaits_followers: bool,
+    /// [`Log::become_leader`] starts a copying leader in the epochs below this one. Followers need the value too, to
+    /// compare their logs with the bucket.
+    pub first_local_epoch: LeaderEpoch,
+}
+
+impl Default for ReplicationView {
+    fn default() -> Self {
+        Self {
+            is_replicated: false,
+            are_replicas_in_sync: true,
+            awaits_followers: false,
+            first_local_epoch: LeaderEpoch(0),
+        }
+    }
+}
+
+/// A [`ReplicationView`] in one word, so that a reader needs no lock and never sees parts of two views.
+#[derive(Debug)]
+pub(super) struct AtomicView(AtomicU64);
+
+impl AtomicView {
+    pub(super) fn new(view: ReplicationView) -> Self {
+        Self(AtomicU64::new(view.pack()))
+    }
+}
+
+impl ReplicationView {
+    fn pack(self) -> u64 {
+        u64::from(self.is_replicated)
+            | (u64::from(self.are_replicas_in_sync) << 1)
+            | (u64::from(self.awaits_followers) << 2)
+            | (u64::from(self.first_local_epoch.0.cast_unsigned()) << 32)
+    }
+
+    #[inline]
+    fn unpack(bits: u64) -> Self {
+        Self {
+            is_replicated: bits & 1 != 0,
+            are_replicas_in_sync: bits & (1 << 1) != 0,
+            awaits_followers: bits & (1 << 2) != 0,
+            first_local_epoch: LeaderEpoch(((bits >> 32) as u32).cast_signed()),
+        }
+    }
+}
+
+impl Log {
+    /// Returns the view of the last [`Log::set_view`], or the default.
+    #[inline]
+    pub fn view(&self) -> ReplicationView {
+        ReplicationView::unpack(self.view.0.load(Ordering::Acquire))
+    }
+
+    /// Replaces the view. It takes no lock, so it does not wait for a hung directory. A caller that derives `view` from
+    /// [`Log::view`] must exclude the other callers.
+    pub fn set_view(&self, view: ReplicationView) {
+        self.view.0.store(view.pack(), Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packing_preserves_each_field() {
+        let default = ReplicationView::default();
+        for view in [
+            default,
+            ReplicationView { is_replicated: true, ..default },
+            ReplicationView { are_replicas_in_sync: false, ..default },
+            ReplicationView { awaits_followers: true, ..default },
+            ReplicationView { first_local_epoch: LeaderEpoch(i32::MAX), ..default },
+        ] {
+            assert_eq!(ReplicationView::unpack(view.pack()), view);
+        }
+    }
+}
