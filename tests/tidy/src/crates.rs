@@ -1,4 +1,4 @@
-//! Checks the dependencies between the crates of the workspace. ARCHITECTURE.md shows the same graph.
+//! Checks the dependencies between the crates of the workspace. ARCHITECTURE.md describes their layers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
