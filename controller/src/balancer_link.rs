@@ -2,7 +2,7 @@
 //!
 //! Calls to the balancer travel like commands. In the other direction, the response to every forwarded command carries
 //! the balancer's current [`UsageRequest`], so a broker receives it with its next heartbeat. Neither direction needs a
-//! connection from the controller to a broker, and a controller without a balancer is never sent a call.
+//! connection from the controller to a broker.
 
 use std::sync::OnceLock;
 
@@ -31,8 +31,7 @@ pub struct UsageRequest {
 #[derive(Debug, Default)]
 pub struct BalancerLink {
     calls: OnceLock<mpsc::Sender<BalancerCall>>,
-    /// `None` while the active controller is not known to have a balancer.
-    usage_request: watch::Sender<Option<UsageRequest>>,
+    usage_request: watch::Sender<UsageRequest>,
 }
 
 impl BalancerLink {
@@ -44,18 +43,18 @@ impl BalancerLink {
     }
 
     /// Sets the request that this node's broker follows, and that the active controller passes on to the others.
-    pub fn set_usage_request(&self, request: Option<UsageRequest>) {
+    pub fn set_usage_request(&self, request: UsageRequest) {
         self.usage_request
             .send_if_modified(|current| std::mem::replace(current, request) != request);
     }
 
-    /// Returns the latest request. `None` means that the active controller is unknown or has no balancer.
-    pub fn usage_request(&self) -> Option<UsageRequest> {
+    /// Returns the latest request.
+    pub fn usage_request(&self) -> UsageRequest {
         *self.usage_request.borrow()
     }
 
     /// Subscribes to [`Self::usage_request`].
-    pub fn watch_usage_request(&self) -> watch::Receiver<Option<UsageRequest>> {
+    pub fn watch_usage_request(&self) -> watch::Receiver<UsageRequest> {
         self.usage_request.subscribe()
     }
 

@@ -28,7 +28,7 @@ pub struct PeerInfo {
     /// Whether the node's log directories held partitions at startup.
     pub has_logs: bool,
     /// The node's [`BootstrapNode::initial_voters`], with -1 for an ID that it does not know yet. Empty if the node
-    /// expects no particular creator or runs a build without this field.
+    /// expects no particular creator.
     pub initial_voters: Vec<BrokerId>,
 }
 

@@ -60,7 +60,6 @@ pub enum Command {
     Bootstrap {
         cluster_id: Arc<str>,
         /// The SCRAM credentials of the users in the submitting node's configuration.
-        #[serde(default)]
         credentials: Vec<ScramCredential>,
     },
     RegisterBroker(RegisterBroker),
@@ -84,23 +83,17 @@ pub enum Command {
         broker_epoch: i64,
         /// The index of the last metadata log entry that the broker has applied.
         applied: u64,
-        wish: BrokerIntent,
+        intent: BrokerIntent,
         /// The log directories that have failed since the broker started.
         offline_dirs: Vec<Uuid>,
         /// The log directories that have no free space.
-        #[serde(default)]
         full_dirs: Vec<Uuid>,
         /// The log directories whose disk does not respond.
-        #[serde(default)]
         hung_dirs: Vec<Uuid>,
         /// The slow and hung log directories, each with the milliseconds for which its disk makes no progress.
-        #[serde(default)]
         dir_stalls_ms: Vec<(Uuid, u32)>,
         /// Whether all online log directories are cordoned (KIP-1066).
-        #[serde(default)]
         is_cordoned: bool,
-        /// Empty from brokers of earlier releases.
-        #[serde(default)]
         links: LinkReport,
     },
     /// Changes the ISR of partitions at the request of their leader (KIP-497).
@@ -163,11 +156,9 @@ pub enum Command {
     CreateDelegationToken(CreateDelegationToken),
     ChangeDelegationToken(ChangeDelegationToken),
     /// Removes the delegation tokens that have expired both at `now_ms` and by the controller's clock.
-    RemoveTokensExpiredAt {
+    RemoveExpiredTokens {
         now_ms: i64,
     },
-    /// Makes a controller of an older release remove expired tokens. It has no confirmed time, so this release ignores it.
-    RemoveExpiredTokens,
     /// Changes the voters of the metadata quorum.
     ChangeVoters(VoterChange),
     /// Removes the endpoint of a controller that is not a voter.
@@ -183,8 +174,6 @@ pub enum Command {
     Tier(TierCommand),
     Restore(Restore),
     Mirror(Vec<MirrorChange>),
-    /// Has no effect. A release that does not count the losses of `_schemas-0` cannot decode it.
-    ProbeRegistry,
 }
 
 /// The result of a [`Command`]. Each variant belongs to the command with the same name.
@@ -245,7 +234,6 @@ pub enum CommandOutcome {
     Tier(Vec<Result<(), ApiError>>),
     Restore(Result<(), ApiError>),
     Mirror(Vec<Result<(), ApiError>>),
-    ProbeRegistry,
 }
 
 /// A broker's registration request.
@@ -264,7 +252,6 @@ pub struct RegisterBroker {
     pub previous_broker_epoch: Option<i64>,
     /// The epoch of the registration that this one replaces according to the sender's metadata, or -1 if
     /// there is none. It keeps a delayed request from replacing a later registration. `None` skips the check.
-    #[serde(default)]
     pub replaces_epoch: Option<i64>,
 }
 
@@ -552,7 +539,6 @@ pub struct MutatingClient {
     pub user: Arc<str>,
     pub client_id: Arc<str>,
     /// Whether the client supports `THROTTLING_QUOTA_EXCEEDED`. Requests of older clients succeed and are throttled.
-    #[serde(rename = "understands_refusal")]
     pub understands_rejection: bool,
 }
 

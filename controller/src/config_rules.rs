@@ -85,7 +85,7 @@ pub enum TopicChange<'a> {
 pub trait ConfigRules: Send + Sync {
     /// Validates the complete `proposed` configs of `resource`, individually and against each other.
     ///
-    /// `existing` holds the current configs, so that an unknown key set by an earlier release can be accepted.
+    /// `existing` holds the current configs, so that an unknown key that was imported from Kafka can be accepted.
     ///
     /// # Errors
     /// `INVALID_CONFIG` with Kafka's message, or `INVALID_REQUEST` if the change is not allowed at all.

@@ -47,22 +47,20 @@ pub struct ForwardResponse {
     /// The index of a log entry. An image that has applied it includes the outcome.
     pub applied: u64,
     pub result: Result<CommandOutcome, ControllerError>,
-    /// The request of the balancer. `None` from a build that has no balancer.
-    #[serde(default)]
-    pub usage_request: Option<UsageRequest>,
-    /// `None` if the controller has no authorizer, or runs a release that does not report it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The request of the balancer.
+    pub usage_request: UsageRequest,
+    /// `None` if the controller has no authorizer.
     pub acl_exceptions: Option<Arc<AclExceptions>>,
 }
 
 impl ForwardResponse {
     /// Creates a response without a usage request.
     pub fn new(applied: u64, result: Result<CommandOutcome, ControllerError>) -> Self {
-        Self { applied, result, usage_request: None, acl_exceptions: None }
+        Self { applied, result, usage_request: UsageRequest::default(), acl_exceptions: None }
     }
 }
 
-/// A forwarded command that this release cannot decode.
+/// A forwarded command that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot decode a forwarded command: {0}")]
 pub struct ForwardDecodeError(#[from] serde_json::Error);
@@ -114,28 +112,6 @@ impl ControllerHandle {
             }
         }
         self.quorum_status()
-    }
-
-    /// Returns a member of the quorum whose release cannot decode `probe`, which must be a command without an effect.
-    /// Members that do not respond are skipped, so that an outage of a minority does not block the caller.
-    pub async fn find_outdated_controller(&self, probe: &Command) -> Option<BrokerId> {
-        let members: Vec<BrokerId> = self.image().voters.members().map(|it| it.node_id).collect();
-        self.find_outdated(&members, probe).await
-    }
-
-    async fn find_outdated(&self, nodes: &[BrokerId], probe: &Command) -> Option<BrokerId> {
-        let encoded = Bytes::from(encode(probe).ok()?);
-        for &id in nodes {
-            if id == self.node_id() {
-                continue;
-            }
-            let response = self.peers().forward(id, encoded.clone());
-            let response = tokio::time::timeout(DESCRIBE_TIMEOUT, response).await;
-            if matches!(response, Ok(Err(ForwardError::Unsupported))) {
-                return Some(id);
-            }
-        }
-        None
     }
 
     /// Returns the authorizer configs in the latest response to a forwarded command, such as a broker's registration or
@@ -251,7 +227,7 @@ impl ControllerHandle {
         let command = decode_command(&command)?;
         let result =
             self.execute_locally(command).await.map(|outcome| self.with_observers(outcome));
-        let usage_request = Some(self.balancer().usage_request().unwrap_or_default());
+        let usage_request = self.balancer().usage_request();
         let applied = self.image().last_applied.index;
         let response = ForwardResponse { applied, result, usage_request, acl_exceptions };
         Ok(encode_response(&response)?.into())
@@ -277,7 +253,7 @@ impl ControllerHandle {
                 }
                 decoded => decoded.map_err(|error| ControllerError::Internal(error.to_string())),
             },
-            Ok(Err(ForwardError::NotSent | ForwardError::Unsupported)) => {
+            Ok(Err(ForwardError::NotSent)) => {
                 let result = Err(ControllerError::NotController { leader: None });
                 Ok(ForwardResponse::new(0, result))
             }
@@ -343,28 +319,6 @@ mod tests {
             ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(StoppedLeader)).unwrap();
         let result = handle.submit(Command::DescribeQuorum).await;
         assert_eq!(result, Err(ControllerError::OutcomeUnknown));
-    }
-
-    /// Node 3 runs an older release, and the others are offline.
-    #[derive(Debug)]
-    struct MixedReleases;
-
-    impl Peers for MixedReleases {
-        fn send(&self, _: BrokerId, _: Vec<RaftMessage>) {}
-
-        fn forward(&self, id: BrokerId, _: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
-            let error = if id.0 == 3 { ForwardError::Unsupported } else { ForwardError::NotSent };
-            Box::pin(std::future::ready(Err(error)))
-        }
-    }
-
-    #[tokio::test]
-    async fn only_a_node_that_rejects_the_probe_is_outdated() {
-        let (handle, _publisher) =
-            ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(MixedReleases)).unwrap();
-        let (nodes, probe) = ([1, 2, 3].map(BrokerId), Command::Mirror(Vec::new()));
-        assert_eq!(handle.find_outdated(&nodes[..2], &probe).await, None);
-        assert_eq!(handle.find_outdated(&nodes, &probe).await, Some(BrokerId(3)));
     }
 
     #[test]

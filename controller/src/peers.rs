@@ -49,9 +49,6 @@ pub enum ForwardError {
     NotSent,
     #[error("the command was sent but no response arrived; it may or may not have been executed")]
     NoResponse,
-    /// The command was not executed.
-    #[error("the node runs a release that cannot decode the command")]
-    Unsupported,
 }
 
 /// The [`Peers`] of a single-node quorum.

@@ -54,7 +54,7 @@ pub use brokers::unset_min_isr_feature;
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use internal_topics::{registered_replication_factor, replication_factor_feature};
 pub use schema_losses::possible_schema_losses;
-pub use tier::TIERING_DISABLED;
+pub use tier::{TIERING_DISABLED, bucket_feature};
 
 #[cfg(test)]
 mod tests;
@@ -128,7 +128,7 @@ pub fn decide(
                 broker_id,
                 broker_epoch,
                 applied,
-                wish: intent,
+                intent,
                 ref offline_dirs,
                 ref full_dirs,
                 ref hung_dirs,
@@ -225,8 +225,7 @@ pub fn decide(
             Command::ChangeDelegationToken(ref request) => CommandOutcome::ChangeDelegationToken(
                 delegation_tokens::change(image, request, context, out),
             ),
-            Command::RemoveExpiredTokens => CommandOutcome::RemoveExpiredTokens(0),
-            Command::RemoveTokensExpiredAt { now_ms } => CommandOutcome::RemoveExpiredTokens(
+            Command::RemoveExpiredTokens { now_ms } => CommandOutcome::RemoveExpiredTokens(
                 delegation_tokens::remove_expired(image, now_ms.min(context.now_ms), out),
             ),
             Command::AlterUserScramCredentials(ref request) => {
@@ -242,7 +241,6 @@ pub fn decide(
             Command::Mirror(ref changes) => {
                 CommandOutcome::Mirror(mirrors::decide(image, changes, context, out))
             }
-            Command::ProbeRegistry => CommandOutcome::ProbeRegistry,
             // The handle passes this command to the balancer before it gets here.
             Command::CallBalancer(_) => CommandOutcome::CallBalancer(String::new()),
             // These commands involve raft, so the node handles them before they get here.

@@ -12,7 +12,6 @@ use crate::image::controllers::ControllerEndpoint;
 pub struct QuorumStatus {
     pub leader: Option<BrokerId>,
     /// The endpoint of the leader, which a sole voter does not register. `None` unless this is the leader's view.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_endpoint: Option<ControllerEndpoint>,
     pub leader_epoch: i32,
     pub high_watermark: i64,
@@ -30,7 +29,6 @@ pub struct VoterStatus {
     pub log_end_offset: Option<i64>,
     /// The time since the leader's last contact with the node. `None` if there was none, or if only the leader knows
     /// it.
-    #[serde(rename = "silent_ms")]
     pub ms_since_contact: Option<i64>,
 }
 

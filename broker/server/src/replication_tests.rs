@@ -56,7 +56,7 @@ impl Fixture {
             broker_id: FOLLOWER,
             broker_epoch: follower_epoch,
             applied,
-            wish: BrokerIntent::Serve,
+            intent: BrokerIntent::Serve,
             offline_dirs: vec![],
             full_dirs: vec![],
             hung_dirs: vec![],

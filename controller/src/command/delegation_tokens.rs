@@ -17,7 +17,6 @@ pub struct CreateDelegationToken {
     pub max_lifetime_ms: i64,
     /// How long the token is valid unless it is renewed.
     pub expiry_time_ms: i64,
-    #[serde(default)]
     pub requester_credential: RequesterCredential,
 }
 

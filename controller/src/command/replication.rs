@@ -66,15 +66,12 @@ pub struct IsrChange {
     /// The leader has fsynced every committed record, and commits no more in this partition epoch. This completes a
     /// reassignment that leaves it alone in the ISR. With `min.insync.replicas=1` it also clears the ELR, which allows
     /// the leader to commit records alone.
-    #[serde(default)]
     pub flushed: bool,
     /// The sender is an in-sync follower that has records which the leader lacks, and requests the leadership. `isr` is
-    /// then ignored. A controller that does not know this field rejects the change, because the sender is not the leader.
-    #[serde(default)]
+    /// then ignored.
     pub take_over: bool,
     /// The leader's log has failed, and a member of `isr` must replace it. `isr` is a part of the current ISR without the
-    /// leader, so a controller that does not know this field rejects the change.
-    #[serde(default)]
+    /// leader.
     pub resign: bool,
 }
 
@@ -127,29 +124,9 @@ pub enum LogState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
     /// The leader epoch of the last record, or `None` if the log has no records.
-    #[serde(with = "wire_epoch")]
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset.
     pub end_offset: Offset,
     /// The replica's own high watermark, which can be lower than the partition's.
     pub high_watermark: Offset,
-}
-
-/// Serializes an absent epoch as -1, which nodes of earlier releases expect.
-mod wire_epoch {
-    use protocol_codec::LeaderEpoch;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(
-        epoch: &Option<LeaderEpoch>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        serializer.serialize_i32(LeaderEpoch::to_wire(*epoch))
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Option<LeaderEpoch>, D::Error> {
-        i32::deserialize(deserializer).map(LeaderEpoch::from_wire)
-    }
 }

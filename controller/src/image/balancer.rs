@@ -1,7 +1,4 @@
 //! The persistent state of the balancer: draining and new brokers, the queue of moves, and manually assigned topics.
-//!
-//! Older releases skip these records and omit them from their snapshots, so a node may have missed any of them. Applying
-//! one therefore never fails.
 
 use std::fmt;
 

@@ -16,7 +16,7 @@ pub const DELETION_PROTECTION: &str = "barnabas.deletion.protection";
 pub const DEFAULT_DELETION_PROTECTION: &str = "barnabas.default.deletion.protection";
 
 /// Returns whether a value of [`DELETION_PROTECTION`] or of its default protects. An invalid value does, because an
-/// earlier release stores the default without validating it.
+/// import from Kafka stores configs without validating them.
 pub(crate) fn enables_protection(value: &str) -> bool {
     !value.trim().eq_ignore_ascii_case("false")
 }

@@ -93,8 +93,7 @@ pub struct BucketOwner {
 }
 
 impl BucketOwner {
-    /// The owner of a cluster that was restored read-only. No marker has it, so a release that does not know this value
-    /// rejects the bucket too.
+    /// The owner of a cluster that was restored read-only. No marker has it.
     pub const READ_ONLY: Self = Self { generation: 0, id: Uuid::ZERO };
 }
 

@@ -58,7 +58,7 @@ pub(super) fn start_image(
     install(store, image, at)
 }
 
-/// Returns whether the voter set must be rewritten to this node alone: either an earlier single-node release wrote the
+/// Returns whether the voter set must be rewritten to this node alone: either an import from Kafka wrote the
 /// metadata without voters, or the sole voter has a new directory ID, which affects no other node.
 fn needs_sole_voter_rewrite(stored: &VoterSet, config: &ControllerConfig) -> bool {
     let mut members = stored.members();

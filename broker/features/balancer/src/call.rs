@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use broker_client::json_api::balancer::BalancerRequest;
 use controller::{ApiError, Command, CommandOutcome, ControllerError, ControllerHandle};
-use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Ticket;
@@ -43,17 +42,11 @@ pub enum CallError {
 /// Sends an authorized request to the balancer, and returns its JSON response.
 ///
 /// # Errors
-/// The balancer rejects the request, there is no active controller, or that controller has no balancer.
+/// The balancer rejects the request, or there is no active controller.
 pub async fn forward(
     controller: &ControllerHandle,
     request: BalancerRequest,
 ) -> Result<String, CallError> {
-    let leader = controller.leader();
-    let is_remote = leader.is_some_and(|leader| leader != controller.local_voter().node_id);
-    if is_remote && controller.balancer().usage_request().is_none() {
-        let message = "the active controller runs an older release without a balancer; finish the upgrade first";
-        return Err(CallError::Rejected(ApiError::new(ErrorCode::UnsupportedVersion, message)));
-    }
     let mut call = Call::Request(request, None);
     // A ticket expires after a few seconds, and the balancer then responds with the information that it has.
     loop {

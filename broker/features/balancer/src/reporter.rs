@@ -20,7 +20,7 @@ pub(crate) async fn report_usage(
     let mut requests = controller.balancer().watch_usage_request();
     loop {
         let request = *requests.borrow_and_update();
-        if let Some(request) = request.filter(|request| request.round > 0) {
+        if request.round > 0 {
             let dirs = if request.with_sizes {
                 blocking::allow(|| {
                     logs.describe_dirs().into_iter().filter_map(with_sizes).collect()

@@ -14,7 +14,6 @@ use controller::{
 use node_common::blocking;
 use node_common::clock::Clock;
 use node_common::task::spawn;
-use protocol_codec::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -131,7 +130,7 @@ impl Runner {
                 balancer.observe(&image, &self.config.load().balancer, self.now());
                 work(balancer)
             });
-        self.controller.balancer().set_usage_request(Some(balancer.usage_request()));
+        self.controller.balancer().set_usage_request(balancer.usage_request());
         result
     }
 
@@ -166,10 +165,7 @@ impl Runner {
             }
             Ok(Call::Request(request, ticket)) => balancer.handle(&request, ticket),
             Err(error) => {
-                let message = format!(
-                    "the active controller does not support this request ({error}); finish the upgrade first"
-                );
-                Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
+                Err(ApiError::invalid(format!("the call to the balancer is malformed: {error}")))
             }
         });
         match handled {

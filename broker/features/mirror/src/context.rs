@@ -20,7 +20,6 @@ use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use bytes::Bytes;
 use controller::command::{Command, MirrorChange, MirrorTopicChange};
-use controller::image::features::MIRROR_VERSION;
 use controller::image::mirrors::MirrorTopic;
 use controller::image::topics::TopicImage;
 use controller::{ApiError, BoxFuture, MetadataImage};
@@ -122,21 +121,6 @@ impl Context {
         match self.node.controller.submit(Command::Mirror(Vec::new())).await {
             Ok(_) => Ok(self.node.image()),
             Err(error) => Err(ApiError::new(error.error_code(), error.to_string())),
-        }
-    }
-
-    /// Fails if a running controller could not read the records of the first mirror. Unlike brokers, controllers do not
-    /// register their features.
-    pub(crate) async fn check_controllers(&self) -> Result<(), ApiError> {
-        if self.node.image().features.level(MIRROR_VERSION) > 0 {
-            return Ok(());
-        }
-        let probe = Command::Mirror(Vec::new());
-        match self.node.controller.find_outdated_controller(&probe).await {
-            Some(id) => Err(ApiError::invalid(format!(
-                "controller {id} runs a release that does not support mirrors; upgrade it first"
-            ))),
-            None => Ok(()),
         }
     }
 

@@ -191,7 +191,6 @@ impl Mirroring {
         let mut mirror = definition::apply(base, settings, &self.context.node.config())?;
         mirror.source_cluster_id = self.connect(name, None).await?.id().unwrap_or_default().into();
         definition::check_source(&self.context.node.image(), &mirror.source_cluster_id)?;
-        self.context.check_controllers().await?;
         self.store(None, mirror.clone()).await?;
         Ok(self.discover(&mirror).await.err())
     }

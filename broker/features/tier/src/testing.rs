@@ -200,7 +200,7 @@ fn register(controller: &TestController) {
         broker_id: NODE,
         broker_epoch: image.brokers.get(NODE).unwrap().epoch,
         applied: image.last_applied.index,
-        wish: BrokerIntent::Serve,
+        intent: BrokerIntent::Serve,
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
         hung_dirs: Vec::new(),

@@ -200,9 +200,6 @@ impl QuorumPeers {
                 }
             };
             let response = response.map_err(|error| to_forward_error(&error))?;
-            if response.error_code == i16::from(ErrorCode::InvalidRequest) {
-                return Err(ForwardError::Unsupported);
-            }
             let is_executed = response.error_code == i16::from(ErrorCode::None);
             is_executed.then_some(response.outcome).ok_or(ForwardError::NotSent)
         })

@@ -294,7 +294,7 @@ impl Heartbeater {
             broker_id: self.registration.broker_id,
             broker_epoch: self.epoch.get(),
             applied,
-            wish: target_state,
+            intent: target_state,
             offline_dirs: self.offline_dirs(),
             full_dirs: self.logs.full_directory_ids(),
             hung_dirs: self.logs.hung_directory_ids(),

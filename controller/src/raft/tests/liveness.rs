@@ -43,7 +43,7 @@ fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
         broker_id,
         broker_epoch,
         applied,
-        wish: BrokerIntent::Serve,
+        intent: BrokerIntent::Serve,
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
         hung_dirs: Vec::new(),

@@ -12,7 +12,6 @@ use crate::command::{Command, CommandOutcome, CreateTopics};
 use crate::config::ControllerConfig;
 use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
-use crate::image::configs::ConfigResource;
 use crate::image::voters::Voter;
 use crate::raft::inspect::read_image;
 use crate::raft::mem_store::MemStore;
@@ -235,38 +234,28 @@ fn oversized_store_is_not_copied() {
     assert!(message.contains("raft/db has 1073741824 bytes"), "{message}");
 }
 
-/// Opens a directory from the first release: a snapshot, followed by entries in sled. That release had neither voter
-/// sets nor directory IDs. The node then gets a directory ID, and later two more configured voters.
 #[test]
-fn opens_a_format_1_directory() {
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/raft/tests/fixtures/format-1");
-    let dir = copy(&fixture);
-    let alone = ControllerConfig::sole_voter(BrokerId(1), "c3VwZXItc2VjcmV0LWlk");
+fn a_sole_voter_keeps_its_metadata_with_a_new_directory_id_or_more_configured_voters() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = start(SledStore::open(dir.path()).unwrap(), 1 << 20);
+    block_on(register_and_unfence(&first, 1));
+    create(&first, "orders", 2);
+    block_on(first.shutdown());
+    drop(first);
     let local = Voter { node_id: BrokerId(1), directory_id: Uuid::ONE };
-    let with_id = ControllerConfig { local, voters: vec![local], ..alone.clone() };
+    let alone = ControllerConfig::sole_voter(BrokerId(1), "c");
+    let with_id = ControllerConfig { local, voters: vec![local], ..alone };
     let growing = ControllerConfig {
         voters: vec![],
         configured_voters: [1, 2, 3].map(BrokerId).to_vec(),
         ..with_id.clone()
     };
-    for config in [alone, with_id.clone(), growing, with_id] {
-        let local = config.local;
+    for config in [with_id.clone(), growing, with_id] {
         let store = Box::new(SledStore::open(dir.path()).unwrap());
         let handle = start_without_peers(config, store, Box::new(|_, _| {})).unwrap();
         let image = block_on(handle.ready()).unwrap();
         assert_eq!(image.voters.voters, [local]);
-        check_format_1(&image);
+        assert_eq!(image.topics.by_name("orders").unwrap().partition_count(), 2);
         block_on(handle.shutdown());
     }
-}
-
-fn check_format_1(image: &MetadataImage) {
-    let topics: Vec<(&str, i32)> =
-        image.topics.iter().map(|topic| (&*topic.name, topic.partition_count())).collect();
-    assert_eq!(topics, [("a.b", 2), ("orders", 2), ("payments", 2)]);
-    let retention = image.configs.value(&ConfigResource::topic("orders"), "retention.ms");
-    assert_eq!(retention.map(|value| &**value), Some("1000"));
-    assert_eq!(image.producer_ids.next_producer_id.0, 1000);
-    assert_eq!(image.features.level("metadata.version"), 33);
-    assert!(image.brokers.is_active(BrokerId(1)));
 }

@@ -73,11 +73,8 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         "token" => Command::CreateDelegationToken(token(&words)),
         "scram-token" => Command::CreateDelegationToken(scram_token(&words)),
         "change-token" => Command::ChangeDelegationToken(change_token(&words, image)),
-        "expire-tokens" => Command::RemoveTokensExpiredAt { now_ms: i64::MAX },
-        "expire-tokens-from-older-release" => {
-            serde_json::from_str("\"RemoveExpiredTokens\"").unwrap()
-        }
-        "expire-tokens-with-earlier-time" => Command::RemoveTokensExpiredAt { now_ms: i64::MIN },
+        "expire-tokens" => Command::RemoveExpiredTokens { now_ms: i64::MAX },
+        "expire-tokens-with-earlier-time" => Command::RemoveExpiredTokens { now_ms: i64::MIN },
         "scram" => Command::AlterUserScramCredentials(scram(&words)),
         "quotas" => Command::AlterClientQuotas(AlterClientQuotas {
             alterations: words.split(|word| *word == "|").map(quotas).collect(),
@@ -319,7 +316,7 @@ pub(super) fn directory(number: u8) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// `register BROKER [dirs=11,12] [stopped=EPOCH] [replaces=EPOCH] [repeated]
+/// `register BROKER [dirs=11,12] [stopped=EPOCH] [replaces=EPOCH] [repeated] [bucket]
 /// [FEATURE=NEWEST]`. The incarnation ID is new unless `repeated` is given.
 fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
     let broker_id = number(words[0]);
@@ -331,6 +328,7 @@ fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
             ("repeated", _) => {
                 request.incarnation_id = image.brokers.get(broker_id).unwrap().incarnation_id;
             }
+            ("bucket", _) => request.features.push(crate::state::bucket_feature()),
             ("rack", rack) => request.rack = Some(rack.into()),
             ("dirs", dirs) => {
                 request.log_dirs = dirs.split(',').map(|dir| directory(number(dir))).collect();
@@ -390,7 +388,7 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command 
         broker_id,
         broker_epoch,
         applied,
-        wish: intent,
+        intent,
         offline_dirs,
         full_dirs,
         hung_dirs,

@@ -24,7 +24,6 @@ pub(super) fn outcome(outcome: &CommandOutcome) -> String {
         | CommandOutcome::CallBalancer(_)
         | CommandOutcome::Mirror(_)
         | CommandOutcome::Restore(_)
-        | CommandOutcome::ProbeRegistry
         | CommandOutcome::Tier(_) => {}
         CommandOutcome::Balance(results) => {
             results.iter().for_each(|result| line(&mut out, "balancer", result, |()| ok()));

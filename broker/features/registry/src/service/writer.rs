@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use broker_replication::Partition;
 use broker_replication::produce_wait::DelayedProduce;
-use controller::command::Command;
 use controller::state::possible_schema_losses;
 use node_common::blocking;
 use node_common::internal_topics::SCHEMAS_TOPIC;
@@ -62,17 +61,6 @@ impl Registry {
             && let Some(problem) = self.problem().await?
         {
             return Ok(RegistryError::new(NOT_PERMITTED, problem).into());
-        }
-        // Only the first write of an epoch checks this, because a hung controller delays the probe.
-        if replayed.last_writer != Some(writer)
-            && let Some(id) =
-                self.host.node.controller.find_outdated_controller(&Command::ProbeRegistry).await
-        {
-            let message = format!(
-                "Controller {id} runs a release without the schema registry, so an ID could be \
-                 issued twice; upgrade it first"
-            );
-            return Ok(RegistryError::new(NOT_PERMITTED, message).into());
         }
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
             return Err("it has fewer in-sync replicas than min.insync.replicas".into());

@@ -142,14 +142,11 @@ pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
         let interval = broker.config().sasl.delegation_tokens.check_interval;
         tokio::time::sleep(interval).await;
         let now_ms = broker.clock().earliest_ms();
-        // A controller of an older release cannot decode the second command, but the first leaves nothing to remove.
-        for command in [Command::RemoveExpiredTokens, Command::RemoveTokensExpiredAt { now_ms }] {
-            if broker.image().delegation_tokens.iter().any(|token| token.is_expired(now_ms))
-                && let Err(error) = broker.controller().submit(command).await
-            {
-                tracing::warn!("Failed to remove expired delegation tokens: {error}");
-                break;
-            }
+        if broker.image().delegation_tokens.iter().any(|token| token.is_expired(now_ms))
+            && let Err(error) =
+                broker.controller().submit(Command::RemoveExpiredTokens { now_ms }).await
+        {
+            tracing::warn!("Failed to remove expired delegation tokens: {error}");
         }
     }
 }
