@@ -151,7 +151,7 @@ macro_rules! api_table {
     ApiVersions                  0..=5   api_versions                 Universal Short [SASL]
         => unchecked "only lists the supported APIs";
     CreateTopics                 2..=7   create_topics                Universal Short [CONFIGS]
-        => handler [Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic, Alter Cluster];
+        => handler [Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic];
     DeleteTopics                 1..=6   delete_topics                Universal Short
         => handler [Delete Cluster, Describe Topic, Delete Topic];
     DeleteRecords                0..=2   delete_records               Clients   Long

@@ -19,14 +19,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// The feature that enables share groups (KIP-932).
 pub const SHARE_VERSION: &str = "share.version";
 
-/// The feature that allows the records of tiered storage. It is finalized together with the first such record.
-pub const TIER_VERSION: &str = "barnabas.tier.version";
-
-/// The feature that allows schedule topics. It is finalized together with the first such topic.
-pub const DELIVER_VERSION: &str = "barnabas.deliver.version";
-
-/// The feature that allows the records of cluster mirroring. It is finalized together with the first mirror.
-pub const MIRROR_VERSION: &str = "barnabas.mirror.version";
+/// The feature that versions Barnabas's own files, metadata records and messages between nodes.
+pub const BARNABAS_VERSION: &str = "barnabas.version";
 
 /// Finalized levels by feature name. Features at level 0 have no entry.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -82,7 +82,6 @@ pub(super) fn decide(
     if request.validate_only {
         out.clear();
     }
-    schedule::finalize_feature(image, out);
     results
 }
 

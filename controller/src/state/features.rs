@@ -5,16 +5,12 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, ErrorCode};
 
 use super::DecisionContext;
-use super::mirrors::MIRROR_LEVEL;
-use super::schedule::DELIVER_LEVEL;
-use super::tier::TIER_LEVEL;
 use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::image::brokers::BrokerFeature;
 use crate::image::features::{
-    DELIVER_VERSION, GROUP_VERSION, METADATA_VERSION, MIRROR_VERSION, SHARE_VERSION,
-    STREAMS_VERSION, TIER_VERSION, TRANSACTION_VERSION,
+    BARNABAS_VERSION, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION,
 };
 use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
@@ -37,14 +33,19 @@ pub const METADATA_VERSION_MIN: i16 = 7;
 /// downgrade cannot cross any of them.
 const METADATA_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// The features that a new cluster has and that UpdateFeatures can change. [`TIER_VERSION`], [`DELIVER_VERSION`] and
-/// [`MIRROR_VERSION`] are not among them.
+/// The latest level of [`BARNABAS_VERSION`]. A node writes a format that the previous release cannot read only if the
+/// cluster has finalized the level that introduces it.
+const BARNABAS_VERSION_LATEST: i16 = 1;
+
+/// The features that a new cluster has and that UpdateFeatures can change.
 pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature {
         name: METADATA_VERSION,
         min: METADATA_VERSION_MIN,
         max: METADATA_VERSION_LATEST,
     },
+    // 1: the formats of the first release.
+    SupportedFeature { name: BARNABAS_VERSION, min: 1, max: BARNABAS_VERSION_LATEST },
     // 1: consumer groups with server-side assignment (KIP-848).
     SupportedFeature { name: GROUP_VERSION, min: 0, max: 1 },
     // 1: share groups (KIP-932). 2: their dead-letter topics (KIP-1191).
@@ -69,31 +70,7 @@ pub fn is_always_enabled(name: &str) -> bool {
 
 /// Returns the highest supported level of a feature, or 0 for an unknown feature.
 pub fn supported_level(name: &str) -> i16 {
-    if name == TIER_VERSION {
-        return TIER_LEVEL;
-    }
-    if name == DELIVER_VERSION {
-        return DELIVER_LEVEL;
-    }
-    if name == MIRROR_VERSION {
-        return MIRROR_LEVEL;
-    }
     SUPPORTED.iter().find(|feature| feature.name == name).map_or(0, |feature| feature.max)
-}
-
-/// Returns the feature with which a broker registers if it has a bucket for tiered storage.
-pub fn tier_feature() -> BrokerFeature {
-    BrokerFeature { name: TIER_VERSION.into(), min_supported: 0, max_supported: TIER_LEVEL }
-}
-
-/// Returns the feature with which every broker registers to show that it supports schedule topics.
-pub fn deliver_feature() -> BrokerFeature {
-    BrokerFeature { name: DELIVER_VERSION.into(), min_supported: 0, max_supported: DELIVER_LEVEL }
-}
-
-/// Returns the feature with which every broker registers to show that it supports mirrors.
-pub fn mirror_feature() -> BrokerFeature {
-    BrokerFeature { name: MIRROR_VERSION.into(), min_supported: 0, max_supported: MIRROR_LEVEL }
 }
 
 /// Returns whether the cluster has its ID and initial feature levels.
@@ -115,6 +92,10 @@ pub(super) fn bootstrap(
             let (name, level) = (feature.name.into(), feature.max);
             out.push(MetadataRecord::FeatureLevel { name, level });
         }
+    } else if image.features.level(BARNABAS_VERSION) == 0 {
+        // The initial levels came from an import or from `kafka-storage format`, which know only Kafka's features.
+        let name = BARNABAS_VERSION.into();
+        out.push(MetadataRecord::FeatureLevel { name, level: BARNABAS_VERSION_LATEST });
     }
     let is_new = |credential: &&ScramCredential| {
         let scram = &image.scram;
@@ -169,15 +150,9 @@ fn check(
     if level < 0 {
         return reject("A feature version cannot be less than 0.".to_owned());
     }
-    if **name == *TIER_VERSION {
-        return reject("Tiered storage sets this feature, and it cannot be changed.".to_owned());
-    }
-    if **name == *DELIVER_VERSION {
-        let reason = "The first schedule topic sets this feature, and it cannot be changed.";
+    if **name == *BARNABAS_VERSION && level < image.features.level(name) {
+        let reason = "It cannot be lowered, because nodes may have written its formats.";
         return reject(reason.to_owned());
-    }
-    if **name == *MIRROR_VERSION {
-        return reject("The first mirror sets this feature, and it cannot be changed.".to_owned());
     }
     if is_always_enabled(name) {
         return match level {

@@ -9,24 +9,19 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 use super::create_topics::{check_configs, unused_topic_id};
 use super::limits::MetadataUsage;
 use super::random::{RESERVED_IDS, SeededRandom};
-use super::schedule::{self, DELIVER_TO};
+use super::schedule::DELIVER_TO;
 use super::{DecisionContext, producer_ids, restore, topic_name};
 use crate::acl::AclBinding;
 use crate::command::{MirrorChange, NewMirrorTopic, RestoredPartition, RestoredTopic};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::image::brokers::BrokerRegistration;
 use crate::image::configs::ConfigResourceType;
-use crate::image::features::MIRROR_VERSION;
 use crate::image::mirrors::{Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config};
 use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
 use crate::image::topics::TopicImage;
 
 mod lifecycle;
-
-/// The level of [`MIRROR_VERSION`] that this release writes.
-pub(super) const MIRROR_LEVEL: i16 = 1;
 
 /// The highest leader epoch that a source may have. The remaining epochs are left for elections and restores.
 const SOURCE_EPOCH_MAX: i32 = 1 << 30;
@@ -119,7 +114,7 @@ impl Decision<'_> {
                 current.source_cluster_id
             )));
         }
-        enable(self.image, self.random, &mut self.out)?;
+        randomize_producer_ids(self.image, self.random, &mut self.out);
         self.write(MirrorRecord::Mirror(mirror.clone()));
         Ok(())
     }
@@ -207,7 +202,6 @@ impl Decision<'_> {
             mirror: Some(state),
         };
         restore::create_topic(image, &topic, self.random, &mut self.out)?;
-        schedule::finalize_feature(image, &mut self.out);
         self.check_limits()
     }
 
@@ -247,26 +241,13 @@ impl Decision<'_> {
     }
 }
 
-/// Writes the records that must precede the first mirror: the feature level, and a random range of producer IDs.
-fn enable(
+/// Moves the allocation of producer IDs to a random range before the first mirror, so that new IDs do not collide with
+/// those of a source.
+fn randomize_producer_ids(
     image: &MetadataImage,
     random: &mut SeededRandom,
     out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    if image.features.level(MIRROR_VERSION) >= MIRROR_LEVEL {
-        return Ok(());
-    }
-    let is_supported = |broker: &BrokerRegistration| {
-        let mut features = broker.features.iter();
-        features.any(|it| *it.name == *MIRROR_VERSION && it.max_supported >= MIRROR_LEVEL)
-    };
-    if let Some(broker) = image.brokers.iter().find(|broker| !is_supported(broker)) {
-        return Err(ApiError::invalid(format!(
-            "Broker {} runs a release that does not support mirrors. Upgrade it, or unregister it if it was removed.",
-            broker.id
-        )));
-    }
-    out.push(MetadataRecord::FeatureLevel { name: MIRROR_VERSION.into(), level: MIRROR_LEVEL });
+) {
     let end = image.producer_ids.next_producer_id.0;
     if end < producer_ids::RANDOM_IDS.start {
         let next_producer_id = producer_ids::random_start(random);
@@ -277,7 +258,6 @@ fn enable(
         });
         out.push(MetadataRecord::Mirror(MirrorRecord::SharedProducerIdsEnd(end)));
     }
-    Ok(())
 }
 
 /// Creates the mirrors of a backup that the cluster does not have. They are paused, because the topics may have been
@@ -288,8 +268,8 @@ pub(super) fn restore_mirrors(
     shared_producer_ids_end: i64,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    enable(image, &mut SeededRandom::new(context.seed), out)?;
+) {
+    randomize_producer_ids(image, &mut SeededRandom::new(context.seed), out);
     if shared_producer_ids_end > image.mirrors.shared_producer_ids_end {
         let record = MirrorRecord::SharedProducerIdsEnd(shared_producer_ids_end);
         out.push(MetadataRecord::Mirror(record));
@@ -298,7 +278,6 @@ pub(super) fn restore_mirrors(
         let paused = Mirror { is_paused: true, ..Mirror::clone(mirror) };
         out.push(MetadataRecord::Mirror(MirrorRecord::Mirror(Arc::new(paused))));
     }
-    Ok(())
 }
 
 /// Returns whether no log directory and no object of this cluster can have this topic ID.

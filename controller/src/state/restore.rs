@@ -7,14 +7,12 @@ use protocol_codec::{ErrorCode, ProducerId, Uuid};
 use super::create_topics::{check_name, new_partition};
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
-use super::schedule::{self, DELIVER_TO};
-use super::tier::{TIER_LEVEL, brokers_without_bucket};
+use super::tier::brokers_without_bucket;
 use super::{DecisionContext, acls, mirrors, placement};
 use crate::command::{Restore, RestoreStep, RestoredTopic};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
-use crate::image::features::TIER_VERSION;
 use crate::image::mirrors::MirrorRecord;
 use crate::image::record::MetadataRecord;
 use crate::image::tier::{BucketOwner, TierRecord};
@@ -33,7 +31,8 @@ pub(super) fn decide(
             begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
         }
         RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
-            mirrors::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out)
+            mirrors::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
+            Ok(())
         }
         RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
         RestoreStep::Transactions(transactions) if is_running => {
@@ -81,9 +80,6 @@ fn begin(
     if let Some(reason) = brokers_without_bucket(image) {
         return Err(ApiError::new(ErrorCode::InvalidConfig, reason));
     }
-    if image.features.level(TIER_VERSION) < TIER_LEVEL {
-        out.push(MetadataRecord::FeatureLevel { name: TIER_VERSION.into(), level: TIER_LEVEL });
-    }
     out.push(MetadataRecord::Tier(TierRecord::Owner { owner, claimant: None }));
     out.push(MetadataRecord::Tier(TierRecord::Restoring(Some(backup.clone()))));
     if next_producer_id > image.producer_ids.next_producer_id {
@@ -114,11 +110,11 @@ fn create_topics(
             usage.try_add(&out[before..])?;
         }
     }
-    schedule::finalize_feature(image, out);
     Ok(())
 }
 
-/// Creates a topic with a given ID and given leader epochs. Its configs are not validated.
+/// Creates a topic with a given ID and given leader epochs. Its configs are not validated, because the target of a
+/// schedule topic may be restored later or have been deleted before the backup.
 pub(super) fn create_topic(
     image: &MetadataImage,
     topic: &RestoredTopic,
@@ -128,10 +124,6 @@ pub(super) fn create_topic(
     let RestoredTopic { name, id: topic_id, configs, replication_factor, partitions, mirror } =
         topic;
     check_name(image, name)?;
-    // The target of a schedule topic is not checked. It may be restored later, or have been deleted before the backup.
-    if configs.contains_key(DELIVER_TO) {
-        schedule::check_brokers(image)?;
-    }
     let unplaced = |reason: String| {
         let message = format!("The replicas of topic {name} cannot be assigned: {reason}");
         ApiError::new(ErrorCode::InvalidReplicationFactor, message)

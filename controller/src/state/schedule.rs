@@ -1,4 +1,4 @@
-//! Schedule topics: the rules that involve the target topic, and the feature level that protects their records.
+//! Schedule topics: the rules that involve the target topic.
 //!
 //! The config table validates the configs of a schedule topic against each other and against their previous values.
 
@@ -12,11 +12,8 @@ use crate::command::{CreateTopics, NewTopic};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::image::brokers::BrokerRegistration;
 use crate::image::configs::ConfigResource;
 pub use crate::image::configs::DELIVER_TO;
-use crate::image::features::DELIVER_VERSION;
-use crate::image::record::MetadataRecord;
 
 /// The topic config with the fixed delay of a schedule topic.
 pub const DELIVER_DELAY_MS: &str = "barnabas.deliver.delay.ms";
@@ -32,9 +29,6 @@ pub const DEFAULT_CONFIGS: [(&str, &str); 3] = [
     ("segment.bytes", "67108864"),
     ("segment.ms", "3600000"),
 ];
-
-/// The level of [`DELIVER_VERSION`] that this release writes.
-pub(super) const DELIVER_LEVEL: i16 = 1;
 
 /// Adds the required and default configs to the schedule topics of a request, and replaces a partition count of -1 with
 /// the count of the target.
@@ -75,7 +69,6 @@ pub(super) fn check_creation(
     context: &DecisionContext<'_>,
 ) -> Result<(), ApiError> {
     let Some(target) = requested_target(topic) else { return Ok(()) };
-    check_brokers(image)?;
     let names = [&topic.name, target];
     let is_internal = |name: &&Arc<str>| context.rules.internal_replication_factor(name).is_some();
     if let Some(name) = names.into_iter().find(is_internal) {
@@ -135,35 +128,6 @@ pub(super) fn check_partition_count(
          target exists and has at least {count} partitions first."
     );
     Err(ApiError::new(ErrorCode::InvalidPartitions, message))
-}
-
-/// Rejects schedule topics while any registered broker, even a fenced one, runs a release without them.
-pub(super) fn check_brokers(image: &MetadataImage) -> Result<(), ApiError> {
-    let is_supported = |broker: &BrokerRegistration| {
-        let mut features = broker.features.iter();
-        features.any(|it| *it.name == *DELIVER_VERSION && it.max_supported >= DELIVER_LEVEL)
-    };
-    match image.brokers.iter().find(|broker| !is_supported(broker)) {
-        None => Ok(()),
-        Some(broker) => Err(invalid_config(format!(
-            "Broker {} runs a release that does not support schedule topics. Upgrade it, or unregister it if it was \
-             removed.",
-            broker.id
-        ))),
-    }
-}
-
-/// Raises [`DELIVER_VERSION`] if `out` creates the first schedule topic of the cluster. An older release then
-/// fails at startup, because its log cleaner would drop the pending records that have no key.
-pub(super) fn finalize_feature(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
-    let sets_target = |record: &MetadataRecord| match record {
-        MetadataRecord::Config { name, .. } => **name == *DELIVER_TO,
-        _ => false,
-    };
-    if image.features.level(DELIVER_VERSION) < DELIVER_LEVEL && out.iter().any(sets_target) {
-        let name = DELIVER_VERSION.into();
-        out.insert(0, MetadataRecord::FeatureLevel { name, level: DELIVER_LEVEL });
-    }
 }
 
 fn config<'a>(image: &'a MetadataImage, topic: &Arc<str>, name: &str) -> Option<&'a Arc<str>> {

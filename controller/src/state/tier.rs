@@ -1,6 +1,6 @@
 //! Tiered storage: pointer commits, log start offsets, the claim of the bucket, and enabling and disabling (KIP-950).
 //!
-//! A broker registers with [`TIER_VERSION`] only if it has a bucket. The decisions therefore depend on the image alone,
+//! A broker registers whether it has a bucket. The decisions therefore depend on the image alone,
 //! and the active controller needs no tiered storage configs.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,6 @@ use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
 use crate::image::configs::ConfigResourceType;
-use crate::image::features::TIER_VERSION;
 use crate::image::record::MetadataRecord;
 use crate::image::tier::{
     BucketOwner, ManifestPointer, PartitionId, REMOTE_STORAGE_ENABLE, TierRecord, is_true,
@@ -23,13 +22,15 @@ use crate::image::tier::{
 pub const TIERING_DISABLED: &str = "Tiered Storage functionality is disabled in the broker. Topic \
                                     cannot be configured with remote log storage.";
 
-/// The level of [`TIER_VERSION`] that this release writes.
-pub(super) const TIER_LEVEL: i16 = 1;
+/// Returns the entry with which a broker registers that it has a bucket.
+pub fn bucket_feature() -> BrokerFeature {
+    BrokerFeature { name: "barnabas.bucket".into(), min_supported: 0, max_supported: 0 }
+}
 
 /// The result for one element of a command: the record to write, if anything changes.
 type Change = Result<Option<TierRecord>, ApiError>;
 
-/// Returns one result per element of the command. The first record of a cluster is preceded by the feature level.
+/// Returns one result per element of the command.
 pub(super) fn decide(
     image: &MetadataImage,
     command: &TierCommand,
@@ -67,19 +68,8 @@ pub(super) fn decide(
             })
             .collect(),
     };
-    let mut is_finalized = image.features.level(TIER_VERSION) >= TIER_LEVEL;
-    let mut write = |record: TierRecord| {
-        if !is_finalized {
-            if let Some(reason) = brokers_without_bucket(image) {
-                return Err(ApiError::new(ErrorCode::UnsupportedVersion, reason));
-            }
-            out.push(MetadataRecord::FeatureLevel { name: TIER_VERSION.into(), level: TIER_LEVEL });
-            is_finalized = true;
-        }
-        out.push(MetadataRecord::Tier(record));
-        Ok(())
-    };
-    changes.into_iter().map(|change| change?.map_or(Ok(()), &mut write)).collect()
+    let mut write = |record: Option<TierRecord>| out.extend(record.map(MetadataRecord::Tier));
+    changes.into_iter().map(|change| change.map(&mut write)).collect()
 }
 
 fn commit(image: &MetadataImage, owner: BucketOwner, request: &PointerCommit) -> Change {
@@ -167,6 +157,11 @@ fn set_owner(
     if tier.is_read_only() {
         return conflict("The cluster was restored read-only.");
     }
+    if tier.owner.is_none()
+        && let Some(reason) = brokers_without_bucket(image)
+    {
+        return Err(ApiError::new(ErrorCode::InvalidConfig, reason));
+    }
     let is_same = tier.owner == Some(owner);
     if !is_same && tier.has_manifests() {
         return conflict("The cluster has committed data to another bucket.");
@@ -201,9 +196,6 @@ pub(super) fn check_topic_configs(
 /// Empties the pointers of the topics whose tiering the config records in `out` disable. The new version makes all
 /// their objects garbage, including those of uploads in progress.
 pub(super) fn apply_disabling(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
-    if image.features.level(TIER_VERSION) < TIER_LEVEL {
-        return;
-    }
     let disabled = out.iter().filter_map(|record| match record {
         MetadataRecord::Config { resource, name, value }
             if resource.kind == ConfigResourceType::Topic
@@ -247,10 +239,10 @@ pub(super) fn check_registration(
 }
 
 fn has_bucket(features: &[BrokerFeature]) -> bool {
-    features.iter().any(|item| *item.name == *TIER_VERSION && item.max_supported >= TIER_LEVEL)
+    features.contains(&bucket_feature())
 }
 
-/// Returns a message if any registered broker, even a fenced one, has no bucket or runs an older release.
+/// Returns a message if any registered broker, even a fenced one, has no bucket.
 pub(super) fn brokers_without_bucket(image: &MetadataImage) -> Option<String> {
     let broker = image.brokers.iter().find(|broker| !has_bucket(&broker.features))?;
     Some(format!(

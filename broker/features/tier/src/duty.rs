@@ -9,8 +9,8 @@ use std::time::Duration;
 use broker_bucket::BucketError;
 use bytes::Bytes;
 use controller::MetadataImage;
-use controller::image::features::TIER_VERSION;
 use controller::image::tier::{BackupPosition, BucketOwner};
+use controller::state::bucket_feature;
 use protocol_codec::BrokerId;
 use tokio::time::Instant;
 
@@ -49,9 +49,7 @@ pub struct BackupAge {
 /// Returns the active brokers that have a bucket, by ID. Brokers without one can join while no topic is tiered.
 pub fn brokers_with_bucket(image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
     let active = image.brokers.iter().filter(|broker| broker.is_active());
-    active
-        .filter(|broker| broker.features.iter().any(|it| *it.name == *TIER_VERSION))
-        .map(|broker| broker.id)
+    active.filter(|broker| broker.features.contains(&bucket_feature())).map(|broker| broker.id)
 }
 
 impl Tier {

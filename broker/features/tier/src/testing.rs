@@ -16,7 +16,7 @@ use controller::forward::ForwardResponse;
 use controller::image::configs::ConfigResource;
 use controller::image::tier::ManifestPointer;
 use controller::manual::ManualPublisher;
-use controller::state::features::tier_feature;
+use controller::state::bucket_feature;
 use controller::{
     BoxFuture, Command, CommandOutcome, ControllerHandle, DecisionContext, ForwardError,
     LogPosition, LogReports, MetadataImage, MetadataRecord, Peers, apply, decide,
@@ -191,7 +191,7 @@ fn register(controller: &TestController) {
     controller.submit(&Command::RegisterBroker(RegisterBroker {
         broker_id: NODE,
         incarnation_id: Uuid::ONE,
-        features: vec![tier_feature()],
+        features: vec![bucket_feature()],
         log_dirs: controller.logs.online_directory_ids(),
         ..RegisterBroker::default()
     }));

@@ -8,7 +8,6 @@ use broker_config::describe;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
-use controller::image::features::DELIVER_VERSION;
 use controller::state::schedule::DELIVER_TO;
 use controller::state::topic_name::CLUSTER_METADATA_TOPIC;
 use controller::{ApiError, Command, CommandOutcome};
@@ -92,7 +91,7 @@ pub(super) async fn create(
     Response { topics, throttle_time_ms }
 }
 
-/// Checks the additional permissions for a schedule topic, and accepts any other topic. It precedes the controller's
+/// Checks the additional permission for a schedule topic, and accepts any other topic. It precedes the controller's
 /// validation, so that the response does not reveal whether the target exists.
 fn authorize_schedule(
     broker: &Broker,
@@ -108,14 +107,6 @@ fn authorize_schedule(
         let message =
             format!("Creating a schedule topic requires Write on the topic in {DELIVER_TO}.");
         return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message));
-    }
-    let is_first = !targets.is_empty() && broker.image().features.level(DELIVER_VERSION) == 0;
-    if is_first && !broker.allows(context, Operation::Alter, Resource::Cluster) {
-        let message = format!(
-            "The first schedule topic raises {DELIVER_VERSION}, which prevents a rollback, so it requires Alter on the \
-             cluster."
-        );
-        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, message));
     }
     Ok(())
 }

@@ -496,8 +496,7 @@ fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
         min_supported: feature.min,
         max_supported: feature.max,
     };
-    let always = [features::deliver_feature(), features::mirror_feature()];
-    let own = has_bucket.then(features::tier_feature).into_iter().chain(always);
+    let own = has_bucket.then(controller::state::bucket_feature);
     let factor = |topic: &str| {
         config
             .internal_replication_factor(topic)

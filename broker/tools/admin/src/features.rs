@@ -30,8 +30,7 @@ pub struct FeatureChange {
     pub to: i16,
 }
 
-/// Returns the supported and the finalized features, sorted by name. A feature that the cluster finalizes by itself,
-/// such as `barnabas.tier.version`, supports only its current level.
+/// Returns the supported features with their finalized levels, sorted by name.
 ///
 /// # Errors
 /// The ApiVersions request fails.
@@ -53,12 +52,6 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<Feature>, ClusterError> {
         }
     };
     let mut features: Vec<Feature> = response.supported_features.iter().map(feature).collect();
-    for finalized in &response.finalized_features {
-        let (name, level) = (finalized.name.to_string(), finalized.max_version_level);
-        if features.iter().all(|feature| feature.name != name) {
-            features.push(Feature { name, level, supported_min: level, supported_max: level });
-        }
-    }
     features.order_by(|a, b| a.name.cmp(&b.name));
     Ok(features)
 }

@@ -11,7 +11,6 @@ use crate::command::{
 };
 use crate::delta::MetadataDelta;
 use crate::image::configs::{ConfigResource, DELIVER_TO};
-use crate::image::features::MIRROR_VERSION;
 use crate::image::mirrors::{Cutover, CutoverPoint, Mirror};
 use crate::image::tier::{ManifestPointer, TierRecord};
 
@@ -65,7 +64,7 @@ impl ScenarioCluster {
     fn mirroring() -> Self {
         let mut cluster = Self::default();
         for id in 1..=3 {
-            cluster.run(&format!("register {id} {MIRROR_VERSION}=1"));
+            cluster.run(&format!("register {id}"));
             cluster.run(&format!("unfence {id}"));
         }
         assert_eq!(cluster.mirror(new_mirror()), OK);
@@ -109,14 +108,11 @@ impl ScenarioCluster {
 }
 
 #[test]
-fn the_first_mirror_needs_upgraded_brokers_and_leaves_the_low_producer_ids() {
+fn the_first_mirror_leaves_the_low_producer_ids() {
     let mut cluster = ScenarioCluster::default();
     cluster.image.producer_ids.next_producer_id = ProducerId(2000);
     cluster.run("register 1");
-    assert_eq!(cluster.mirror(new_mirror()), ErrorCode::InvalidRequest);
-    cluster.run(&format!("register 1 {MIRROR_VERSION}=1"));
     assert_eq!(cluster.mirror(new_mirror()), OK);
-    assert_eq!(cluster.image.features.level(MIRROR_VERSION), 1);
     assert!(cluster.image.producer_ids.next_producer_id.0 >= 1 << 40);
     let collides = [1999, 2000].map(|id| cluster.image.mirrors.may_collide(ProducerId(id)));
     assert_eq!(collides, [true, false]);

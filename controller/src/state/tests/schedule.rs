@@ -4,7 +4,6 @@ use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
 
 use super::*;
 use crate::command::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
-use crate::image::features::{DELIVER_VERSION, TIER_VERSION};
 use crate::image::tier::BucketOwner;
 use crate::state::schedule::DELIVER_TO;
 
@@ -27,9 +26,9 @@ fn restored_topic(id: u8, name: &str, target: Option<&str>) -> RestoredTopic {
 }
 
 #[test]
-fn restore_ignores_targets_but_needs_upgraded_brokers() {
+fn restore_ignores_targets() {
     let mut cluster = ScenarioCluster::default();
-    cluster.run(&format!("register 1 {TIER_VERSION}=1"));
+    cluster.run("register 1 bucket");
     cluster.run("unfence 1");
     let (backup, next_producer_id) = ("backup".into(), ProducerId(0));
     let begin = RestoreStep::Begin { backup, next_producer_id, deleted_topics: Vec::new() };
@@ -39,12 +38,6 @@ fn restore_ignores_targets_but_needs_upgraded_brokers() {
         restored_topic(2, "without-target", Some("deleted")),
         restored_topic(3, "target", None),
     ]);
-    assert_eq!(restore(&mut cluster, topics.clone()), Err(ErrorCode::InvalidConfig));
-    assert_eq!(cluster.image.features.level(DELIVER_VERSION), 0);
-
-    cluster.run(&format!("register 1 {TIER_VERSION}=1 {DELIVER_VERSION}=1"));
-    cluster.run("unfence 1");
     assert_eq!(restore(&mut cluster, topics), Ok(()));
     assert_eq!(cluster.image.topics.iter().count(), 3);
-    assert_eq!(cluster.image.features.level(DELIVER_VERSION), 1);
 }

@@ -8,7 +8,6 @@ use storage_types::object_key::ObjectId;
 use super::*;
 use crate::command::{PointerCommit, StartAdvance, TierCommand};
 use crate::delta::MetadataDelta;
-use crate::image::features::TIER_VERSION;
 use crate::image::tier::{BucketOwner, ManifestPointer, PartitionId};
 
 const OWNER: BucketOwner = BucketOwner { generation: 1, id: Uuid::ONE };
@@ -20,7 +19,7 @@ impl ScenarioCluster {
     fn tiered() -> (Self, PartitionId) {
         let mut cluster = Self::default();
         for id in [1, 2] {
-            cluster.run(&format!("register {id} {TIER_VERSION}=1"));
+            cluster.run(&format!("register {id} bucket"));
             cluster.run(&format!("unfence {id}"));
         }
         cluster.run("create t");
@@ -114,12 +113,8 @@ fn a_commit_needs_the_owner_the_leader_epoch_and_the_next_version() {
 #[test]
 fn the_start_offset_advances_without_a_version_and_never_decreases() {
     let (mut cluster, partition) = ScenarioCluster::tiered();
-    assert_eq!(cluster.image.features.level(TIER_VERSION), 0);
     cluster.advance(partition, 0, 3);
-    assert_eq!(
-        (cluster.range(partition), cluster.image.features.level(TIER_VERSION)),
-        ((0, 3, 3), 1)
-    );
+    assert_eq!(cluster.range(partition), (0, 3, 3));
     cluster.claim(None, OWNER, -1);
     cluster.commit(upload(partition, 1, 10, 0));
     cluster.advance(partition, 0, 2);
@@ -180,10 +175,8 @@ fn tiering_needs_a_bucket_on_every_broker() {
     cluster.run("alter topic:t remote.storage.enable=false");
     cluster.run("register 3");
     assert!(cluster.run(CREATE).contains("Broker 3 has no barnabas.tier.url"));
-    assert_eq!(cluster.claim(None, OWNER, 1), ErrorCode::UnsupportedVersion);
-    // A build without tiered storage can still read everything that this cluster has written.
-    assert!(!cluster.log.iter().flatten().any(|record| matches!(record, MetadataRecord::Tier(_))));
-    assert_eq!(cluster.image.features.level(TIER_VERSION), 0);
+    assert_eq!(cluster.claim(None, OWNER, 1), ErrorCode::InvalidConfig);
+    assert_eq!(cluster.image.tier.owner, None);
 }
 
 #[test]

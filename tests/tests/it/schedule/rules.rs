@@ -2,18 +2,15 @@
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::alter_configs::{self, AlterConfigsResource, AlterableConfig};
-use protocol_codec::messages::create_acls::{self, AclCreation};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::configs::TOPIC;
-use tests::secured::Secured;
 use tests::topics::{create_topic, try_create_topic};
 
 use crate::commands::run_cli;
 use crate::differential::ACL_CONFIGS;
 
 const DELIVER_TO: &str = "barnabas.deliver.to";
-const FEATURE: &str = "barnabas.deliver.version";
 
 /// Replaces all configs of a topic with the non-incremental AlterConfigs, and returns the error code.
 fn replace_configs(client: &mut Client, topic: &str, configs: &[(&str, &str)]) -> i16 {
@@ -31,7 +28,7 @@ fn replace_configs(client: &mut Client, topic: &str, configs: &[(&str, &str)]) -
 }
 
 #[test]
-fn first_schedule_topic_raises_the_feature_and_keeps_its_configs() {
+fn schedule_topic_keeps_its_configs() {
     let node = Node::new();
     let broker = node.start();
     let cli = |args: &str| run_cli(&node.bootstrap(), args);
@@ -46,11 +43,8 @@ fn first_schedule_topic_raises_the_feature_and_keeps_its_configs() {
         let output = cli(&format!("{create} --set {config} --dry-run")).failed();
         assert!(output.contains(expected), "{output}");
     }
-    assert!(!cli("feature list").ok().contains(FEATURE));
     assert!(cli(create).ok().contains("later: 3 partitions"));
-    assert!(cli("feature list").ok().contains(FEATURE));
 
-    // The node accepts the feature level that it wrote.
     broker.stop();
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
@@ -106,38 +100,4 @@ fn creation_needs_write_on_the_target_and_does_not_reveal_it() {
     assert_eq!(create(&["secret-missing"]).0, ErrorCode::InvalidConfig.code());
     assert_eq!(create(&["secret"]), (0, None));
     broker.stop();
-}
-
-#[test]
-fn only_the_first_schedule_topic_needs_alter_on_the_cluster() {
-    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
-    let node = secured.node();
-    let broker = node.start();
-    let connect = |user| Client::connect_as(&secured.access(user), &broker.bootstrap());
-    let [mut admin, mut alice, mut bob] = ["admin", "alice", "bob"].map(connect);
-    let mut allow = |principal: &str, operation, resource_type, resource_name: &str| {
-        let acl = AclCreation {
-            resource_type,
-            resource_name: resource_name.into(),
-            principal: principal.into(),
-            host: "*".into(),
-            operation,
-            permission_type: 3,
-            ..Default::default()
-        };
-        let created = admin.call(3, &create_acls::Request { creations: vec![acl] });
-        assert_eq!(created.results[0].error_code, 0);
-    };
-    let (all, alter, topic, cluster) = (2, 7, 2, 4);
-    allow("User:alice", all, topic, "*");
-    allow("User:bob", all, topic, "*");
-    let _ = create_topic(&mut bob, "orders", 1, &[]);
-    let configs = [(DELIVER_TO, "orders")];
-    let denied = try_create_topic(&mut alice, "first", 1, &configs);
-    assert_eq!(denied.error_code, ErrorCode::ClusterAuthorizationFailed.code());
-    assert!(denied.error_message.as_deref().is_some_and(|it| it.contains(FEATURE)), "{denied:?}");
-
-    allow("User:alice", alter, cluster, "kafka-cluster");
-    let _ = create_topic(&mut alice, "first", 1, &configs);
-    let _ = create_topic(&mut bob, "second", 1, &configs);
 }

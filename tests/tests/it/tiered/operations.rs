@@ -137,10 +137,6 @@ fn commands_show_the_remote_size_and_confirm_its_deletion() {
         let text = cli(args).ok();
         assert!(text.contains("B local, ") && text.contains("KiB in the bucket"), "{text}");
     }
-    assert!(cli("feature list").ok().contains("barnabas.tier.version"));
-    assert!(cli("feature upgrade --all --yes").success);
-    let downgrade = cli("feature downgrade barnabas.tier.version=0 --yes").failed();
-    assert!(downgrade.contains("cannot be changed"), "{downgrade}");
 
     let disable = "config set --topic orders remote.storage.enable=false";
     assert!(cli(disable).failed().contains("It is invalid to disable remote storage"));

@@ -119,7 +119,7 @@ fn describe(label: &str, server: &Server) -> String {
     };
     let response = Client::connect(&server.node.bootstrap()).call(3, &request);
     assert_eq!(response.error_code, 0);
-    let always_enabled = ["kraft.version", "eligible.leader.replicas.version"];
+    let always_enabled = ["barnabas.version", "kraft.version", "eligible.leader.replicas.version"];
     let features = response
         .finalized_features
         .iter()
