@@ -119,13 +119,8 @@ impl Node {
     /// Runs `binary` instead of the broker that was built with this test.
     #[must_use]
     pub fn with_binary(mut self, binary: &Path) -> Self {
-        self.set_binary(binary);
-        self
-    }
-
-    /// Like [`Node::with_binary`], for the next startup.
-    pub fn set_binary(&mut self, binary: &Path) {
         self.binary = Some(binary.canonicalize().expect("the broker binary exists"));
+        self
     }
 
     /// Starts the broker without waiting, for startups that are expected to fail.
@@ -161,10 +156,10 @@ impl Node {
             self.address,
             self.data().display()
         );
-        // Tests of reassignments must not depend on how full this machine's disk is. Older builds lack the key.
+        // Tests of reassignments must not depend on how full this machine's disk is.
         let is_in_cluster =
             self.properties.iter().any(|(key, _)| key.starts_with("controller.quorum."));
-        if is_in_cluster && self.binary.is_none() {
+        if is_in_cluster {
             text.push_str("barnabas.balance.disk.percent=100\n");
         }
         for (key, value) in &self.properties {

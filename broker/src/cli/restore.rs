@@ -93,8 +93,7 @@ impl RestoreArgs {
 fn failure(error: ClusterError) -> Failure {
     match error {
         ClusterError::Unsupported { broker, .. } => Failure::new(format!(
-            "the broker at {broker} cannot restore a cluster, because it runs Apache Kafka or \
-             an older build of Barnabas; upgrade it"
+            "the broker at {broker} cannot restore a cluster, because it runs Apache Kafka"
         )),
         ClusterError::Rejected { code: ErrorCode::InvalidRequest, message: Some(message) } => {
             Failure::new(message)

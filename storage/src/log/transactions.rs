@@ -34,7 +34,7 @@ pub struct EndTransaction {
     pub marker: EndTransactionMarker,
     /// The producer's transaction version, which determines the valid marker epochs.
     pub version: TransactionVersion,
-    /// `None` for a marker from an admin client, or from a broker of an earlier release. The log checks
+    /// `None` for a marker from an admin client. The log checks
     /// the attempt and the leader epoch. The caller checks the rest of the target.
     pub fence: Option<MarkerFence>,
 }

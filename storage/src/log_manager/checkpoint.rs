@@ -157,12 +157,6 @@ impl ManagedDir {
         Self::any_contains(&self.log_dir().checkpoints().lock(), partition)
     }
 
-    /// Returns whether `recovery-point-offset-checkpoint` has an entry for `partition`.
-    pub(super) fn has_recovery_point(&self, partition: &TopicPartition) -> bool {
-        let written = self.log_dir().checkpoints().lock();
-        written.get(RECOVERY_POINT_CHECKPOINT).is_some_and(|all| all.contains_key(partition))
-    }
-
     /// Like [`Self::checkpoints_contain`], but returns `true` instead of waiting for a checkpoint write.
     pub(super) fn checkpoints_may_contain(&self, partition: &TopicPartition) -> bool {
         let written = self.log_dir().checkpoints().try_lock();

@@ -8,7 +8,6 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 const DELETE_SUFFIX: &str = "-delete";
 const STRAY_SUFFIX: &str = "-stray";
 const FUTURE_SUFFIX: &str = "-future";
-/// A build without moves must not know this suffix, so that it reports the partition directory as missing.
 const MOVED_SUFFIX: &str = "-moved";
 /// Length of the ID in a name, in hexadecimal digits.
 const ID_DIGITS: usize = 32;

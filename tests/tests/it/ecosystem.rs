@@ -18,4 +18,3 @@ mod secured_kafka;
 mod streams;
 mod systemd;
 mod tools;
-mod upgrade;

@@ -1,7 +1,6 @@
 //! The compatibility of the on-disk formats (docs/reference/file-formats.md).
 //!
-//! `tests/fixtures/releases` has a data directory from each release, and every later build must serve all of them. The
-//! rolling upgrade of a cluster is tested in `ecosystem/upgrade.rs`.
+//! `tests/fixtures/releases` has a data directory from each release, and every later build must serve all of them.
 
 mod check;
 mod newer;

@@ -122,7 +122,7 @@ async fn back_up_metadata(
         let key = MetadataKey { generation, term, index, time_ms: time_ms(tier) };
         let header = format::MetadataHeader {
             topic_defaults: topic_defaults(tier),
-            owner_check_interval_ms: Some(tier.tier_config().task_interval.as_millis() as u64),
+            owner_check_interval_ms: tier.tier_config().task_interval.as_millis() as u64,
         };
         let bytes = tier.blocking(move || format::encode_metadata(&image, &header)).await?;
         tier.put_backup(key, bytes).await?;

@@ -31,11 +31,6 @@ pub enum RestoreError {
     )]
     OwnerRunning { url: String },
     #[error(
-        "an older release wrote the backup, so the restore cannot check whether its cluster is still running. To \
-         rehearse a restore, pass --read-only. If that cluster has stopped, pass --force"
-    )]
-    OwnerUnknown,
-    #[error(
         "this cluster began to restore the backup {key}, which is no longer in the bucket. A running owner keeps only \
          its newest backups. Start a cluster with empty disks, and run the command there"
     )]

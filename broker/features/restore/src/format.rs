@@ -32,8 +32,8 @@ pub(crate) type HighWatermarks = Vec<(Uuid, i32, i64)>;
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MetadataHeader {
     pub(crate) topic_defaults: TopicDefaults,
-    /// The time between two ownership checks. `None` if the broker does not respond to challenges.
-    pub(crate) owner_check_interval_ms: Option<u64>,
+    /// The time between two ownership checks.
+    pub(crate) owner_check_interval_ms: u64,
 }
 
 /// Encodes a metadata backup.
@@ -124,7 +124,7 @@ mod tests {
     fn every_bit_flip_and_truncation_is_detected() {
         let defaults = TopicDefaults::from([("retention.ms".to_owned(), "-1".to_owned())]);
         let image = MetadataImage { cluster_id: Some("c".into()), ..MetadataImage::default() };
-        let header = MetadataHeader { topic_defaults: defaults, owner_check_interval_ms: Some(1) };
+        let header = MetadataHeader { topic_defaults: defaults, owner_check_interval_ms: 1 };
         let bytes = encode_metadata(&image, &header).unwrap();
         assert_eq!(decode_metadata("k", &bytes).unwrap(), (image, header));
         for bit in 0..bytes.len() * 8 {

@@ -98,10 +98,8 @@ fn check_not_owner(tier: &Tier, image: &MetadataImage) -> Result<(), RestoreErro
 }
 
 async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), RestoreError> {
-    let interval_ms = backup.owner_check_interval_ms.ok_or(RestoreError::OwnerUnknown)?;
-    if is_owner_running(tier.bucket(), tier.random_uuid(), Duration::from_millis(interval_ms))
-        .await?
-    {
+    let interval = Duration::from_millis(backup.owner_check_interval_ms);
+    if is_owner_running(tier.bucket(), tier.random_uuid(), interval).await? {
         return Err(RestoreError::OwnerRunning { url: tier.bucket().url().to_owned() });
     }
     Ok(())

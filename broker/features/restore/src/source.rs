@@ -20,7 +20,7 @@ use crate::node::CONCURRENT_REQUESTS_MAX;
 #[derive(Debug)]
 pub(crate) struct Backup {
     pub(crate) key: MetadataKey,
-    pub(crate) owner_check_interval_ms: Option<u64>,
+    pub(crate) owner_check_interval_ms: u64,
     pub(crate) image: MetadataImage,
     pub(crate) topic_defaults: TopicDefaults,
     pub(crate) groups: Vec<GroupOffsets>,

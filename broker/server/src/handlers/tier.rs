@@ -2,7 +2,7 @@
 
 mod status;
 
-use broker_client::json_api::tier::{RestoreMode, TierRequest};
+use broker_client::json_api::tier::TierRequest;
 use broker_client::json_api::{JsonResponse as _, encode_body, parse_request};
 use broker_restore::{Node, RestoreError};
 use broker_security::context::RequestContext;
@@ -41,10 +41,7 @@ async fn execute(
     let request: TierRequest = parse_request(body)?;
     authorize(match request {
         TierRequest::Status | TierRequest::Probe => Operation::Describe,
-        TierRequest::Restore { .. }
-        | TierRequest::RestoreReadOnly { .. }
-        | TierRequest::CheckOwner { .. }
-        | TierRequest::Verify { .. } => Operation::Alter,
+        TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
         TierRequest::RestoreOffsets(_)
         | TierRequest::StoreBackup(_)
         | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
@@ -61,12 +58,6 @@ async fn execute_authorized(
         Some(tier) => tier,
         None if request == TierRequest::Status => return Ok(Bytes::from_static(b"null")),
         None => return Err(invalid(RestoreError::Disabled)),
-    };
-    let (mode, dry_run) = match request {
-        TierRequest::RestoreReadOnly { dry_run, .. } => (RestoreMode::ReadOnly, dry_run),
-        TierRequest::Restore { force: true, dry_run, .. } => (RestoreMode::Force, dry_run),
-        TierRequest::Restore { dry_run, .. } => (RestoreMode::TakeOver, dry_run),
-        _ => (RestoreMode::CheckOwner, true),
     };
     let node = Node {
         tier,
@@ -96,9 +87,7 @@ async fn execute_authorized(
         TierRequest::Verify { topic, partition, offset } => {
             encode_body(&status::verify(tier, &topic, partition, offset).await?)
         }
-        TierRequest::Restore { url, .. }
-        | TierRequest::RestoreReadOnly { url, .. }
-        | TierRequest::CheckOwner { url } => {
+        TierRequest::Restore { url, dry_run, mode } => {
             let (principal, peer) = (context.connection.principal(), context.connection.peer);
             let groups = context.connection.groups();
             let operator = Requester { principal, groups: &groups, address: peer.ip() };

@@ -17,7 +17,6 @@ use node_common::address::Address;
 use node_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, Waiting, agree};
 use node_common::clock::{Clock, boot_ms, system_ms};
 use node_common::task::spawn;
-use protocol_codec::ApiKey;
 use storage::fs::{Fs, OpenMode, read_file, write_all_at};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -149,11 +148,7 @@ async fn survey(node: &NodeContext, addresses: Vec<Option<Address>>) -> Survey {
         let trusted = offset(response.barnabas_trusted_time_ms);
         let peer =
             offset(response.barnabas_system_time_ms).map(|system| PeerClock { system, trusted });
-        // A serving broker without a time runs an older release. Counting it would stop expiry during an upgrade.
-        let is_serving = response.api_keys.iter().any(|api| api.api_key == ApiKey::Fetch.code());
-        if peer.is_some() || !is_serving {
-            peers.push(peer);
-        }
+        peers.push(peer);
     }
     let boot_ms = boot_ms();
     Survey { boot_ms, system: system_ms() - boot_ms, peers }

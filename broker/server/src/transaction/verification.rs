@@ -14,13 +14,12 @@ use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::machine::MARKER_WAIT_MS;
 use broker_coordinator::transaction::state::Partitions;
 use broker_replication::inter_broker::send_to_leader;
-use controller::image::features::TRANSACTION_VERSION;
 use node_common::backoff::Backoff;
 use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, Request, Response,
 };
-use protocol_codec::{BrokerId, ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, StrBytes};
 use storage::Verification;
 use tokio::time::Instant;
 
@@ -146,10 +145,6 @@ async fn verify_once(
             // Waiting in the coordinator could exceed the timeout of the caller's retry loop.
             VerificationMode::Add => added(context.transactions.add_now(add).await),
         },
-        // As in Kafka, a write that cannot be verified is accepted.
-        Some(leader) if mode == VerificationMode::Verify && !verifies(context, leader) => {
-            Ok(Partitions::new())
-        }
         Some(leader) => {
             let targets = [(TRANSACTION_STATE_TOPIC.into(), index)];
             let request = request(mode, &add);
@@ -158,13 +153,6 @@ async fn verify_once(
             missing(add.partitions, response)
         }
     }
-}
-
-/// Returns whether a broker supports verification. It may not during a rolling upgrade.
-fn verifies(context: &TransactionContext, id: BrokerId) -> bool {
-    let image = context.node.image();
-    let registration = image.brokers.get(id);
-    registration.is_none_or(|of| of.features.iter().any(|item| *item.name == *TRANSACTION_VERSION))
 }
 
 /// Handles a remote leader's request at the local coordinator. Returns the partitions that are not in the transaction.

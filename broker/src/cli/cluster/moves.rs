@@ -31,8 +31,7 @@ pub(super) fn omitted_rows(rows: usize) -> String {
 pub(super) fn failure(error: ClusterError) -> Failure {
     match error {
         ClusterError::Unsupported { broker, .. } => Failure::new(format!(
-            "the broker at {broker} has no balancer, because it runs Apache Kafka or an older \
-             build of Barnabas; upgrade it, or use kafka-reassign-partitions.sh"
+            "the broker at {broker} has no balancer, because it runs Apache Kafka; use kafka-reassign-partitions.sh"
         )),
         other => other.into(),
     }

@@ -21,11 +21,6 @@ pub async fn restore(
     dry_run: bool,
     mode: RestoreMode,
 ) -> Result<RestoreReport, ClusterError> {
-    let url = url.to_owned();
-    let request = match mode {
-        RestoreMode::ReadOnly => TierRequest::RestoreReadOnly { url, dry_run },
-        RestoreMode::CheckOwner => TierRequest::CheckOwner { url },
-        _ => TierRequest::Restore { url, dry_run, force: mode == RestoreMode::Force },
-    };
+    let request = TierRequest::Restore { url: url.to_owned(), dry_run, mode };
     call(cluster, SendTo::Any, &request).await
 }

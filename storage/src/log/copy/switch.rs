@@ -45,7 +45,7 @@ pub(crate) struct FrozenLog<'a> {
     locations: &'a Locations,
     /// The segments in the destination.
     segments: Vec<Arc<Segment>>,
-    writer: Option<WriterGuard<'a>>,
+    writer: WriterGuard<'a>,
     _file_guard: MutexGuard<'a, ()>,
     _no_sync: MutexGuard<'a, ()>,
     _maintenance: MutexGuard<'a, ()>,
@@ -173,14 +173,13 @@ impl LogCopy {
             segments.push(Arc::new(copy.segment.copied_to(log.fs(), dir, copy.is_sealed)?));
         }
         locations.switches.fetch_add(1, Ordering::SeqCst);
-        let (writer, _file_guard, _no_sync) = (Some(writer), file_guard, no_sync);
         Ok(Some(FrozenLog {
             log,
             locations,
             segments,
             writer,
-            _file_guard,
-            _no_sync,
+            _file_guard: file_guard,
+            _no_sync: no_sync,
             _maintenance,
         }))
     }
@@ -188,7 +187,6 @@ impl LogCopy {
     /// Makes the log use the copy. The caller has renamed the copy to the partition directory of the destination.
     pub(crate) fn switch(&mut self, frozen: &mut FrozenLog<'_>) {
         let log = frozen.log;
-        let Some(writer) = frozen.writer.as_mut() else { return };
         if let Some((journal, key)) = log.journal() {
             // Replay skips the entries that remain, because their partition directory no longer exists.
             journal.remove(key);
@@ -200,7 +198,7 @@ impl LogCopy {
         if let Some((_, key)) = log.journal() {
             log.context().sync_queue.register(key, log);
         }
-        let state = &mut **writer;
+        let state = &mut *frozen.writer;
         let rolled = state.rolled.unsynced.iter_mut().chain(&mut state.rolled.unsealed);
         for segment in rolled.chain([&mut state.active]) {
             let base_offset = segment.base_offset();
@@ -228,18 +226,8 @@ impl LogCopy {
     }
 }
 
-impl FrozenLog<'_> {
-    /// Lets appends continue. Fsyncs, and so the acknowledgements of a sole replica, still wait.
-    pub(crate) fn resume_appends(&mut self) {
-        if self.writer.is_some() {
-            self.locations.switches.fetch_add(1, Ordering::SeqCst);
-            self.writer = None;
-        }
-    }
-}
-
 impl Drop for FrozenLog<'_> {
     fn drop(&mut self) {
-        self.resume_appends();
+        self.locations.switches.fetch_add(1, Ordering::SeqCst);
     }
 }

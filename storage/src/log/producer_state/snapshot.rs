@@ -10,8 +10,8 @@
 //!
 //! An entry describes one batch. Kafka writes only the last batch of each producer, so it does not
 //! recognise a retry of the four batches before it after a restart. This module writes one entry
-//! for each retained batch, oldest first. Kafka and earlier releases load entries into a map by
-//! producer id, so they end up with the last entry, which is the one that they would have written.
+//! for each retained batch, oldest first. Kafka loads entries into a map by
+//! producer id, so it ends up with the last entry, which is the one that it would have written.
 
 use bytes::{Buf, TryGetError};
 use protocol_codec::records::header::{NO_SEQUENCE, crc32c};

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use protocol_codec::Offset;
 use thiserror::Error;
 
 use super::leftovers::Leftover;
@@ -114,7 +113,7 @@ impl LogManager {
             return Ok(MoveStep::Copied(bytes));
         }
         let Some(prepared) = copy.prepare()? else { return Ok(MoveStep::Copied(bytes)) };
-        self.prepare_dirs(&log_move, (source, destination), &prepared)?;
+        self.prepare_destination(&log_move, destination, &prepared)?;
         let dirs = (source, destination);
         let is_moved = self.commit(&log_move, dirs, copy, &prepared, &mut task.may_be_committed)?;
         Ok(if is_moved { MoveStep::Ended } else { MoveStep::Blocked })
@@ -133,20 +132,13 @@ impl LogManager {
 
     /// Writes the checkpoint entries and the journal entry that must be durable before the commit. This cannot be done
     /// under the writer lock, because a checkpoint of the high watermarks waits for that lock.
-    fn prepare_dirs(
+    fn prepare_destination(
         &self,
         log_move: &Arc<LogMove>,
-        (source, destination): (&ManagedDir, &ManagedDir),
+        destination: &ManagedDir,
         prepared: &PreparedSwitch,
     ) -> Result<(), MoveFailure> {
         let partition = log_move.partition();
-        let failed = |dir: &ManagedDir| MoveFailure::Checkpoint(dir.log_dir().path().to_owned());
-        // A build without moves needs this entry to detect that the partition directory is missing.
-        if !source.has_recovery_point(partition)
-            && !self.write_recovery_points(log_move.source, source)
-        {
-            return Err(failed(source));
-        }
         for (name, offset) in [
             (RECOVERY_POINT_CHECKPOINT, prepared.recovery_point),
             (LOG_START_CHECKPOINT, prepared.log_start_offset),
@@ -163,7 +155,7 @@ impl LogManager {
                 offsets
             });
             if !is_written {
-                return Err(failed(destination));
+                return Err(MoveFailure::Checkpoint(destination.log_dir().path().to_owned()));
             }
         }
         let key = PartitionKey { topic_id: log_move.topic_id, partition: partition.partition };
@@ -215,16 +207,6 @@ impl LogManager {
         }
         copy.switch(&mut frozen);
         self.record_commit(log_move, moved_path);
-        frozen.resume_appends();
-        if !source.has_recovery_point(partition) {
-            // An empty log has no recovery point, but an older build must not recreate it once it has records.
-            source.write_checkpoint(RECOVERY_POINT_CHECKPOINT, |previous| {
-                let is_kept = self.logs.read().keeps_entry(partition, log_move.source);
-                let mut offsets = previous.clone();
-                offsets.extend(is_kept.then(|| (partition.clone(), Offset(1))));
-                offsets
-            });
-        }
         drop(frozen);
         tracing::info!(%partition, path = %path.display(), "Moved a log to another log directory");
         self.mover.notify(log_move, destination);

@@ -14,7 +14,7 @@ fn a_client_cannot_send_the_requests_of_brokers() {
     let _registry = Registry::on(&mut node);
     let broker = node.start();
     let request = json!({"method": "DELETE", "path": "/subjects/a", "query": "", "body": ""});
-    let write = json!({"principal": ["User", "admin"], "host": "127.0.0.1", "request": request});
+    let write = json!({"principal": ["User", "admin"], "groups": [], "host": "127.0.0.1", "request": request});
     for user in ["admin", "alice"] {
         let mut client = Client::connect_as(&secured.access(user), &broker.bootstrap());
         for body in

@@ -38,9 +38,9 @@ fn checks_permissions_and_validates_requests() {
     assert_eq!(call(&mut alice, "{").0, ErrorCode::InvalidRequest);
     for request in [
         r#"{"verify":{"topic":"orders","partition":0,"offset":0}}"#,
-        r#"{"restore":{"url":"file:///bucket","dry_run":true}}"#,
-        r#"{"restore_read_only":{"url":"file:///bucket","dry_run":true}}"#,
-        r#"{"check_owner":{"url":"file:///bucket"}}"#,
+        r#"{"restore":{"url":"file:///bucket","dry_run":true,"mode":"take_over"}}"#,
+        r#"{"restore":{"url":"file:///bucket","dry_run":true,"mode":"read_only"}}"#,
+        r#"{"restore":{"url":"file:///bucket","dry_run":true,"mode":"check_owner"}}"#,
         r#"{"store_backup":{"key":"","contents":"","is_empty":true}}"#,
         r#"{"restore_offsets":[]}"#,
         r#"{"is_schedule_restored":{"topic":"orders","partition":0}}"#,

@@ -246,7 +246,8 @@ fn assert_unauthorized(cluster: &Cluster, secured: &Secured, bucket: &TestBucket
         let mut client = Client::connect_as(&secured.access(user), &cluster.bootstrap_of(1));
         client.call(0, &tier::Request { body: body.to_owned().into() }).error_code
     };
-    let restore = json!({"restore": {"url": bucket.url(), "dry_run": true}}).to_string();
+    let restore =
+        json!({"restore": {"url": bucket.url(), "dry_run": true, "mode": "take_over"}}).to_string();
     let denied = ErrorCode::ClusterAuthorizationFailed.code();
     assert_eq!(
         [call("alice", "{"), call("bob", &restore), call("carol", &restore)],

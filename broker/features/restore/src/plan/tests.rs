@@ -38,7 +38,7 @@ fn group(name: &str, topic_id: Uuid, partition: i32, offset: i64) -> GroupOffset
 fn backup(groups: Vec<GroupOffsets>) -> Backup {
     Backup {
         key: MetadataKey { generation: 1, term: 1, index: 1, time_ms: 0 },
-        owner_check_interval_ms: None,
+        owner_check_interval_ms: 1000,
         image: image(&[topic("my.orders", ORDERS), ending_at(100)]),
         topic_defaults: TopicDefaults::new(),
         groups,

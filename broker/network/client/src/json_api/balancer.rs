@@ -1,6 +1,4 @@
 //! The requests and responses of the Balancer API, which carries them as JSON.
-//!
-//! Nodes and clients of different releases exchange these types, so a new field needs `#[serde(default)]`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -89,7 +87,6 @@ pub struct Plan {
     /// The plan restricts its topics to chosen brokers, so the balancer will not rebalance them afterwards.
     pub is_manual: bool,
     /// The plan uses all brokers, so the topics that it changes no longer count as manually assigned.
-    #[serde(default)]
     pub is_rebalance: bool,
 }
 

@@ -110,7 +110,6 @@ pub struct MirrorStatus {
 
 /// The status of the tasks that sync a mirror's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct SyncStatus {
     /// The broker that runs the tasks.
     pub broker: i32,
@@ -168,7 +167,6 @@ pub struct TopicProgress {
 
 /// The progress of a partition, as its leader reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct PartitionProgress {
     pub partition: i32,
     pub leader_epoch: i32,

@@ -32,13 +32,7 @@ pub enum PeerRequest {
     /// Returns one line of JSON, followed by the next committed batches of `_schemas`.
     Read(Option<Position>),
     /// Executes the write of the principal with this type and name, and returns a [`RestResponse`].
-    Write {
-        principal: (String, String),
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        groups: Vec<String>,
-        host: IpAddr,
-        request: RestRequest,
-    },
+    Write { principal: (String, String), groups: Vec<String>, host: IpAddr, request: RestRequest },
     /// Appends records of a backup, reserves the IDs up to `reserved`, and returns a [`RestResponse`].
     Restore { records: Vec<TextRecord>, reserved: i32 },
     /// Returns whether the group of Confluent's registry has members. It is sent to the group's coordinator.

@@ -24,17 +24,7 @@ pub enum TierRequest {
     /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
     Verify { topic: String, partition: i32, offset: i64 },
     /// Restores the cluster from the bucket at `url`, and returns a [`RestoreReport`]. Needs Alter on the cluster.
-    Restore {
-        url: String,
-        dry_run: bool,
-        #[serde(default)]
-        force: bool,
-    },
-    /// Like `Restore`, with [`RestoreMode::ReadOnly`]. It is a request of its own, because an older broker would ignore
-    /// a field and take over the bucket.
-    RestoreReadOnly { url: String, dry_run: bool },
-    /// Like a dry run of `Restore`, with [`RestoreMode::CheckOwner`].
-    CheckOwner { url: String },
+    Restore { url: String, dry_run: bool, mode: RestoreMode },
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
@@ -51,7 +41,8 @@ impl JsonRequest for TierRequest {
 }
 
 /// The effect of a restore on the bucket and its owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum RestoreMode {
     /// Takes over the bucket, unless its owner is running.
     TakeOver,
@@ -90,7 +81,6 @@ pub struct VerifiedSegment {
 pub struct GroupOffsets {
     pub group: String,
     /// The offsets are the start offsets of a share group, or -1 where it has not fetched yet.
-    #[serde(default)]
     pub is_share: bool,
     pub topics: Vec<TopicOffsets>,
 }
@@ -139,7 +129,6 @@ pub struct TopicReport {
     pub name: String,
     /// A topic with none of these three flags is restored without records.
     pub is_tiered: bool,
-    #[serde(default)]
     pub is_schedule: bool,
     /// Whether the records come from the backup of the schema registry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -188,7 +177,6 @@ pub struct BrokerStatus {
     /// The reason why the broker does not write to the bucket, or `None` if this cluster owns it.
     pub suspended: Option<String>,
     /// Whether the cluster was restored with `--read-only`, so that the suspension is intended.
-    #[serde(default)]
     pub is_read_only: bool,
     /// The age and the cause if a backup is overdue and the broker cannot upload it.
     pub overdue_backup: Option<String>,

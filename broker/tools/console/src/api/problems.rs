@@ -80,8 +80,6 @@ fn messages<T>(
 ) -> Vec<String> {
     match statuses {
         Some(Ok(statuses)) => statuses.iter().flat_map(problems).take(LISTED_MAX).collect(),
-        // A broker of an older release lacks the feature.
-        Some(Err(ClusterError::Unsupported { .. })) => Vec::new(),
         Some(Err(error)) => vec![format!("the status is unknown: {error}")],
         None => vec!["the status is unknown, because a broker is slow to respond".to_owned()],
     }

@@ -97,10 +97,7 @@ export async function topicView(context, name, tabId = "records") {
   // One request is enough, because a topic is a schedule topic from its creation or never.
   const addScheduleTab = async () => {
     if (activeTab === "schedule") return;
-    // Status 501 means that a broker runs an older release, which has no schedule topics.
-    const schedule = await get(`${topicPath(name)}/schedule`, {}, signal).catch((error) =>
-      error.status === 501 ? null : Promise.reject(error),
-    );
+    const schedule = await get(`${topicPath(name)}/schedule`, {}, signal);
     if (schedule) tabBar.replaceWith(topicTabs(name, activeTab, true));
   };
   const refreshSummary = async () => {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_admin::groups::LeaderLags;
-use broker_client::Client;
 use broker_server::broker::Broker;
 use broker_server::run::{TopicProgress, group_progress};
 use controller::MetadataImage;
@@ -13,9 +12,8 @@ use node_common::blocking;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::load_history::{GroupLags, RESOURCES_MAX};
 use node_common::task::TaskSet;
-use protocol_codec::messages::api_versions;
 use protocol_codec::messages::describe_lag::{Request, Response};
-use protocol_codec::{ApiKey, BrokerId, StrBytes};
+use protocol_codec::{BrokerId, StrBytes};
 use tokio::time::timeout;
 
 /// The next measurement is delayed by one sample per this number of committed offsets, which bounds the CPU usage.
@@ -115,7 +113,7 @@ async fn query_leaders(broker: &Broker, requests: Vec<(i32, Request)>) -> Vec<(R
         } else if let Some(client) = broker.lag().client(BrokerId(leader)) {
             tasks.spawn(async move {
                 let response =
-                    timeout(LEADER_TIMEOUT, query_leader(&client, &request)).await.ok()??;
+                    timeout(LEADER_TIMEOUT, client.call(0, &request)).await.ok()?.ok()?;
                 Some((request, response))
             });
         }
@@ -128,15 +126,6 @@ async fn query_leaders(broker: &Broker, requests: Vec<(i32, Request)>) -> Vec<(R
         responses.extend(result.ok().flatten());
     }
     responses
-}
-
-/// Returns `None` if the leader fails or lacks the API. An older release would log a warning and close the connection.
-async fn query_leader(client: &Client, request: &Request) -> Option<Response> {
-    let versions = client.call(0, &api_versions::Request::default()).await.ok()?;
-    if !versions.api_keys.iter().any(|api| api.api_key == ApiKey::DescribeLag.code()) {
-        return None;
-    }
-    client.call(0, request).await.ok()
 }
 
 fn group_lags(

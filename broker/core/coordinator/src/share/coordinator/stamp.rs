@@ -16,7 +16,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// Returns `None` for the default value -1, which Kafka and earlier releases leave in these fields.
+    /// Returns `None` for the default value -1, which Kafka leaves in these fields.
     pub fn decode(metadata_index: i64, sequence: i64) -> Option<Self> {
         (metadata_index >= 0).then_some(Self { metadata_index, sequence })
     }

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 /// The result of the latest sync of a mirror's committed offsets. The lists are ordered by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct OffsetsStatus {
     /// When the last sync without errors began, in milliseconds since the Unix epoch.
     pub synced_at_ms: Option<i64>,
@@ -22,7 +21,6 @@ pub struct OffsetsStatus {
 
 /// The result of the latest sync of a mirror's ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct AclsStatus {
     /// The number of the source's ACLs that this cluster has.
     pub copied: usize,
