@@ -2,8 +2,8 @@
 //!
 //! This runs before anything else is read, so that a misconfigured directory yields one clear error:
 //!
-//! - A directory that is locked, belongs to another cluster or node, or has data without metadata is rejected
-//!   unchanged.
+//! - A directory that is locked, has another [`format_version`], belongs to another cluster or node, or has data without
+//!   metadata is rejected unchanged.
 //! - An unusable directory (I/O error, not writable, not a directory) goes offline; the others stay in use.
 //! - If all directories are empty and there is no metadata, they are formatted. A new empty directory next to
 //!   formatted ones is formatted for the same cluster with its own directory ID. It never replaces a missing one,
@@ -13,6 +13,7 @@
 //! separate steps.
 
 mod check;
+pub mod format_version;
 pub mod log_dir;
 pub(crate) mod reserve;
 mod reserved_id;
@@ -32,6 +33,7 @@ use crate::files::meta_properties::{MetaProperties, MetaPropertiesError};
 use crate::fs::Fs;
 use crate::random_id::random_uuid;
 use check::Contents;
+use format_version::FormatVersionError;
 use log_dir::LogDir;
 
 /// The subdirectory of the metadata directory that holds Barnabas's metadata.
@@ -87,6 +89,8 @@ pub enum DataDirsError {
     Duplicate(PathBuf),
     #[error(transparent)]
     Locked(LockError),
+    #[error(transparent)]
+    Format(#[from] FormatVersionError),
     #[error("{} is not a directory", .0.display())]
     NotADirectory(PathBuf),
     #[error("Cannot use the directory {}: {source}", dir.display())]
@@ -175,7 +179,7 @@ impl LockedDirs {
     /// Locks and validates all directories.
     ///
     /// # Errors
-    /// Fails if a directory is locked or inconsistent, or if the metadata directory is unusable.
+    /// Fails if a directory is locked, inconsistent or in another format, or if the metadata directory is unusable.
     pub fn lock(
         config: &DataDirsConfig,
         metadata: MetadataLocation,
@@ -190,6 +194,8 @@ impl LockedDirs {
         if !dirs.contains(&metadata_dir) {
             dirs.push(metadata_dir.clone());
         }
+        // Locking creates files, so all directories are checked first.
+        dirs.iter().try_for_each(|dir| format_version::check(fs, dir))?;
         let mut opened = Vec::new();
         let mut failed = Vec::new();
         for dir in dirs {
@@ -352,7 +358,7 @@ impl DataDirs {
         Ok(())
     }
 
-    /// Creates or completes a directory's `meta.properties`, and keeps its lock.
+    /// Creates or completes a directory's format version and `meta.properties`, and keeps its lock.
     fn format_dir(&mut self, fs: &dyn Fs, entry: OpenedDir) -> Result<DataDir, DataDirsError> {
         let is_new = entry.meta.is_none();
         let mut meta = entry.meta.unwrap_or_else(|| MetaProperties {
@@ -360,6 +366,13 @@ impl DataDirs {
             node_id: self.node_id,
             directory_id: None,
         });
+        if !entry.contents.has_format_version {
+            format_version::create(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+            // Otherwise writing `meta.properties` fsyncs the directory.
+            if meta.directory_id.is_some() {
+                fs.sync_dir(&entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+            }
+        }
         let directory_id = match meta.directory_id {
             Some(id) => id,
             None => {
@@ -406,7 +419,10 @@ fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
         LockError::Io(error) => failed(error),
         held @ LockError::Held { .. } => DataDirsError::Locked(held),
     })?;
-    let contents = Contents::of(&fs.list(dir).map_err(failed)?);
+    let entries = fs.list(dir).map_err(failed)?;
+    // The check before the locks accepts a directory that it cannot list.
+    format_version::check_listing(dir, &entries)?;
+    let contents = Contents::of(&entries);
     let meta = match MetaProperties::read(fs, dir) {
         Ok(meta) => meta,
         Err(MetaPropertiesError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {

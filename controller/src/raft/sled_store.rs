@@ -99,14 +99,6 @@ impl SledStore {
         Self::open_dir(metadata_log_dir, METADATA_DIR)
     }
 
-    /// Checks the format of the store in a metadata log directory, if there is one, without changing any file.
-    ///
-    /// # Errors
-    /// [`StoreError::NewerFormat`] if a newer release has converted the store.
-    pub fn check_format(metadata_log_dir: &Path) -> Result<(), StoreError> {
-        origin::check_format(&metadata_log_dir.join(METADATA_DIR))
-    }
-
     /// Like [`SledStore::open`], with a different directory name.
     pub(crate) fn open_dir(
         metadata_log_dir: &Path,

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use super::format_version::FORMAT_FILE;
 use super::reserved_id::{RESERVED_ID_FILE, RESERVED_ID_TEMPORARY};
 use super::{
     DataDirsConfig, DataDirsError, KAFKA_METADATA_FOLDER, METADATA_FOLDER, MetadataLocation,
@@ -16,6 +17,7 @@ use crate::fs::DirEntry;
 /// A summary of a directory listing.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
+    pub(super) has_format_version: bool,
     /// The directory contains Barnabas's metadata.
     pub(super) has_metadata: bool,
     /// The directory contains Kafka's metadata log.
@@ -38,6 +40,10 @@ impl Contents {
                 | RESERVED_ID_FILE
                 | RESERVED_ID_TEMPORARY
                 | "lost+found" => continue,
+                FORMAT_FILE => {
+                    contents.has_format_version = true;
+                    continue;
+                }
                 METADATA_FOLDER => contents.has_metadata = true,
                 KAFKA_METADATA_FOLDER => contents.has_kafka_metadata = true,
                 name if entry.is_dir && TopicPartition::from_dir_name(name).is_some() => {

@@ -6,6 +6,7 @@ use std::path::Path;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
+use crate::data_dirs::format_version;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -97,13 +98,15 @@ fn is_partition(entry: &DirEntry) -> bool {
     entry.is_dir && TopicPartition::from_dir_name(&entry.name).is_some()
 }
 
-/// Lists `dir` if at least one entry satisfies `is_expected`.
+/// Lists `dir` if this release can read it and at least one entry satisfies `is_expected`.
 fn list_with(
     fs: &dyn Fs,
     dir: &Path,
     is_expected: impl Fn(&DirEntry) -> bool,
 ) -> io::Result<Vec<DirEntry>> {
     let entries = fs.list(dir)?;
+    format_version::check_listing(dir, &entries)
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     if entries.iter().any(is_expected) {
         return Ok(entries);
     }

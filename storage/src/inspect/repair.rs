@@ -30,6 +30,7 @@ use protocol_codec::Offset;
 use thiserror::Error;
 
 use crate::TopicPartition;
+use crate::data_dirs::format_version::{self, FormatVersionError};
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::clean_shutdown;
 use crate::files::dir_lock::{DirLock, LockError};
@@ -43,6 +44,8 @@ use crate::journal::{Journal, JournalError};
 pub enum RepairError {
     #[error("{} is not a log directory: it has no {META_PROPERTIES_FILE}", .0.display())]
     NoLogDir(PathBuf),
+    #[error(transparent)]
+    Format(#[from] FormatVersionError),
     #[error("{0} Stop it first.")]
     InUse(LockError),
     #[error("cannot use {}: {source}", path.display())]
@@ -119,12 +122,13 @@ impl Repair {
     /// Locks `dir` and plans the repair. Modifies nothing except the `.lock` file.
     ///
     /// # Errors
-    /// Fails if `dir` is not a log directory, is in use or unreadable, or has an unusable journal.
+    /// Fails if `dir` is not a log directory, is in use, unreadable or in another format, or has an unusable journal.
     pub fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, RepairError> {
         let failed = |source| RepairError::Io { path: dir.to_owned(), source };
         if !fs.exists(&dir.join(META_PROPERTIES_FILE)).map_err(failed)? {
             return Err(RepairError::NoLogDir(dir.to_owned()));
         }
+        format_version::check(&**fs, dir)?;
         let lock = DirLock::acquire(&**fs, dir).map_err(|error| match error {
             LockError::Io(source) => failed(source),
             held @ LockError::Held { .. } => RepairError::InUse(held),

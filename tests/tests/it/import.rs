@@ -132,6 +132,7 @@ fn imports_and_serves_everything() {
     assert!(imported.contains("Imported."), "{imported}");
     let ours = kafka.directory().join("data/__cluster_metadata-1");
     let mut after = contents(&kafka);
+    assert!(after.remove(&ours.with_file_name("barnabas-format.v1")).is_some());
     after.retain(|path, _| !path.starts_with(&ours) && !path.ends_with(".lock"));
     assert!(after == before, "the import may add only Barnabas's metadata");
     assert!(ours.is_dir());

@@ -3,7 +3,7 @@
 //! `tests/fixtures/releases` has a data directory from each release, and every later build must serve all of them.
 
 mod check;
-mod newer;
+mod other_formats;
 mod write;
 
 use std::path::{Path, PathBuf};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use protocol_codec::{BrokerId, Uuid};
-use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
+use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER, format_version};
 use storage::files::clean_shutdown::{self, CLEAN_SHUTDOWN_FILE};
 use storage::files::dir_lock::{DirLock, LOCK_FILE, LockError};
 use storage::files::meta_properties::{MetaProperties, MetaPropertiesError};
@@ -49,6 +49,7 @@ impl Directories {
             let io =
                 |error| ImportErrors::single(format!("cannot read {}: {error}", dir.display()));
             fs.list(dir).map_err(io)?;
+            format_version::check(fs, dir).map_err(ImportErrors::single)?;
             if fs.exists(&dir.join(LOCK_FILE)).map_err(io)? {
                 locks.push(DirLock::acquire(fs, dir).map_err(|error| in_use_error(&error))?);
             } else {

@@ -1,7 +1,7 @@
 //! `barnabas storage import`: imports the data of a stopped Apache Kafka node in place.
 //!
 //! [`plan`] validates everything and changes nothing. It returns either a plan or all errors. [`ImportPlan::execute`]
-//! then atomically creates one folder, the Barnabas metadata. Everything else is untouched: partition logs are served
+//! then records the format version and atomically creates one folder, the Barnabas metadata. Partition logs are served
 //! in place, `meta.properties` stays in Kafka's format, and `__cluster_metadata-0` is never written.
 //!
 //! | module | checks |
@@ -34,7 +34,7 @@ use controller::import::{MetadataImporter, ReplayError};
 use controller::raft::store::StoreError;
 use protocol_codec::BrokerId;
 use storage::TopicPartition;
-use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
+use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER, format_version};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
 use storage::fs::{Fs, RealFs};
 use storage::inspect::kafka_metadata::{KafkaMetadataLog, KafkaRecord};
@@ -90,6 +90,8 @@ pub enum ImportError {
     Replay(#[from] ReplayError),
     #[error(transparent)]
     Fingerprint(std::io::Error),
+    #[error("cannot record the format version in {}: {source}", dir.display())]
+    FormatVersion { dir: PathBuf, source: std::io::Error },
     #[error("Kafka has run during the import; nothing was changed: try again")]
     KafkaHasRun,
     #[error(transparent)]
@@ -314,7 +316,7 @@ impl ImportPlan {
     /// Writes the Barnabas metadata, which completes the import.
     ///
     /// # Errors
-    /// The metadata could not be written. Nothing has changed in that case.
+    /// The metadata could not be written. Kafka can still use the directories.
     pub fn execute(mut self, fs: &dyn Fs) -> Result<(), ImportError> {
         self.directories.lock_all(fs)?;
         // Kafka may have started and stopped before the last lock was taken.
@@ -323,6 +325,12 @@ impl ImportPlan {
         if now != self.fingerprint {
             return Err(ImportError::KafkaHasRun);
         }
+        format_version::create(fs, &self.metadata_dir)
+            .and_then(|()| fs.sync_dir(&self.metadata_dir))
+            .map_err(|source| ImportError::FormatVersion {
+                dir: self.metadata_dir.clone(),
+                source,
+            })?;
         let file = (fingerprint::FINGERPRINT_FILE, self.fingerprint.as_bytes());
         Ok(controller::import::write(&self.metadata_dir, &self.image, file)?)
     }

@@ -41,6 +41,12 @@ pub enum RestoreError {
     )]
     OtherMode(&'static str),
     #[error(
+        "the backup {key} cannot be read: {} wrote it in format {found}, but this release reads format {expected}. \
+         Restore it with the binary that wrote it",
+        if found < expected { "a development build" } else { "a newer release" }
+    )]
+    OtherFormat { key: String, found: u16, expected: u16 },
+    #[error(
         "the backup {key} cannot be read: {reason}. To restore an earlier backup, move this object out of the bucket \
          and run the command again"
     )]

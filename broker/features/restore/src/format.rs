@@ -1,7 +1,7 @@
 //! The format of backups.
 //!
 //! ```text
-//! backup := magic "BNBKUP" (6), format u16 (1), length u64, JSON (length bytes), attachment, crc32c u32 of all before it
+//! backup := magic "BNBKUP" (6), format u16 (2), length u64, JSON (length bytes), attachment, crc32c u32 of all before it
 //! ```
 //!
 //! All integers are little-endian. The attachment of a metadata backup is a snapshot of the image. That of a schedule
@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use crate::error::RestoreError;
 
 const MAGIC: &[u8; 6] = b"BNBKUP";
-const FORMAT: u16 = 1;
+/// Format 1 was written only by development builds.
+const FORMAT: u16 = 2;
 
 /// Broker defaults by the name of their topic config.
 pub(crate) type TopicDefaults = BTreeMap<String, String>;
@@ -49,7 +50,7 @@ pub(crate) fn decode_metadata(
     key: &str,
     bytes: &[u8],
 ) -> Result<(MetadataImage, MetadataHeader), RestoreError> {
-    let (header, attachment): (MetadataHeader, _) = split(bytes).map_err(|e| corrupt(key, e))?;
+    let (header, attachment): (MetadataHeader, _) = split(key, bytes)?;
     let image = snapshot::decode(attachment).map_err(|error| corrupt(key, error.to_string()))?;
     Ok((image, header))
 }
@@ -61,7 +62,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Bytes, RestoreError> {
 
 /// Decodes the backup of offsets with this key.
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, RestoreError> {
-    split(bytes).map(|(value, _)| value).map_err(|reason| corrupt(key, reason))
+    split(key, bytes).map(|(value, _)| value)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,7 +77,7 @@ pub(crate) fn encode_schedule(progress: &[u8], batches: &[u8]) -> Result<Bytes, 
 
 /// Returns the progress and the record batches of the part with this key.
 pub(crate) fn decode_schedule(key: &str, bytes: &Bytes) -> Result<(Progress, Bytes), RestoreError> {
-    let (header, attachment): (ScheduleHeader, _) = split(bytes).map_err(|e| corrupt(key, e))?;
+    let (header, attachment): (ScheduleHeader, _) = split(key, bytes)?;
     let parts = attachment.split_at_checked(header.progress_bytes);
     let (progress, batches) = parts.ok_or_else(|| corrupt(key, "it is truncated".to_owned()))?;
     let progress = Progress::decode(progress).map_err(|error| corrupt(key, error.to_string()))?;
@@ -93,23 +94,35 @@ fn encode_with(value: &impl Serialize, attachment: &[u8]) -> Result<Bytes, Resto
     Ok(out.into())
 }
 
-fn split<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), String> {
-    let truncated = || format!("it is truncated at {} bytes", bytes.len());
+fn split<'a, T: DeserializeOwned>(
+    key: &str,
+    bytes: &'a [u8],
+) -> Result<(T, &'a [u8]), RestoreError> {
+    let truncated = || corrupt(key, format!("it is truncated at {} bytes", bytes.len()));
     let (body, stored) = bytes.split_last_chunk::<4>().ok_or_else(truncated)?;
     let (stored, computed) = (u32::from_le_bytes(*stored), crc32c::crc32c(body));
     if stored != computed {
-        return Err(format!("its checksum is {computed:08x} but should be {stored:08x}"));
+        return Err(corrupt(
+            key,
+            format!("its checksum is {computed:08x} but should be {stored:08x}"),
+        ));
     }
-    let rest = body.strip_prefix(MAGIC).ok_or("it is not a Barnabas backup")?;
+    let rest = body
+        .strip_prefix(MAGIC)
+        .ok_or_else(|| corrupt(key, "it is not a Barnabas backup".to_owned()))?;
     let (format, rest) = rest.split_first_chunk::<2>().ok_or_else(truncated)?;
     let format = u16::from_le_bytes(*format);
     if format != FORMAT {
-        return Err(format!("a newer release wrote it in format {format}; upgrade this cluster"));
+        return Err(RestoreError::OtherFormat {
+            key: key.to_owned(),
+            found: format,
+            expected: FORMAT,
+        });
     }
     let (length, rest) = rest.split_first_chunk::<8>().ok_or_else(truncated)?;
     let length = usize::try_from(u64::from_le_bytes(*length)).map_err(|_| truncated())?;
     let (json, attachment) = rest.split_at_checked(length).ok_or_else(truncated)?;
-    Ok((serde_json::from_slice(json).map_err(|error| error.to_string())?, attachment))
+    Ok((serde_json::from_slice(json).map_err(|error| corrupt(key, error.to_string()))?, attachment))
 }
 
 fn corrupt(key: &str, reason: String) -> RestoreError {
@@ -136,12 +149,14 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_rejected() {
-        let mut bytes = encode(&1).unwrap().to_vec();
-        bytes.truncate(bytes.len() - 4);
-        bytes[MAGIC.len()] = 2;
-        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
-        let error = decode::<i32>("k", &bytes).unwrap_err().to_string();
-        assert!(error.contains("a newer release wrote it in format 2"), "{error}");
+    fn other_formats_are_rejected() {
+        for (format, writer) in [(1, "a development build"), (3, "a newer release")] {
+            let mut bytes = encode(&1).unwrap().to_vec();
+            bytes.truncate(bytes.len() - 4);
+            bytes[MAGIC.len()] = format;
+            bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+            let error = decode::<i32>("k", &bytes).unwrap_err().to_string();
+            assert!(error.contains(&format!("{writer} wrote it in format {format}")), "{error}");
+        }
     }
 }

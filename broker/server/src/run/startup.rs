@@ -114,10 +114,6 @@ pub enum StartError {
     #[error(transparent)]
     KafkaHasRun(#[from] broker_import::FingerprintError),
     #[error(transparent)]
-    Format(controller::raft::store::StoreError),
-    #[error(transparent)]
-    Journal(#[from] storage::JournalError),
-    #[error(transparent)]
     Logs(#[from] OpenError),
     #[error(transparent)]
     Tls(#[from] TlsError),

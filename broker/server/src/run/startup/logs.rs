@@ -6,11 +6,9 @@ use std::time::{Duration, Instant};
 
 use broker_config::BrokerConfig;
 use broker_import::ImportError;
-use controller::raft::sled_store::SledStore;
 use node_common::clock::Clock;
 use node_common::systemd;
 use storage::fs::Fs;
-use storage::journal::{JOURNAL_FILE, JournalError, listing};
 use storage::{
     DataDirs, DataDirsError, LockedDirs, LogManager, MetadataLocation, RecoveryReport,
     TopicPartition,
@@ -25,9 +23,6 @@ use crate::broker::Broker;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
-    // Log recovery runs before the metadata is opened, and must not change the data of a newer release.
-    SledStore::check_format(&config.controller.metadata_log_dir).map_err(StartError::Format)?;
-    check_journal_formats(config, fs)?;
     second_cluster::check(config, fs)?;
     let home = metadata_home(config, fs).map_err(StartError::Formatted)?;
     LockedDirs::lock(&settings::data_dirs(config), home, fs).map_err(|error| match &error {
@@ -38,21 +33,6 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
         }
         _ => error.into(),
     })
-}
-
-/// Fails if a newer release wrote all journals. Log recovery would fail too, but only after the search for the cluster
-/// has opened the metadata store, which changes its files.
-fn check_journal_formats(config: &BrokerConfig, fs: &dyn Fs) -> Result<(), JournalError> {
-    let mut result = Ok(());
-    for dir in &config.storage.log_dirs {
-        // `Err(None)` ends the listing after the header.
-        match listing::list::<Option<JournalError>>(fs, &dir.join(JOURNAL_FILE), &mut |_| Err(None))
-        {
-            Err(Some(newer @ JournalError::UnsupportedVersion { .. })) => result = Err(newer),
-            Ok(_) | Err(_) => return Ok(()),
-        }
-    }
-    result
 }
 
 fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, ImportError> {

@@ -83,8 +83,8 @@ fn an_import_that_is_killed_at_any_change_leaves_kafka_usable() {
         let is_killed = is_killed_at(&properties, call, nth);
         let mut after = contents(&kafka);
         after.retain(|path, _| {
-            let is_lock = path.ends_with(".lock");
-            !is_lock && !path.starts_with(&ours) && !path.starts_with(&unfinished)
+            let is_empty_file = path.ends_with(".lock") || path.ends_with("barnabas-format.v1");
+            !is_empty_file && !path.starts_with(&ours) && !path.starts_with(&unfinished)
         });
         assert!(after == before, "{call} {nth}");
         is_killed

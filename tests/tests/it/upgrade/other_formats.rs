@@ -1,11 +1,14 @@
-//! A node rejects data from a newer release with an error that names the version, and does not modify that data.
+//! A node rejects data from a development build or a newer release with an error that says so, and does not modify that data.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use protocol_codec::records::crc32c;
 use tests::barnabas::Node;
+use tests::environment::{barnabas_binary, workspace};
+use tests::tool::output_of;
 
 use super::{FixtureNode, METADATA_DIR, current_fixture, files_in};
 
@@ -42,17 +45,64 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(path, bytes).unwrap();
 }
 
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
-fn newer_metadata_folder_is_rejected_before_any_file_changes() {
-    let fixture = FixtureNode::unpack(&current_fixture());
-    edit(&fixture.node.data().join(METADATA_DIR).join("origin"), |bytes| bytes[0] = 2);
-    assert_rejected(&fixture.node, "origin has format 2, written by a newer release", |_| true);
+/// Asserts that the server and each offline tool fail with this text, and neither change nor create a file.
+fn assert_directory_is_rejected(node: &Node, expected: &str) {
+    fs::remove_file(node.data().join(".lock")).unwrap();
+    let before = contents(&node.data());
+    assert_rejected(node, expected, |_| true);
+    let data = node.data().display().to_string();
+    let overrides = format!("--override node.id=1 --override log.dirs={data}");
+    for args in [
+        format!("storage info {data}"),
+        format!("storage repair {data}"),
+        format!("storage import {data}"),
+        format!("storage only-voter {overrides}"),
+        format!("log verify {data}"),
+    ] {
+        let output = output_of(Command::new(barnabas_binary()).args(args.split(' ')), "").failed();
+        assert!(output.contains(expected), "{args}: {output}");
+    }
+    assert!(contents(&node.data()) == before, "the files have changed");
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
-fn newer_journal_is_rejected_before_any_file_changes() {
+fn directories_of_a_development_build_are_rejected_and_unchanged() {
+    let archive = workspace().join("tests/fixtures/development-build.tar.gz");
+    let expected = "was written by a development build";
+    assert_directory_is_rejected(&FixtureNode::unpack(&archive).node, expected);
+
+    let log_dir = FixtureNode::unpack(&archive);
+    fs::remove_dir_all(log_dir.node.data().join(METADATA_DIR)).unwrap();
+    assert_directory_is_rejected(&log_dir.node, expected);
+
+    let metadata_dir = FixtureNode::unpack(&archive);
+    fs::remove_file(metadata_dir.node.data().join("barnabas-journal")).unwrap();
+    assert_directory_is_rejected(&metadata_dir.node, expected);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn directory_of_a_newer_release_is_rejected_and_unchanged() {
+    let fixture = FixtureNode::unpack(&current_fixture());
+    let data = fixture.node.data();
+    fs::rename(data.join("barnabas-format.v1"), data.join("barnabas-format.v2")).unwrap();
+    assert_directory_is_rejected(&fixture.node, "was written by a newer release");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn newer_metadata_folder_is_rejected() {
+    let fixture = FixtureNode::unpack(&current_fixture());
+    let folder = fixture.node.data().join(METADATA_DIR);
+    edit(&folder.join("origin"), |bytes| bytes[0] = 2);
+    let expected = "origin has format 2, written by a newer release";
+    assert_rejected(&fixture.node, expected, |path| path.starts_with(&folder));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for LD_PRELOAD")]
+fn newer_journal_is_rejected() {
     let fixture = FixtureNode::unpack(&current_fixture());
     edit(&fixture.node.data().join("barnabas-journal"), |bytes| {
         bytes[16..20].copy_from_slice(&2_u32.to_be_bytes());
@@ -60,7 +110,8 @@ fn newer_journal_is_rejected_before_any_file_changes() {
         bytes[40..44].copy_from_slice(&crc.to_be_bytes());
     });
     let expected = "barnabas-journal has format 2, written by a newer release";
-    assert_rejected(&fixture.node, expected, |_| true);
+    let folder = fixture.node.data().join(METADATA_DIR);
+    assert_rejected(&fixture.node, expected, |path| !path.starts_with(&folder));
 }
 
 #[test]
