@@ -52,11 +52,11 @@ fn open(dir: &std::path::Path) -> Arc<LogManager> {
     let (manager, report) =
         LogManager::open(config, dirs, fs, now(), &|_| {}).expect("failed to open");
     assert!(report.failed.is_empty());
-    Arc::new(manager)
+    manager
 }
 
 /// Appends one record to each log, in a new leader epoch.
-fn write(manager: &LogManager, count: i32, epoch: i32, acks: RequiredAcks) {
+fn write(manager: &Arc<LogManager>, count: i32, epoch: i32, acks: RequiredAcks) {
     let mut builder = BatchBuilder::new();
     builder.append(now(), None, Some(&[b'x'; 100]), &[]).expect("append record");
     let batch =

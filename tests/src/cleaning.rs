@@ -44,7 +44,7 @@ pub fn open_logs(dir: &Path, config: LogConfig, now_ms: i64) -> Arc<LogManager> 
     std::fs::create_dir_all(dir.join("__cluster_metadata-1")).expect("a directory");
     let settings = LogManagerConfig { default_log_config: config, ..LogManagerConfig::default() };
     let opened = LogManager::open(settings, dirs, Arc::new(RealFs), now_ms, &|_| ());
-    Arc::new(opened.expect("logs that can be opened").0)
+    opened.expect("logs that can be opened").0
 }
 
 /// Makes a log the leader and only replica of its partition, as a broker does from the metadata.

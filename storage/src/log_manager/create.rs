@@ -76,30 +76,11 @@ impl LogManager {
     /// Returns the log of `partition`, creating it if necessary.
     ///
     /// A new log exists only in memory. Its first append creates its files, and its first durable append fsyncs them.
+    /// The checkpoints and the journal of a hung directory are updated before it accepts appends again.
     ///
     /// # Errors
     /// Fails if the log or its directory is unavailable, or the log belongs to another topic ID.
     pub fn get_or_create(
-        &self,
-        partition: &TopicPartition,
-        topic_id: Uuid,
-        config: impl Into<Arc<LogConfig>>,
-        placement: Placement,
-    ) -> Result<Arc<Log>, CreateLogError> {
-        if !self.contains(partition) {
-            self.discard_leftovers(partition, placement)?;
-            (0..self.dirs.len())
-                .try_for_each(|index| self.purge_earlier_log(partition, topic_id, index))?;
-        }
-        self.get_or_insert(partition, topic_id, config.into(), placement)
-    }
-
-    /// Like [`LogManager::get_or_create`], but does not wait for a hung directory. The checkpoints and the journal
-    /// of such a directory are updated before it accepts appends again.
-    ///
-    /// # Errors
-    /// See [`LogManager::get_or_create`].
-    pub fn get_or_create_unless_hung(
         self: &Arc<Self>,
         partition: &TopicPartition,
         topic_id: Uuid,

@@ -48,44 +48,43 @@ pub struct DeleteLogError {
 
 impl LogManager {
     /// Deletes the log of `partition`, even if it failed to open, and returns whether it existed. The files are removed
-    /// `file.delete.delay.ms` after `now_ms`.
+    /// `file.delete.delay.ms` after `now_ms`. The partition's name is free when this returns. A hung log directory
+    /// renames the partition directory before it accepts appends again.
     ///
     /// # Errors
-    /// Fails if the partition directory cannot be renamed.
-    pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, DeleteLogError> {
+    /// Fails if the partition directory cannot be renamed. The error is also logged, because it may occur after a hang.
+    pub fn delete(
+        self: &Arc<Self>,
+        partition: &TopicPartition,
+        now_ms: i64,
+    ) -> Result<bool, DeleteLogError> {
         let location = self.locate(&self.logs.read(), partition);
         let Some(location) = location else {
             self.logs.write().discard_orphans(partition);
             return Ok(false);
         };
-        self.delete_at(partition, &location, now_ms).map(|()| true)
-    }
-
-    /// Like [`LogManager::delete`], but does not wait for a hung log directory. The partition's name is free when this
-    /// returns, and its directory is renamed before the log directory accepts appends again.
-    pub fn delete_unless_hung(self: &Arc<Self>, partition: &TopicPartition, now_ms: i64) {
-        let location = self.locate(&self.logs.read(), partition);
-        let Some(location) = location else { return self.logs.write().discard_orphans(partition) };
         // During a switch to another log directory, either disk can block the log.
         let hung = location.log.as_ref().and_then(|log| log.hung_dir());
         let is_hung = |dir: &ManagedDir| hung.is_some_and(|hung| Arc::ptr_eq(hung, dir.log_dir()));
         let index = self.dirs.iter().position(is_hung).or(location.dir);
-        let (manager, name) = (Arc::clone(self), partition.clone());
+        let manager = Arc::clone(self);
+        let name = partition.clone();
         let delete = move || {
-            if let Err(error) = manager.delete_at(&name, &location, now_ms) {
+            manager.delete_at(&name, &location, now_ms).map(|()| true).inspect_err(|error| {
                 tracing::error!(partition = %name, %error, "Cannot delete a log that is no longer needed");
-            }
+            })
         };
         let Some((index, dir)) = index.and_then(|index| Some((index, self.dirs.get(index)?)))
         else {
             return delete();
         };
-        if dir.log_dir().io().run_unless_hung(delete).is_none() {
+        dir.log_dir().io().run_unless_hung(delete).unwrap_or_else(|| {
             let mut logs = self.logs.write();
             if self.unregister(&mut logs, partition).is_some() {
                 logs.deleting.insert(partition.clone(), index);
             }
-        }
+            Ok(true)
+        })
     }
 
     /// Renames the partition directory without holding the map lock, which all log directories share.

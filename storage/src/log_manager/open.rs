@@ -45,7 +45,7 @@ impl LogManager {
         fs: Arc<dyn Fs>,
         now_ms: i64,
         progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
-    ) -> Result<(Self, RecoveryReport), OpenError> {
+    ) -> Result<(Arc<Self>, RecoveryReport), OpenError> {
         let mut report = RecoveryReport {
             clean_broker_epoch: clean_broker_epoch(&data_dirs),
             may_miss_logs: !data_dirs.is_new && data_dirs.log_dirs.iter().any(|dir| dir.is_new),
@@ -109,7 +109,7 @@ impl LogManager {
             _locks: data_dirs.locks,
         };
         manager.check_disk_space();
-        Ok((manager, report))
+        Ok((Arc::new(manager), report))
     }
 }
 

@@ -66,7 +66,6 @@ impl Machine {
     fn try_start(&self) -> Result<(Arc<LogManager>, RecoveryReport), OpenError> {
         let fs = Arc::new(self.faulty.clone());
         LogManager::open(self.config.clone(), self.data_dirs(), fs, 0, &|_| {})
-            .map(|(manager, report)| (Arc::new(manager), report))
     }
 
     fn start(&self) -> (Arc<LogManager>, RecoveryReport) {
@@ -92,7 +91,7 @@ fn topic_id(number: u8) -> Uuid {
     Uuid::from_bytes([number; 16])
 }
 
-fn create(manager: &LogManager, number: i32) -> Arc<Log> {
+fn create(manager: &Arc<LogManager>, number: i32) -> Arc<Log> {
     manager
         .get_or_create(&partition(number), topic_id(1), LogConfig::default(), Placement::Any)
         .unwrap()

@@ -79,7 +79,7 @@ impl Machine {
         let data_dirs = self.data_dirs(&*fs)?;
         let opened = LogManager::open(self.config.clone(), data_dirs, fs, now_ms, &|_| {});
         let (manager, report) = opened.map_err(|error| error.to_string())?;
-        let process = Process { manager: Arc::new(manager), power };
+        let process = Process { manager, power };
         if self.is_compacted() {
             process.manager.start_cleaner(cleaner_config(), Arc::new(Clock(now_ms))).unwrap();
         }

@@ -446,8 +446,7 @@ impl ReplicaManager {
     ) -> Result<Arc<Log>, CreateLogError> {
         let was_deleted = |id| image.topics.was_deleted(&id);
         self.logs.resolve_duplicates(partition, topic_id, placement, was_deleted);
-        let create =
-            || self.logs.get_or_create_unless_hung(partition, topic_id, config.clone(), placement);
+        let create = || self.logs.get_or_create(partition, topic_id, config.clone(), placement);
         match create() {
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
                 // The metadata records no deletion of the old topic, so its records are kept.
@@ -467,7 +466,7 @@ impl ReplicaManager {
     }
 
     fn delete_log(&self, partition: &TopicPartition, now_ms: i64) {
-        self.logs.delete_unless_hung(partition, now_ms);
+        let _logged = self.logs.delete(partition, now_ms);
     }
 }
 

@@ -182,7 +182,7 @@ fn open_logs() -> Arc<LogManager> {
         journal_bytes_max: None,
         ..LogManagerConfig::default()
     };
-    Arc::new(LogManager::open(config, dirs, Arc::new(fs), START_MS, &|_| {}).unwrap().0)
+    LogManager::open(config, dirs, Arc::new(fs), START_MS, &|_| {}).unwrap().0
 }
 
 fn register(controller: &TestController) {

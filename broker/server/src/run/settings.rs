@@ -137,7 +137,7 @@ mod tests {
         ]);
         let dirs = DataDirs::open(&data_dirs(&config), &RealFs).unwrap();
         let opened = LogManager::open(log_manager(&config), dirs, Arc::new(RealFs), 0, &|_| ());
-        let manager = Arc::new(opened.unwrap().0);
+        let manager = opened.unwrap().0;
         manager.tick(0);
         let (partition, id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
         let log =

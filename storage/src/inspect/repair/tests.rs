@@ -16,7 +16,7 @@ use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryRep
 const PARTITION_DIR: &str = "/logs/orders-0";
 const SECOND: &str = "/logs/orders-0/00000000000000000008.log";
 
-fn start(fs: &Arc<dyn Fs>) -> (LogManager, RecoveryReport) {
+fn start(fs: &Arc<dyn Fs>) -> (Arc<LogManager>, RecoveryReport) {
     let dirs = DataDirsConfig {
         log_dirs: vec!["/logs".into()],
         metadata_dir: None,
@@ -28,7 +28,7 @@ fn start(fs: &Arc<dyn Fs>) -> (LogManager, RecoveryReport) {
     LogManager::open(LogManagerConfig::default(), data_dirs, Arc::clone(fs), 0, &|_| {}).unwrap()
 }
 
-fn log(manager: &LogManager) -> Arc<Log> {
+fn log(manager: &Arc<LogManager>) -> Arc<Log> {
     let partition = TopicPartition::new("orders", 0);
     let config = LogConfig { index_interval_bytes: 100, ..LogConfig::default() };
     manager.get_or_create(&partition, Uuid::ONE, config, Placement::Any).unwrap().lead_alone(0)

@@ -34,7 +34,7 @@ fn start(fs: &MemFs) -> (Arc<LogManager>, Arc<Log>) {
     let partition = TopicPartition::new("orders", 0);
     let log =
         manager.get_or_create(&partition, Uuid::ONE, config, Placement::Any).unwrap().lead_alone(0);
-    (Arc::new(manager), log)
+    (manager, log)
 }
 
 fn scrub(manager: &Arc<LogManager>) -> ScrubWorker {

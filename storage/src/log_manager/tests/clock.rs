@@ -15,7 +15,7 @@ fn batch_at(timestamp: i64, producer: Option<i64>) -> ValidatedBatch {
     ValidatedBatch::internal(&builder.build().unwrap()).unwrap()
 }
 
-fn log_with_one_day_retention(manager: &LogManager) -> Arc<Log> {
+fn log_with_one_day_retention(manager: &Arc<LogManager>) -> Arc<Log> {
     let config = LogConfig { retention_ms: DAY_MS, flush_ms: 1_000, ..LogConfig::default() };
     manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any).unwrap().lead_alone(0)
 }

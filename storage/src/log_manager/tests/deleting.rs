@@ -5,7 +5,7 @@ use std::io::IoSlice;
 use super::*;
 use crate::fs::{Fault, FaultRule, Op, OpenMode, PowerFailure, write_all_at};
 
-fn with_id(manager: &LogManager, id: u8) -> Result<Arc<Log>, CreateLogError> {
+fn with_id(manager: &Arc<LogManager>, id: u8) -> Result<Arc<Log>, CreateLogError> {
     manager.get_or_create(&partition(0), topic_id(id), LogConfig::default(), Placement::Any)
 }
 

@@ -10,7 +10,7 @@ fn dir_of(manager: &LogManager, number: i32) -> String {
 }
 
 fn create_in(
-    manager: &LogManager,
+    manager: &Arc<LogManager>,
     number: i32,
     placement: Placement,
 ) -> Result<Arc<Log>, CreateLogError> {
@@ -149,7 +149,7 @@ fn a_log_that_was_replaced_while_its_directory_was_offline_becomes_a_stray() {
         let machine = Machine::new(&["/a", "/b"]);
         let (manager, _) = machine.start();
         let ids = [0, 1].map(|index| manager.dirs[index].directory_id.unwrap());
-        let open = |manager: &LogManager, topic, dir: usize| {
+        let open = |manager: &Arc<LogManager>, topic, dir: usize| {
             let placement = Placement::In(ids[dir]);
             let was_deleted = |id| topic == 2 && id == topic_id(1);
             manager.resolve_duplicates(&partition(0), topic_id(topic), placement, was_deleted);

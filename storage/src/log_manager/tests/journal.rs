@@ -43,7 +43,7 @@ fn run(log: &Arc<Log>) {
 }
 
 /// Creates logs whose directory entries are durable, so that later appends use the journal.
-fn journaled_logs(manager: &LogManager, count: i32) -> Vec<Arc<Log>> {
+fn journaled_logs(manager: &Arc<LogManager>, count: i32) -> Vec<Arc<Log>> {
     let logs: Vec<_> = (0..count).map(|number| create(manager, number)).collect();
     let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 1)).collect();
     run(&logs[0]);
@@ -55,7 +55,7 @@ fn syncs(machine: &Machine) -> usize {
     machine.faulty.count(Op::SyncData)
 }
 
-fn log_of(manager: &LogManager, number: i32) -> Arc<Log> {
+fn log_of(manager: &Arc<LogManager>, number: i32) -> Arc<Log> {
     manager
         .get_or_create(&partition(number), topic_id(1), LogConfig::default(), Placement::Any)
         .unwrap()

@@ -60,7 +60,7 @@ fn log_config() -> LogConfig {
 }
 
 /// Opens the log as a broker does whose metadata assigns it to the directory `assigned`.
-fn open_log(manager: &LogManager, assigned: usize) -> Result<Arc<Log>, CreateLogError> {
+fn open_log(manager: &Arc<LogManager>, assigned: usize) -> Result<Arc<Log>, CreateLogError> {
     // An offline directory has no ID.
     let placement = Placement::In(manager.dirs[assigned].directory_id.unwrap_or(Uuid::ONE));
     manager.check_not_lost(&partition(0), placement)?;

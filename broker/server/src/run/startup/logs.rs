@@ -81,7 +81,7 @@ pub(super) fn open_logs(
     data_dirs: DataDirs,
     fs: Arc<dyn Fs>,
     clock: Clock,
-) -> Result<(LogManager, RecoveryReport), StartError> {
+) -> Result<(Arc<LogManager>, RecoveryReport), StartError> {
     let now_ms = clock.earliest_ms();
     let data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
     let last_logged = parking_lot::Mutex::new(Instant::now());

@@ -122,7 +122,7 @@ impl History {
 }
 
 /// Checks the log that a broker finds. `None` means that the partition is offline.
-fn check_log(manager: &LogManager, expected: &Expected) -> Result<Option<()>, String> {
+fn check_log(manager: &Arc<LogManager>, expected: &Expected) -> Result<Option<()>, String> {
     let Ok(log) = open_log(manager, expected.assigned) else { return Ok(None) };
     let found = records(&log);
     let is_in = |all: &Records, (offset, serial): (&i64, &i64)| all.get(offset) == Some(serial);

@@ -5,8 +5,7 @@ use crate::fs::PowerFailure;
 
 fn recreate(manager: &Arc<LogManager>, dir: usize) -> Arc<Log> {
     let placement = Placement::In(manager.dirs[dir].directory_id.unwrap());
-    let log =
-        manager.get_or_create_unless_hung(&partition(0), topic_id(1), log_config(), placement);
+    let log = manager.get_or_create(&partition(0), topic_id(1), log_config(), placement);
     log.unwrap().lead_alone(0)
 }
 
@@ -38,14 +37,14 @@ fn check_new_log(machine: &Machine, manager: &Arc<LogManager>, dir: usize) {
 #[test]
 fn journal_of_a_deleted_replica_is_not_replayed() {
     let (machine, manager) = started_with_journaled_log();
-    manager.delete_unless_hung(&partition(0), 0);
+    manager.delete(&partition(0), 0).unwrap();
     check_new_log(&machine, &manager, A);
 }
 
 #[test]
 fn journal_of_a_replica_that_was_deleted_before_a_crash_is_ignored() {
     let (machine, manager) = started_with_journaled_log();
-    manager.delete_unless_hung(&partition(0), 0);
+    manager.delete(&partition(0), 0).unwrap();
     let machine = machine_with(machine.mem.copy());
     check_new_log(&machine, &machine.start().0, A);
 }
@@ -54,14 +53,14 @@ fn journal_of_a_replica_that_was_deleted_before_a_crash_is_ignored() {
 fn journal_of_a_replica_that_moved_before_its_deletion_is_not_replayed() {
     let (machine, manager) = started_with_journaled_log();
     move_now(&manager, A, B);
-    manager.delete_unless_hung(&partition(0), 0);
+    manager.delete(&partition(0), 0).unwrap();
     check_new_log(&machine, &manager, A);
 }
 
 #[test]
 fn deleted_replica_does_not_reappear_next_to_its_successor_in_another_directory() {
     let (machine, manager) = started_with_journaled_log();
-    manager.delete_unless_hung(&partition(0), 0);
+    manager.delete(&partition(0), 0).unwrap();
     check_new_log(&machine, &manager, B);
 }
 
@@ -69,7 +68,7 @@ fn deleted_replica_does_not_reappear_next_to_its_successor_in_another_directory(
 fn moved_directory_that_a_crash_leaves_without_a_log_is_deleted_with_its_partition() {
     let (machine, manager) = started_with_journaled_log();
     move_now(&manager, A, B);
-    manager.delete_unless_hung(&partition(0), 0);
+    manager.delete(&partition(0), 0).unwrap();
     let machine = machine_with(machine.mem.copy());
     let (manager, _) = machine.start();
     manager.tick(0);
@@ -78,7 +77,7 @@ fn moved_directory_that_a_crash_leaves_without_a_log_is_deleted_with_its_partiti
     // The broker deletes the strays whose topic ID the metadata records as deleted or assigns to other brokers.
     let strays = manager.strays(|_, id| id != Some(topic_id(1)));
     assert_eq!(strays.len(), 1);
-    manager.delete_unless_hung(&strays[0].partition, 0);
+    manager.delete(&strays[0].partition, 0).unwrap();
     manager.tick(1);
     assert_eq!(copies(&machine), Vec::<String>::new());
     assert_eq!(open_log(&manager, A).unwrap().log_end_offset(), Offset(0));

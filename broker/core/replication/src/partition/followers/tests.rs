@@ -22,7 +22,7 @@ use crate::replica_manager::fetcher::follow::Followup;
 
 const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-fn open_logs() -> LogManager {
+fn open_logs() -> Arc<LogManager> {
     let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
     let config =
         DataDirsConfig { log_dirs, metadata_dir: None, node_id: BrokerId(0), cluster_id: None };
@@ -33,11 +33,11 @@ fn open_logs() -> LogManager {
 }
 
 /// Returns an empty partition that broker 0 leads. Broker 1 is in the ISR, and broker 2 is not.
-fn lead(logs: &LogManager) -> Arc<Partition> {
+fn lead(logs: &Arc<LogManager>) -> Arc<Partition> {
     lead_with_clock(logs, Clock::new())
 }
 
-fn lead_with_clock(logs: &LogManager, clock: Clock) -> Arc<Partition> {
+fn lead_with_clock(logs: &Arc<LogManager>, clock: Clock) -> Arc<Partition> {
     let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
     let shared = ReplicaContext {
