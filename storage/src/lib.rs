@@ -62,6 +62,7 @@ pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};
 pub use log::high_watermark::{AdvancedOffset, CommitLimit, Durable, NotDurable};
+pub use log::job::LogJob;
 pub use log::producer_state::admission::{Admission, Occupancy, ProducerCharge};
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use log::producer_state::{

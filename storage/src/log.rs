@@ -36,6 +36,7 @@
 //! | `tick.rs` | periodic work, and tracking whether a log needs it |
 //! | `sync_queue.rs` | the queue of logs that need an fsync, and its threads |
 //! | `recover.rs`, `leftovers.rs`, `producers.rs` | loading and recovery |
+//! | `job.rs` | the changes that run on the job queue of the log directory |
 //! | `truncate.rs` | truncation |
 //! | `retention.rs` | retention and file deletion |
 //! | `confirmed_start.rs` | the start offset that other replicas may follow |
@@ -71,6 +72,7 @@ pub mod follow;
 pub mod group_commit;
 pub mod high_watermark;
 mod invariants;
+pub mod job;
 pub mod lag;
 pub mod leader_epoch_cache;
 mod leftovers;

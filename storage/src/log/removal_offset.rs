@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
+use super::job::LogJob;
 use super::recover::{OpenLogError, OpenLogParams};
 use super::truncate::TruncateError;
 use crate::fs::{read_file, replace_file};
@@ -22,19 +23,7 @@ pub(super) const REMOVAL_OFFSET_FILE: &str = "barnabas-removal-offset";
 const VERSION: u8 = 0;
 const FILE_BYTES_MAX: u64 = 64;
 
-impl Log {
-    /// Returns the offset below which tombstones and transaction markers may be missing, or zero.
-    pub fn removal_offset(&self) -> Offset {
-        self.removal_offset.load(Ordering::Acquire)
-    }
-
-    /// Returns whether the log is compacted, or whether it or another replica may have been in the past.
-    pub fn may_be_compacted(&self) -> bool {
-        self.first_dirty_offset().is_some()
-            || self.removal_offset() > Offset::ZERO
-            || self.config().cleanup_policy.compact
-    }
-
+impl LogJob<'_> {
     /// Durably raises the removal offset to that of the leader whose log this one is about to copy.
     ///
     /// # Errors
@@ -54,6 +43,20 @@ impl Log {
             self.dir().handle_write_error(&source, &format!("write of {}", path.display()));
             SegmentError::Io { path, source }.into()
         })
+    }
+}
+
+impl Log {
+    /// Returns the offset below which tombstones and transaction markers may be missing, or zero.
+    pub fn removal_offset(&self) -> Offset {
+        self.removal_offset.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the log is compacted, or whether it or another replica may have been in the past.
+    pub fn may_be_compacted(&self) -> bool {
+        self.first_dirty_offset().is_some()
+            || self.removal_offset() > Offset::ZERO
+            || self.config().cleanup_policy.compact
     }
 
     /// Creates the file of a replicated log if it is missing. Call it before the first dirty offset advances, which a

@@ -18,7 +18,7 @@ impl Log {
 
     /// Truncates the log by briefly making it a follower.
     pub(crate) fn force_truncate_to(self: &Arc<Self>, offset: i64) -> Result<bool, TruncateError> {
-        self.follow(|epoch| self.truncate_to(Offset(offset), epoch))
+        self.follow(|epoch| self.in_job().truncate_to(Offset(offset), epoch))
     }
 
     /// The same for [`Log::truncate_fully_and_start_at`].

@@ -16,6 +16,7 @@ use thiserror::Error;
 use self::committed::CommittedLoss;
 use self::reset::InheritedState;
 use super::high_watermark::NotDurable;
+use super::job::LogJob;
 use super::read::with_next_base;
 use super::writer::{Writer, WriterGuard, WriterPhase};
 use super::{Log, Unwritable, producers};
@@ -48,7 +49,7 @@ pub enum TruncateError {
     Io { log: String, source: io::Error },
 }
 
-impl Log {
+impl LogJob<'_> {
     /// Removes all records from `offset` on, including the whole batch that contains it. Returns whether any were
     /// removed.
     ///
@@ -58,7 +59,7 @@ impl Log {
     /// # Errors
     /// Fails if this is not a follower in `leader_epoch`, or on an I/O error or a full disk.
     pub fn truncate_to(
-        self: &Arc<Self>,
+        &self,
         offset: Offset,
         leader_epoch: LeaderEpoch,
     ) -> Result<bool, TruncateError> {
@@ -115,6 +116,33 @@ impl Log {
         Ok(true)
     }
 
+    /// Deletes all records and restarts the log at `offset`. It keeps the old segments in `*.log.cut-*` files if they have
+    /// a committed record at or after `lost_from`. Pass [`Offset::MAX`] if the leader has all records.
+    ///
+    /// # Errors
+    /// The errors of [`LogJob::truncate_to`].
+    pub fn restart_copy(
+        &self,
+        offset: Offset,
+        lost_from: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), TruncateError> {
+        self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
+        // After a crash, the old entries would hide the new copy, or declare it compacted.
+        for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
+            self.dir().write_checkpoint(self.fs(), name, |current| {
+                let mut offsets = current.clone();
+                if let Some(entry) = offsets.get_mut(&self.topic_partition) {
+                    *entry = offset.min(*entry);
+                }
+                offsets
+            });
+        }
+        Ok(self.check_writable()?)
+    }
+}
+
+impl Log {
     /// Returns whether the log has records at or after `offset`. As in Kafka, an epoch without records is dropped in
     /// any case, because the current leader does not know it.
     fn is_longer_than(
@@ -135,38 +163,13 @@ impl Log {
     /// log, for example because that log starts after this one ends.
     ///
     /// # Errors
-    /// The errors of [`Log::truncate_to`].
-    pub fn truncate_fully_and_start_at(
+    /// The errors of [`LogJob::truncate_to`].
+    pub(crate) fn truncate_fully_and_start_at(
         self: &Arc<Self>,
         offset: Offset,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
         self.truncate_fully(offset, Some(leader_epoch))
-    }
-
-    /// Like [`Log::truncate_fully_and_start_at`], but keeps the old segments in `*.log.cut-*` files only if they have a
-    /// committed record at or after `lost_from`. Pass [`Offset::MAX`] if the leader has all records.
-    ///
-    /// # Errors
-    /// The errors of [`Log::truncate_to`].
-    pub fn restart_copy(
-        self: &Arc<Self>,
-        offset: Offset,
-        lost_from: Offset,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<(), TruncateError> {
-        self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
-        // After a crash, the old entries would hide the new copy, or declare it compacted.
-        for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
-            self.dir().write_checkpoint(self.fs(), name, |current| {
-                let mut offsets = current.clone();
-                if let Some(entry) = offsets.get_mut(&self.topic_partition) {
-                    *entry = offset.min(*entry);
-                }
-                offsets
-            });
-        }
-        Ok(self.check_writable()?)
     }
 
     /// Does the work of [`Log::truncate_fully_and_start_at`]. A log that is being opened has no `leader_epoch`.

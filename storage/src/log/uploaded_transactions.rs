@@ -22,6 +22,7 @@ use std::sync::atomic::Ordering;
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
 use super::Log;
+use super::job::LogJob;
 use super::truncate::TruncateError;
 use super::writer::Writer;
 use crate::fs::{Fs, read_file, replace_file};
@@ -35,19 +36,7 @@ const MIN_LOCAL_OFFSET_BYTES_MAX: u64 = 32;
 /// Replaces the offset of a corrupt file until the next check. It hides the uploaded records, and no others.
 pub(super) const UNKNOWN_MIN_LOCAL_OFFSET: Offset = Offset::MAX;
 
-impl Log {
-    /// Returns whether the log is known to agree with the bucket about all uploaded transactions. A positive result
-    /// holds until the next truncation or leader epoch. It performs no I/O, and returns `false` if the directory is hung.
-    ///
-    /// The log must not have diverged from the leader of `leader_epoch`.
-    pub fn check_uploaded_transactions(&self, leader_epoch: LeaderEpoch) -> bool {
-        if self.remote().is_none() {
-            return true;
-        }
-        let writer = self.writer.lock_unless(|| self.hung_dir().is_some());
-        writer.is_some_and(|mut writer| self.unverified_end(&mut writer, leader_epoch).is_none())
-    }
-
+impl LogJob<'_> {
     /// Makes [`Log::check_uploaded_transactions`] succeed. If necessary, it durably moves the local log start offset
     /// to the end of the uploaded records, and removes those records from the open transactions. A leader must become a
     /// follower for this call.
@@ -82,6 +71,20 @@ impl Log {
         self.publish_high_watermark(&mut writer);
         self.on_start_changed(&mut writer);
         Ok(())
+    }
+}
+
+impl Log {
+    /// Returns whether the log is known to agree with the bucket about all uploaded transactions. A positive result
+    /// holds until the next truncation or leader epoch. It performs no I/O, and returns `false` if the directory is hung.
+    ///
+    /// The log must not have diverged from the leader of `leader_epoch`.
+    pub fn check_uploaded_transactions(&self, leader_epoch: LeaderEpoch) -> bool {
+        if self.remote().is_none() {
+            return true;
+        }
+        let writer = self.writer.lock_unless(|| self.hung_dir().is_some());
+        writer.is_some_and(|mut writer| self.unverified_end(&mut writer, leader_epoch).is_none())
     }
 
     /// Returns the offset below which this replica has released its records to the bucket, zero if it has released

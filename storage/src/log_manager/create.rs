@@ -99,7 +99,7 @@ impl LogManager {
             {
                 let (manager, partition) = (Arc::clone(self), partition.clone());
                 let purge = move || manager.purge_earlier_log(&partition, topic_id, index);
-                dir.log_dir().io().run_unless_hung(purge).transpose()?;
+                dir.log_dir().io().run_job(purge).transpose()?;
             }
         }
         self.get_or_insert(partition, topic_id, config.into(), placement)

@@ -78,7 +78,7 @@ impl LogManager {
         else {
             return delete();
         };
-        dir.log_dir().io().run_unless_hung(delete).unwrap_or_else(|| {
+        dir.log_dir().io().run_job(delete).unwrap_or_else(|| {
             let mut logs = self.logs.write();
             if self.unregister(&mut logs, partition).is_some() {
                 logs.deleting.insert(partition.clone(), index);

@@ -306,10 +306,10 @@ impl World {
         }
         let first_bases = self.partitions.iter().map(|p| p.log.segment_offsets()[0]);
         let first_bases: Vec<_> = first_bases.collect();
-        let done = self
-            .process
-            .manager
-            .truncate_many(truncations.iter().map(|(_, truncation)| truncation.clone()).collect());
+        let done = self.process.manager.truncate_many(
+            truncations.iter().map(|(_, truncation)| truncation.clone()).collect(),
+            || false,
+        );
         assert_eq!(done.len(), truncations.len());
         for (log, truncated) in done {
             let is_same =

@@ -15,9 +15,9 @@ use std::time::Duration;
 use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
 use controller::image::tier::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::Log;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::producer_state::snapshot;
+use storage::{Log, LogJob};
 use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::Instant;
@@ -190,22 +190,21 @@ async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, St
 }
 
 fn reset(log: &Arc<Log>, state: RemoteState, leader_epoch: LeaderEpoch) -> Result<(), String> {
-    let own = Arc::clone(log);
-    let job = move || {
+    let job = move |log: LogJob<'_>| {
         let RemoteState { end_offset, epochs, producer_snapshot } = state;
-        let previous_end = own.log_end_offset();
+        let previous_end = log.log_end_offset();
         if previous_end >= end_offset {
             return Ok(());
         }
-        let reset = own.reset(end_offset, &epochs, producer_snapshot.as_deref(), leader_epoch);
+        let reset = log.reset(end_offset, &epochs, producer_snapshot.as_deref(), leader_epoch);
         reset.map_err(|error| error.to_string())?;
         tracing::info!(
-            partition = %own.topic_partition(), epoch = leader_epoch.0, end = previous_end.0,
+            partition = %log.topic_partition(), epoch = leader_epoch.0, end = previous_end.0,
             "Starting the local log at offset {end_offset}: the earlier records are in tiered storage"
         );
         Ok(())
     };
-    log.dir().io().run_unless_hung(job).ok_or("the log directory does not respond")?
+    log.run_job(job).ok_or("the log directory does not respond")?
 }
 
 #[cfg(test)]

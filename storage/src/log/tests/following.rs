@@ -88,7 +88,7 @@ fn rejects_corrupt_and_out_of_order_batches() {
     // Batches whose offsets do not increase.
     append(&leader, &batch(2, 0));
     log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 0).unwrap();
-    log.truncate_to(Offset(2), LeaderEpoch(0)).unwrap();
+    log.in_job().truncate_to(Offset(2), LeaderEpoch(0)).unwrap();
     append(&leader, &batch(2, 0));
     let (first, later) = (fetched(&leader, 0), fetched(&leader, 4));
     let reordered = [&later[..], &first[..]].concat();
@@ -154,7 +154,7 @@ fn fences_operations_of_earlier_leader_epoch() {
     assert!(matches!(rejected, Err(FollowerAppendError::Unwritable(error)) if is_late(&error)));
     log.append_as_follower(&records, LeaderEpoch(3), 0).unwrap();
     for truncated in [
-        log.truncate_to(Offset(0), LeaderEpoch(0)).map(drop),
+        log.in_job().truncate_to(Offset(0), LeaderEpoch(0)).map(drop),
         log.truncate_fully_and_start_at(Offset(9), LeaderEpoch(0)),
     ] {
         assert!(matches!(truncated, Err(TruncateError::Unwritable(error)) if is_late(&error)));
@@ -212,7 +212,7 @@ fn losing_leadership_fails_waiters() {
     assert!(waits.try_recv().is_err(), "a new epoch of the same leader keeps the waiter");
     log.become_follower(LeaderEpoch(6));
     assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
-    log.truncate_to(Offset(0), LeaderEpoch(6)).unwrap();
+    log.in_job().truncate_to(Offset(0), LeaderEpoch(6)).unwrap();
     log.become_leader(LeaderEpoch(7));
     log.append_as_leader(&batch(2, 0), LeaderEpoch(7), RequiredAcks::All, 0).unwrap();
     log.set_committed(CommitLimit::UpTo(Offset(2)));
@@ -318,6 +318,6 @@ fn truncation_drops_epoch_without_records() {
     log.become_leader(LeaderEpoch(4));
     assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(4));
     log.become_follower(LeaderEpoch(5));
-    assert!(!log.truncate_to(Offset(2), LeaderEpoch(5)).unwrap());
+    assert!(!log.in_job().truncate_to(Offset(2), LeaderEpoch(5)).unwrap());
     assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(0));
 }

@@ -117,7 +117,10 @@ impl ReplicaPair {
             if theirs.epoch == latest.epoch && theirs.end_offset >= follower.log_end_offset() {
                 return;
             }
-            follower.truncate_to(theirs.end_offset.min(ours.end_offset), self.epoch).unwrap();
+            follower
+                .in_job()
+                .truncate_to(theirs.end_offset.min(ours.end_offset), self.epoch)
+                .unwrap();
             let after = (follower.latest_epoch(), follower.log_end_offset());
             assert_ne!(after, before, "{theirs:?} {ours:?}");
         }

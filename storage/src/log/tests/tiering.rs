@@ -254,8 +254,9 @@ fn reset_log_rejects_duplicates_and_knows_the_remote_epochs() {
     let exported = export(&three_segments(&tiered(|_| {})), 0, u64::MAX).unwrap();
     let disk = tiered(|_| {});
     let log = disk.create();
-    let reset =
-        |snapshot: &[u8]| log.reset(Offset(30), &exported.epochs, Some(snapshot), LeaderEpoch(3));
+    let reset = |snapshot: &[u8]| {
+        log.in_job().reset(Offset(30), &exported.epochs, Some(snapshot), LeaderEpoch(3))
+    };
     assert!(matches!(reset(&exported.producer_snapshot), Err(TruncateError::Unwritable(_))));
     log.become_follower(LeaderEpoch(3));
     assert!(matches!(reset(b"corrupt"), Err(TruncateError::Snapshot(_))));
@@ -291,7 +292,9 @@ fn power_failure_during_a_reset_never_leaves_a_wrong_log() {
             captured.lock().push(mem.copy());
         });
         log.become_follower(LeaderEpoch(6));
-        log.reset(Offset(offset), &[epoch(5, 0)], Some(&snapshot), LeaderEpoch(6)).unwrap();
+        log.in_job()
+            .reset(Offset(offset), &[epoch(5, 0)], Some(&snapshot), LeaderEpoch(6))
+            .unwrap();
         let mut states = std::mem::take(&mut *states.lock());
         states.push(disk.mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
         let mut is_complete = false;

@@ -48,7 +48,7 @@ fn end(log: &Arc<Log>, epoch: i32, producer_id: i64, committed: bool) {
 fn release(log: &Arc<Log>) {
     log.become_follower(EPOCH);
     assert!(!log.check_uploaded_transactions(EPOCH));
-    log.release_uploaded_transactions(EPOCH).unwrap();
+    log.in_job().release_uploaded_transactions(EPOCH).unwrap();
     assert!(log.check_uploaded_transactions(EPOCH));
 }
 
@@ -93,7 +93,7 @@ fn truncated_marker_does_not_reopen_an_uploaded_transaction() {
     log.become_follower(EPOCH);
     assert!(log.check_uploaded_transactions(EPOCH) && !is_remote(&log, 0));
 
-    log.truncate_to(Offset(2), EPOCH).unwrap();
+    log.in_job().truncate_to(Offset(2), EPOCH).unwrap();
     release(&log);
     assert_eq!(log.last_stable_offset(), Offset(2));
     assert!(is_remote(&log, 1), "only the bucket knows that the transaction was aborted");
@@ -222,7 +222,7 @@ fn records_that_replace_released_records_are_not_hidden() {
     log.set_remote(uploaded(4, 0));
     release(&log);
     log.set_remote(emptied());
-    log.truncate_to(Offset(2), EPOCH).unwrap();
+    log.in_job().truncate_to(Offset(2), EPOCH).unwrap();
     release(&log);
     write(&log, 6, 8, 0);
     assert_eq!((starts(&log), stored_min_local_offset(&disk)), ((2, 2), Offset(2)));

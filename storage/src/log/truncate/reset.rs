@@ -11,6 +11,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 use super::TruncateError;
 use super::committed::CommittedLoss;
 use crate::data_dirs::reserve::retry_with_reserve;
+use crate::log::job::LogJob;
 use crate::log::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
 use crate::log::producer_state::{ProducerStateManager, snapshot};
 use crate::log::writer::Writer;
@@ -24,14 +25,14 @@ pub(super) struct InheritedState {
     pub(super) producers: ProducerStateManager,
 }
 
-impl Log {
+impl LogJob<'_> {
     /// Deletes all local records and restarts the log at `offset`, with the `epochs` and the producer snapshot of the
     /// records before it. The result is durable. A leader must become a follower for this call.
     ///
     /// # Errors
-    /// The errors of [`Log::truncate_to`], and `Snapshot` if the snapshot is corrupt.
+    /// The errors of [`LogJob::truncate_to`], and `Snapshot` if the snapshot is corrupt.
     pub fn reset(
-        self: &Arc<Self>,
+        &self,
         offset: Offset,
         epochs: &[EpochEntry],
         producer_snapshot: Option<&[u8]>,
@@ -45,7 +46,9 @@ impl Log {
         };
         self.restart_at(offset, offset, Some(leader_epoch), Some(state))
     }
+}
 
+impl Log {
     /// Replaces the files of the segments `old` with the state in `writer`.
     pub(super) fn write_reset(
         &self,

@@ -205,7 +205,7 @@ fn move_keeps_the_minimum_local_offset() {
     };
     log.set_remote(Some(range));
     log.become_follower(LeaderEpoch(1));
-    log.release_uploaded_transactions(LeaderEpoch(1)).unwrap();
+    log.in_job().release_uploaded_transactions(LeaderEpoch(1)).unwrap();
     move_now(&manager, A, B);
     machine.crash(manager);
     let (manager, _) = machine.start();

@@ -27,7 +27,7 @@ fn followers(machine: &Machine) -> (Arc<LogManager>, Vec<Truncation>) {
 fn logs_truncated_below_recovery_point_reopen() {
     let machine = Machine::new(&["/a"]);
     let (manager, truncations) = followers(&machine);
-    let done = manager.truncate_many(truncations);
+    let done = manager.truncate_many(truncations, || false);
     assert_eq!(done.len(), MANY as usize);
     for (log, truncated) in done {
         assert!(truncated.unwrap());
@@ -51,12 +51,12 @@ fn batch_truncation_writes_checkpoint_and_journal_once() {
         let before = machine.faulty.count(Op::SyncData);
         if all_at_once {
             manager
-                .truncate_many(truncations)
+                .truncate_many(truncations, || false)
                 .into_iter()
                 .for_each(|(_, truncated)| assert!(truncated.unwrap()));
         } else {
             for Truncation { log, offset, leader_epoch } in truncations {
-                assert!(log.truncate_to(offset, leader_epoch).unwrap());
+                assert!(log.in_job().truncate_to(offset, leader_epoch).unwrap());
             }
         }
         machine.faulty.count(Op::SyncData) - before

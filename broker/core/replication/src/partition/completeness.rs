@@ -266,8 +266,7 @@ fn resolve_locally(
     if log.is_tiered() || offset > log.high_watermark() {
         return Some(StartComparison::Undecided);
     }
-    let own = Arc::clone(log);
-    let resolved = log.dir().io().run_unless_hung(move || apply_retention(&own, offset, wall_ms));
+    let resolved = log.run_job(move |log| apply_retention(&log, offset, wall_ms));
     resolved.unwrap_or(Some(StartComparison::Undecided))
 }
 

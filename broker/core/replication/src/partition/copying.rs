@@ -18,7 +18,7 @@ use storage::log::follow::{FollowerAppendError, FollowerAppendInfo};
 use storage::log::retention::DeleteRecordsError;
 use storage::log::truncate::TruncateError;
 use storage::{
-    AbortedTxn, AppendError, EndTransaction, Log, NotDurable, RequiredAcks, SegmentError,
+    AbortedTxn, AppendError, EndTransaction, Log, LogJob, NotDurable, RequiredAcks, SegmentError,
     TransactionVersion,
 };
 use tokio::sync::oneshot;
@@ -320,15 +320,15 @@ fn excess_start(log: &Log, point: CutoverPoint) -> Option<Offset> {
 
 /// Removes the records after `point`, unless they are uploaded. The log must have the follower role in `epoch`.
 pub(super) fn truncate_to_common_end(
-    log: &Arc<Log>,
+    log: LogJob<'_>,
     point: CutoverPoint,
     epoch: LeaderEpoch,
 ) -> Result<(), TruncateError> {
-    let Some(offset) = excess_start(log, point).filter(|it| *it >= remote_end(log)) else {
+    let Some(offset) = excess_start(&log, point).filter(|it| *it >= remote_end(&log)) else {
         return Ok(());
     };
     let restarts = offset < log.log_start_offset() || log.may_be_compacted_past(offset);
-    let to = if restarts { remote_end(log) } else { offset };
+    let to = if restarts { remote_end(&log) } else { offset };
     tracing::warn!(
         partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
         "Truncating to offset {to}, because the source cluster lacks the records from offset {offset} on"

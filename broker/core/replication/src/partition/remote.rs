@@ -14,7 +14,7 @@ use controller::image::topics::PartitionRegistration;
 use protocol_codec::LeaderEpoch;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::truncate::TruncateError;
-use storage::{Log, RemoteAgreement};
+use storage::{Log, LogJob, RemoteAgreement};
 
 use super::Partition;
 use super::copying::truncate_to_common_end;
@@ -29,32 +29,33 @@ impl Partition {
     /// true. This must not run concurrently with [`Partition::update`].
     pub(crate) fn reset_to_remote(self: &Arc<Self>, registration: &PartitionRegistration) {
         let Some(log) = self.log.as_ref().filter(|log| log.failure().is_none()) else { return };
-        let (own, leader_epoch) = (Arc::clone(log), registration.leader_epoch);
-        let (expected, common_end) = (log.remote(), self.common_end());
-        let job = move || -> Result<(), TruncateError> {
+        let leader_epoch = registration.leader_epoch;
+        let expected = log.remote();
+        let common_end = self.common_end();
+        let job = move |log: LogJob<'_>| -> Result<(), TruncateError> {
             if let Some(point) = common_end {
-                truncate_to_common_end(&own, point, leader_epoch)?;
+                truncate_to_common_end(log, point, leader_epoch)?;
             }
             // A hung disk can delay this job until a later leader has uploaded records, which this log may simply fetch.
-            let Some(remote) = own.remote() else { return Ok(()) };
+            let Some(remote) = log.remote() else { return Ok(()) };
             if Some(remote) != expected || remote.commit_epoch > Some(leader_epoch) {
                 return Ok(());
             }
-            if !needs_reset(own.check_remote(&remote)?) {
-                return own.release_uploaded_transactions(leader_epoch);
+            if !needs_reset(log.check_remote(&remote)?) {
+                return log.release_uploaded_transactions(leader_epoch);
             }
-            let (offset, end) = (remote.end_offset, own.log_end_offset().0);
+            let (offset, end) = (remote.end_offset, log.log_end_offset().0);
             // This entry makes a follower that has another epoch there truncate below the committed end offset.
             let last =
                 remote.last_epoch.map(|epoch| EpochEntry { epoch, start_offset: offset - 1 });
-            own.reset(offset, last.as_slice(), None, leader_epoch)?;
+            log.reset(offset, last.as_slice(), None, leader_epoch)?;
             tracing::info!(
-                partition = %own.topic_partition(), epoch = leader_epoch.0, end,
+                partition = %log.topic_partition(), epoch = leader_epoch.0, end,
                 "Starting the leader's log at offset {offset}, where the records in tiered storage end"
             );
             Ok(())
         };
-        match log.dir().io().run_unless_hung(job) {
+        match log.run_job(job) {
             None => {}
             Some(Ok(())) => {
                 self.take_role(registration, false);

@@ -274,7 +274,7 @@ async fn lost_local_segments_do_not_delete_the_remote_history() {
     let mut written = broker.append_segment(0, 3, b"value").to_vec();
     broker.wait_until_uploaded(0).await;
     log.become_follower(epoch);
-    log.reset(Offset(6), &[], None, epoch).unwrap();
+    log.run_job(move |log| log.reset(Offset(6), &[], None, epoch)).unwrap().unwrap();
     log.become_leader(epoch);
     log.set_committed(CommitLimit::SoleReplica);
     sleep(100 * SECOND).await;

@@ -9,7 +9,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::log::confirmed_start::PrefixRetention;
 use storage::log::leader_epoch_cache::EpochEndOffset;
 use storage::log::truncate::TruncateError;
-use storage::{CommitLimit, Log};
+use storage::{CommitLimit, Log, LogJob};
 
 use super::session::FollowerPosition;
 use super::{RETRY_BACKOFF, key};
@@ -149,23 +149,24 @@ impl Partition {
         lost_from: Offset,
         cause: &str,
     ) -> Followup {
-        let (own, leader, offset) = (Arc::clone(log), *leader, leader.start.unwrap_or_default());
+        let leader = *leader;
+        let offset = leader.start.unwrap_or_default();
         tracing::warn!(
             partition = %log.topic_partition(), epoch = leader.epoch.0, end = log.log_end_offset().0,
             "Truncating the log fully and starting at offset {offset}: {cause}"
         );
         // A broker that returns after a long time fetches before its clock is confirmed.
         let wall_ms = Some(self.estimated_wall_ms());
-        let job = move || {
+        let job = move |log: LogJob<'_>| {
             // A log that lacks the newer records cannot determine whether the leader has applied `retention.bytes`.
             let unexpired_from = leader.tags.confirmed_start.filter(|_| {
-                own.config().retention_bytes < 0
+                log.config().retention_bytes < 0
                     && !matches!(
-                        own.retention_before(offset, wall_ms),
+                        log.retention_before(offset, wall_ms),
                         Ok(PrefixRetention::Expired)
                     )
             });
-            own.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
+            log.restart_copy(offset, unexpired_from.unwrap_or(lost_from), leader.epoch)
         };
         if run_job(log, "truncate the log fully", job) {
             return Followup::Advanced;
@@ -204,8 +205,8 @@ impl Partition {
             );
             return Some(self.restart(log, leader, Offset::MAX, &cause));
         }
-        let (own, is_empty) = (Arc::clone(log), log.size() == 0);
-        let inherit = move || own.inherit_removal_offset(removal_offset, epoch);
+        let is_empty = log.size() == 0;
+        let inherit = move |log: LogJob<'_>| log.inherit_removal_offset(removal_offset, epoch);
         if !run_job(log, "store the leader's removal offset", inherit) {
             return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
         }
@@ -241,16 +242,11 @@ impl Partition {
         records: &Bytes,
         now_ms: i64,
     ) -> Followup {
-        if !log.check_uploaded_transactions(epoch) {
-            let own = Arc::clone(log);
-            let release = move || own.release_uploaded_transactions(epoch);
-            let released = log.dir().io().run_unless_hung(release);
-            if let Some(Err(error)) = &released {
-                tracing::warn!(partition = %self.topic_partition(), epoch = epoch.0, "Failed to release the uploaded transactions: {error}");
-            }
-            if !matches!(released, Some(Ok(()))) {
-                return Followup::Backoff(WRITE_FAILURE_BACKOFF);
-            }
+        let release = move |log: LogJob<'_>| log.release_uploaded_transactions(epoch);
+        if !log.check_uploaded_transactions(epoch)
+            && !run_job(log, "release the uploaded transactions", release)
+        {
+            return Followup::Backoff(WRITE_FAILURE_BACKOFF);
         }
         if records.is_empty() {
             return Followup::UpToDate;
@@ -269,13 +265,13 @@ impl Partition {
     }
 }
 
-/// Runs `job` unless the log directory is hung, and returns whether it has succeeded.
+/// Runs `job`, logs its error, and returns whether it has succeeded.
 fn run_job(
-    log: &Log,
+    log: &Arc<Log>,
     action: &str,
-    job: impl FnOnce() -> Result<(), TruncateError> + Send + 'static,
+    job: impl FnOnce(LogJob<'_>) -> Result<(), TruncateError> + Send + 'static,
 ) -> bool {
-    let result = log.dir().io().run_unless_hung(job);
+    let result = log.run_job(job);
     if let Some(Err(error)) = &result {
         tracing::error!(partition = %log.topic_partition(), "Failed to {action}: {error}");
     }

@@ -306,7 +306,7 @@ impl ReplicaFetcher {
         // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
         if self.replicas.logs().log_dirs().any(|dir| dir.is_hung()) {
             for (key, followed) in &self.followed {
-                if followed.partition.log().is_some_and(|log| log.dir().is_hung()) {
+                if followed.partition.is_hung() {
                     self.paused.insert(*key, now + WRITE_FAILURE_BACKOFF);
                     self.session.touch(*key);
                 }
@@ -415,33 +415,24 @@ impl ReplicaFetcher {
     }
 
     /// Truncates all diverged logs in batches, because a leader change can affect thousands of partitions.
-    fn truncate(&mut self, PendingTruncations { keys, mut truncations }: PendingTruncations) {
-        while let Some(dir) = truncations.first().map(|first| first.log.dir().clone()) {
-            let is_in_dir = |item: &mut Truncation| Arc::ptr_eq(item.log.dir(), &dir);
-            let in_dir: Vec<_> = truncations.extract_if(.., is_in_dir).collect();
-            let mut failed: HashSet<_> =
-                in_dir.iter().map(|item| item.log.topic_partition().clone()).collect();
-            let (logs, task) = (self.replicas.logs().clone(), Task::current());
-            // The directory's jobs run in order, so a truncation of this fetcher's successor cannot overtake this one.
-            let done = dir.io().run_unless_hung(move || {
-                let is_stale = task.is_some_and(|task| task.is_abandoned());
-                if is_stale { Vec::new() } else { logs.truncate_many(in_dir) }
-            });
-            for (log, result) in done.into_iter().flatten() {
-                match result {
-                    Ok(_) => {
-                        failed.remove(log.topic_partition());
-                    }
-                    Err(error) => {
-                        tracing::error!(partition = %log.topic_partition(), "Failed to truncate the log: {error}");
-                    }
+    fn truncate(&mut self, PendingTruncations { mut keys, truncations }: PendingTruncations) {
+        if truncations.is_empty() {
+            return;
+        }
+        // The jobs of a directory run in order, so a truncation of this fetcher's successor cannot overtake this one.
+        let task = Task::current();
+        let is_stale = move || task.as_ref().is_some_and(Task::is_abandoned);
+        for (log, result) in self.replicas.logs().truncate_many(truncations, is_stale) {
+            match result {
+                Ok(_) => {
+                    keys.remove(log.topic_partition());
+                }
+                Err(error) => {
+                    tracing::error!(partition = %log.topic_partition(), "Failed to truncate the log: {error}");
                 }
             }
-            failed
-                .iter()
-                .filter_map(|item| keys.get(item))
-                .for_each(|key| self.pause(*key, WRITE_FAILURE_BACKOFF));
         }
+        keys.into_values().for_each(|key| self.pause(key, WRITE_FAILURE_BACKOFF));
     }
 
     fn pause(&mut self, key: PartitionKey, time: Duration) {

@@ -99,7 +99,9 @@ impl Replicas {
             (self.broker.pointer(0).end_offset, self.broker.manifest(0).epochs);
         for log in [self.log(0), self.log(1)] {
             log.become_follower(self.epoch);
-            log.reset(end_offset, &epochs, None, self.epoch).unwrap();
+            let epoch = self.epoch;
+            let epochs = epochs.clone();
+            log.run_job(move |log| log.reset(end_offset, &epochs, None, epoch)).unwrap().unwrap();
         }
         self.committed.retain(|offset, _| *offset < end_offset);
         self.elect(1 - self.leader);
@@ -107,7 +109,12 @@ impl Replicas {
 
     /// Empties the follower's log and fetches it again, like a new replica.
     pub(super) fn refetch(&self) {
-        self.log(1 - self.leader).truncate_fully_and_start_at(Offset::ZERO, self.epoch).unwrap();
+        let epoch = self.epoch;
+        let follower = self.log(1 - self.leader);
+        follower
+            .run_job(move |log| log.restart_copy(Offset::ZERO, Offset::ZERO, epoch))
+            .unwrap()
+            .unwrap();
         self.replicate();
     }
 

@@ -30,7 +30,7 @@ impl IoWatch {
     /// Runs `work` on a helper thread and waits for its result. Returns `None` if `work` panics, or as soon as the
     /// directory is hung. In the second case `work` still runs, before the directory resumes.
     /// Without a monitor, `work` runs on the current thread.
-    pub fn run_unless_hung<T: Send + 'static>(
+    pub fn run_job<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {

@@ -37,7 +37,7 @@ fn the_monitor_parks_only_while_no_call_is_in_flight() {
 fn waiters_return_on_hang_and_jobs_run_before_resume() {
     let watch = Arc::new(IoWatch::default());
     watch.attach_monitor();
-    assert_eq!(watch.run_unless_hung(|| 7), Some(7));
+    assert_eq!(watch.run_job(|| 7), Some(7));
     assert!(!watch.defer_if_hung(|| unreachable!("the directory is not hung")));
 
     let (thaw, frozen) = channel::<()>();
@@ -48,7 +48,7 @@ fn waiters_return_on_hang_and_jobs_run_before_resume() {
         frozen.recv().unwrap();
         first.send(1).unwrap();
     };
-    assert_eq!(watch.run_unless_hung(stuck), None);
+    assert_eq!(watch.run_job(stuck), None);
     assert!(watch.defer_if_hung(move || done.send(2).unwrap()));
     assert!(!watch.try_resume() && watch.is_hung());
 
