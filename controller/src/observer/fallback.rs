@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol_codec::{BrokerId, ErrorCode};
-use storage_fs::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
+use storage_fs::fs::watch::Stall;
 use tokio::time::sleep;
 
 use super::{Observer, RETRY_BACKOFF, fetch_request};
@@ -78,21 +78,20 @@ async fn keep_alive(
     rounds: u64,
     last_stall: Duration,
 ) -> Duration {
-    let threshold = hang_threshold(Duration::from_millis(config.disk_hang_timeout_ms), last_stall);
+    let timeout = Duration::from_millis(config.disk_hang_timeout_ms);
     let mut device = config.device.clone();
-    let [mut blocked, mut stall, mut longest] = [Duration::ZERO; 3];
+    let mut stall = Stall::default();
+    let mut longest = Duration::ZERO;
     let mut is_hung = false;
     while is_blocked(handle, rounds) {
-        blocked += CHECK_INTERVAL;
-        stall = if device.sample() { Duration::ZERO } else { stall + CHECK_INTERVAL };
-        longest = longest.max(stall);
+        stall.extend(CHECK_INTERVAL, device.sample());
+        longest = longest.max(stall.without_progress());
         if !is_hung {
             let Keepalive { mut messages, resignation, .. } =
                 handle.shared().keepalive.lock().clone();
             let has_hung_log_dir = handle.shared().has_hung_log_dir.load(Ordering::Relaxed);
-            is_hung = stall >= threshold
-                || blocked >= threshold * BLOCKED_THRESHOLDS_MAX
-                || has_hung_log_dir && resignation.is_some();
+            is_hung =
+                stall.is_hang(timeout, last_stall) || has_hung_log_dir && resignation.is_some();
             if is_hung {
                 tracing::warn!(
                     "The metadata log does not respond, so this node fetches the metadata from the other voters and \

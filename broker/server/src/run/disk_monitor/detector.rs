@@ -7,7 +7,7 @@
 use std::mem;
 use std::time::Duration;
 
-use storage::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
+use storage::fs::watch::Stall;
 
 /// The time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
@@ -47,10 +47,8 @@ pub(super) enum MonitorAction {
 #[derive(Debug, Default)]
 pub(super) struct HangDetector {
     timeout: Duration,
-    /// The time since the blocked calls or a probe last completed.
-    blocked: Duration,
-    /// The time since any progress.
-    stall: Duration,
+    /// The wait since the blocked calls or a probe last completed.
+    stall: Stall,
     /// The longest slow stall that ended during the previous probe, and since then.
     past_stalls: (Duration, Duration),
     has_probe: bool,
@@ -73,18 +71,17 @@ impl HangDetector {
             return Some(MonitorAction::Resume);
         }
         if is_probing {
-            let threshold = hang_threshold(self.timeout, self.last_stall());
-            let has_failed =
-                self.stall >= threshold || self.blocked >= threshold * BLOCKED_THRESHOLDS_MAX;
+            let has_failed = self.stall.is_hang(self.timeout, self.last_stall());
             return (has_failed && !is_hung).then_some(MonitorAction::MarkHung);
         }
-        self.has_probe = self.longest_stall() >= PROBE_AFTER || self.blocked >= self.timeout;
+        self.has_probe =
+            self.longest_stall() >= PROBE_AFTER || self.stall.blocked() >= self.timeout;
         self.has_probe.then_some(MonitorAction::Probe)
     }
 
     /// Returns the longer of the current stall and the latest slow one.
     pub(super) fn longest_stall(&self) -> Duration {
-        self.stall.max(self.last_stall())
+        self.stall.without_progress().max(self.last_stall())
     }
 
     fn last_stall(&self) -> Duration {
@@ -92,15 +89,15 @@ impl HangDetector {
     }
 
     fn advance(&mut self, calls: Calls) {
-        self.blocked =
-            if calls == Calls::Completed { Duration::ZERO } else { self.blocked + SAMPLE_INTERVAL };
-        if calls == Calls::Stalled {
-            self.stall += SAMPLE_INTERVAL;
-            return;
+        let before = self.stall.without_progress();
+        match calls {
+            Calls::Completed => self.stall = Stall::default(),
+            Calls::Queued | Calls::Stalled => {
+                self.stall.extend(SAMPLE_INTERVAL, calls == Calls::Queued)
+            }
         }
-        let ended = mem::take(&mut self.stall);
-        if ended >= SLOW_STALL {
-            self.past_stalls.1 = self.past_stalls.1.max(ended);
+        if calls != Calls::Stalled && before >= SLOW_STALL {
+            self.past_stalls.1 = self.past_stalls.1.max(before);
         }
     }
 }

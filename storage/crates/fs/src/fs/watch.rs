@@ -8,6 +8,7 @@
 mod device;
 mod jobs;
 mod mutex;
+mod stall;
 #[cfg(test)]
 mod tests;
 
@@ -22,21 +23,11 @@ use parking_lot::Mutex;
 use super::pacing::StepSize;
 
 pub use device::BlockDevice;
-pub use mutex::IoMutex;
-pub use mutex::lock_shared;
+pub use mutex::{IoMutex, lock_shared};
+pub use stall::Stall;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
 const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The progress of a [`BlockDevice`] excuses a blocked write for at most this many times the [`hang_threshold`], because
-/// a part of a device can hang while the rest works.
-pub const BLOCKED_THRESHOLDS_MAX: u32 = 10;
-
-/// Returns how long a disk may make no progress before it counts as hung. That is `timeout`, unless the disk has just
-/// recovered from a similar `last_stall`, which shows that it is only slow. The result is at most five timeouts.
-pub fn hang_threshold(timeout: Duration, last_stall: Duration) -> Duration {
-    (last_stall * 3 / 2).clamp(timeout, timeout * 5)
-}
 
 /// How long a blocking call is expected to take on a healthy disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
