@@ -23,6 +23,9 @@ use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::Fs;
 use crate::fs::watch::{IoMutex, IoWatch};
 
+/// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
+const HUNG_CALLS_MAX: usize = 64;
+
 pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// One of the `log.dirs`. Its state is cheap enough to check on every append.
@@ -183,13 +186,19 @@ impl LogDir {
     }
 
     /// Returns the tracker of this directory's I/O calls.
-    pub fn io(&self) -> &Arc<IoWatch> {
+    pub(crate) fn io(&self) -> &Arc<IoWatch> {
         &self.io
     }
 
     /// Returns whether I/O calls in this directory have stopped completing. Appends are rejected meanwhile.
     pub fn is_hung(&self) -> bool {
         self.io.is_hung()
+    }
+
+    /// Returns whether a read may start. A hung directory serves reads from the page cache, until too many threads are
+    /// blocked in it.
+    pub fn admits_reads(&self) -> bool {
+        !self.is_hung() || self.io.calls_in_flight() < HUNG_CALLS_MAX
     }
 
     /// Returns whether the directory is in service, but its disk stalls for a second or more.

@@ -1,16 +1,17 @@
-//! Describes log directories for DescribeLogDirs, and monitors their free space.
+//! Describes log directories for DescribeLogDirs, and monitors their free space and responsiveness.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use protocol_codec::{Offset, Uuid};
 
 use super::{LogManager, ManagedDir};
 use crate::TopicPartition;
-use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve;
 use crate::fs::DiskSpace;
+use crate::fs::watch::DiskMonitor;
 
 /// Space is low below this many bytes or 5% of the disk, whichever is smaller.
 const LOW_SPACE_BYTES: u64 = 4 << 30;
@@ -95,12 +96,21 @@ impl LogManager {
         working.filter_map(|dir| Some((dir.log_dir().path(), (*dir.last_space.lock())?)))
     }
 
-    /// Writes and fsyncs one byte in `log_dir`, and returns when the disk has responded, even with an error.
-    pub fn probe(&self, log_dir: &Arc<LogDir>) {
-        let dir = self.dirs.iter().find(|dir| Arc::ptr_eq(dir.log_dir(), log_dir));
-        if let Some(Err(error)) = dir.map(|dir| reserve::probe(dir.fs(), log_dir)) {
-            log_dir.handle_write_error(&error, "probe write");
+    /// Returns the monitor that marks a log directory as hung after `timeout` without progress. Its probe writes and
+    /// fsyncs one byte.
+    pub fn disk_monitor(&self, timeout: Duration) -> DiskMonitor {
+        let mut monitor = DiskMonitor::default();
+        for dir in &self.dirs {
+            let fs = Arc::clone(&dir.context.fs);
+            let log_dir = Arc::clone(dir.log_dir());
+            let probe = Arc::new(move || {
+                if let Err(error) = reserve::probe(&*fs, &log_dir) {
+                    log_dir.handle_write_error(&error, "probe write");
+                }
+            });
+            monitor.add(dir.log_dir().path(), Arc::clone(dir.log_dir().io()), timeout, probe);
         }
+        monitor
     }
 
     /// Warns about low disk space, and resumes appends to full directories that have space again.

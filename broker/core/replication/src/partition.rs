@@ -47,9 +47,6 @@ use crate::purgatory::{OffsetKind, Purgatory};
 pub(crate) use completeness::StartComparison;
 pub use replica_summary::ReplicaSummary;
 
-/// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
-const HUNG_CALLS_MAX: usize = 64;
-
 /// The state shared by all replicas of this broker.
 #[derive(Debug)]
 pub struct ReplicaContext {
@@ -273,8 +270,7 @@ impl Partition {
     /// Returns whether clients must be redirected because the log directory is hung. The only in-sync replica keeps
     /// serving the reads that it can, because the page cache may still have the data.
     fn must_redirect(&self, log: &Log) -> bool {
-        log.dir().is_hung()
-            && (self.has_other_in_sync() || log.dir().io().calls_in_flight() >= HUNG_CALLS_MAX)
+        log.dir().is_hung() && (self.has_other_in_sync() || !log.dir().admits_reads())
     }
 
     /// Returns whether this broker is the leader.

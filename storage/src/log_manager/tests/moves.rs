@@ -413,9 +413,8 @@ fn requests_check_the_destination_and_apply_to_later_replicas() {
 
     // A hung destination blocks the move, and one that fills up fails it.
     let mut task = start_move(&manager, A, C);
-    manager.dirs[C].log_dir().io().mark_hung();
-    assert_eq!(manager.step_move(&mut task, 100), MoveStep::Blocked);
-    assert!(manager.dirs[C].log_dir().io().try_resume());
+    let step = manager.dirs[C].log_dir().io().while_hung(|| manager.step_move(&mut task, 100));
+    assert_eq!(step, MoveStep::Blocked);
     assert_eq!(manager.step_move(&mut task, 100), MoveStep::Copied(100));
     manager.dirs[C].log_dir().set_full(true);
     assert_eq!(manager.step_move(&mut task, 100), MoveStep::Ended);

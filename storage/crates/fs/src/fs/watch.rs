@@ -1,12 +1,15 @@
-//! Tracks the I/O calls of one log directory, so that a monitor can detect a hung disk.
+//! Tracks the I/O calls of one log directory, so that the [`DiskMonitor`] can detect a hung disk.
 //!
 //! A call that blocks in the kernel cannot be interrupted. This module therefore only counts calls, and lets
 //! other threads avoid the directory once it is marked as hung. It reads no clock: the monitor samples the counts.
+//! docs/internals/hung-disks.md describes the whole design.
 //!
 //! Invariant: a directory stays hung until all work that was deferred during the hang has run, in order.
 
+mod detector;
 mod device;
 mod jobs;
+mod monitor;
 mod mutex;
 mod stall;
 #[cfg(test)]
@@ -23,6 +26,7 @@ use parking_lot::Mutex;
 use super::pacing::StepSize;
 
 pub use device::BlockDevice;
+pub use monitor::{DiskMonitor, DiskReport};
 pub use mutex::{IoMutex, lock_shared};
 pub use stall::Stall;
 
@@ -110,7 +114,7 @@ impl IoWatch {
 
     /// Returns whether a call that started before the previous sample is still in flight. After `n` consecutive
     /// `true` results, one and the same call has been in flight for `n` sample intervals. Only one thread may sample.
-    pub fn sample(&self) -> bool {
+    fn sample(&self) -> bool {
         let older = !self.generation.load(Ordering::Relaxed);
         let is_stalled = self.count(older).load(Ordering::SeqCst) > 0;
         if !is_stalled {
@@ -120,13 +124,13 @@ impl IoWatch {
     }
 
     /// Makes the current thread the monitor of this directory. Only a monitored directory may be marked as hung.
-    pub fn attach_monitor(&self) {
+    fn attach_monitor(&self) {
         self.monitor.get_or_init(std::thread::current);
     }
 
     /// Makes the next call unpark the monitor. Returns `false` if a call is in flight already, in which case the
     /// monitor must not park.
-    pub fn unpark_on_next_call(&self) -> bool {
+    fn unpark_on_next_call(&self) -> bool {
         self.is_monitor_parked.store(true, Ordering::SeqCst);
         self.calls_in_flight() == 0
     }
@@ -138,7 +142,7 @@ impl IoWatch {
     }
 
     /// Publishes the monitor's value of [`IoWatch::stall_ms`].
-    pub fn set_stall(&self, stall: Duration) {
+    fn set_stall(&self, stall: Duration) {
         self.stall_ms.store(stall.as_millis().try_into().unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 
@@ -148,7 +152,19 @@ impl IoWatch {
     }
 
     /// Marks the directory as hung until [`IoWatch::try_resume`] succeeds.
-    pub fn mark_hung(&self) {
+    fn mark_hung(&self) {
         self.is_hung.store(true, Ordering::Release);
+    }
+
+    /// Runs `test` while the directory is marked as hung. The directory then resumes, once its jobs have finished.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn while_hung<T>(&self, test: impl FnOnce() -> T) -> T {
+        self.attach_monitor();
+        self.mark_hung();
+        let result = test();
+        while !self.try_resume() {
+            std::thread::yield_now();
+        }
+        result
     }
 }

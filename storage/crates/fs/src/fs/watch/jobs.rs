@@ -59,7 +59,7 @@ impl IoWatch {
     }
 
     /// Clears the hung mark, unless jobs have yet to finish. Returns whether the mark is cleared.
-    pub fn try_resume(&self) -> bool {
+    pub(super) fn try_resume(&self) -> bool {
         let jobs = self.jobs.lock();
         if !jobs.is_running {
             self.is_hung.store(false, Ordering::Release);

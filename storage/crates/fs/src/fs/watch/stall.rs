@@ -24,7 +24,7 @@ impl Stall {
     }
 
     /// Returns the length of the wait.
-    pub fn blocked(self) -> Duration {
+    pub(super) fn blocked(self) -> Duration {
         self.blocked
     }
 

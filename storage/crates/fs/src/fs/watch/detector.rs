@@ -7,7 +7,7 @@
 use std::mem;
 use std::time::Duration;
 
-use storage::fs::watch::Stall;
+use super::Stall;
 
 /// The time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
