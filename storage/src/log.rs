@@ -408,17 +408,12 @@ impl Log {
     /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
     /// producers or leader epochs would block. Reading records does not take the lock.
     pub fn is_blocked(&self) -> bool {
-        self.hung_dir().is_some() && self.writer.try_lock().is_none()
+        self.is_hung() && self.writer.try_lock().is_none()
     }
 
-    /// Returns a copy of the state of all producers.
-    pub fn active_producers(&self) -> Vec<ProducerStateEntry> {
-        self.writer.lock().producers.active_producers().cloned().collect()
-    }
-
-    /// Like [`Log::active_producers`], but returns `None` if the directory is hung, or hangs during the wait.
-    pub fn active_producers_unless_hung(&self) -> Option<Vec<ProducerStateEntry>> {
-        let writer = self.writer.lock_unless(|| self.hung_dir().is_some())?;
+    /// Returns a copy of the state of all producers, or `None` if a hung disk blocks the log.
+    pub fn active_producers(&self) -> Option<Vec<ProducerStateEntry>> {
+        let writer = self.writer.try_lock().or_else(|| self.writer_unless_hung())?;
         Some(writer.producers.active_producers().cloned().collect())
     }
 

@@ -77,10 +77,17 @@ impl Log {
         &self.context().dir
     }
 
+    /// Returns whether a disk that does not respond may block this log. It then rejects appends, and queues other changes.
+    pub fn is_hung(&self) -> bool {
+        self.hung_dir().is_some()
+    }
+
     /// Returns the hung log directory that may block the writer lock: the log's own, or the other one of a switch.
     pub(crate) fn hung_dir(&self) -> Option<&Arc<LogDir>> {
-        let locations = self.locations.get();
-        let peer = locations.and_then(|moved| moved.all.get(moved.peer.load(Ordering::SeqCst)));
+        let Some(moved) = self.locations.get() else {
+            return Some(&self.first_location.context.dir).filter(|dir| dir.is_hung());
+        };
+        let peer = moved.all.get(moved.peer.load(Ordering::SeqCst));
         let hung_peer = peer.map(|peer| &peer.context.dir).filter(|dir| dir.is_hung());
         hung_peer.or_else(|| Some(self.dir()).filter(|dir| dir.is_hung()))
     }
@@ -99,6 +106,6 @@ impl Log {
 
     /// Waits until the writer lock is free. Returns `false` if a hung directory prevents that.
     pub(crate) fn await_writer_unless_hung(&self) -> bool {
-        self.writer.lock_unless(|| self.hung_dir().is_some()).is_some()
+        self.writer_unless_hung().is_some()
     }
 }

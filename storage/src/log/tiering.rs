@@ -143,7 +143,7 @@ impl Log {
 
     /// Returns whether the leader epochs start before the first segment. Returns `false` if the directory is hung.
     pub(crate) fn has_remote_epochs(&self) -> bool {
-        let Some(writer) = self.writer.lock_unless(|| self.hung_dir().is_some()) else {
+        let Some(writer) = self.writer_unless_hung() else {
             return false;
         };
         let first = writer.epochs.entries().first().map(|entry| entry.start_offset);

@@ -83,7 +83,7 @@ impl Log {
         if self.remote().is_none() {
             return true;
         }
-        let writer = self.writer.lock_unless(|| self.hung_dir().is_some());
+        let writer = self.writer_unless_hung();
         writer.is_some_and(|mut writer| self.unverified_end(&mut writer, leader_epoch).is_none())
     }
 

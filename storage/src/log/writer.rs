@@ -153,29 +153,26 @@ impl Log {
         WriterGuard { log: self, writer: self.writer.lock() }
     }
 
-    /// Acquires the lock. Returns `None` if the directory is hung, or hangs during the wait.
-    fn lock_unless_hung(&self) -> Option<WriterGuard<'_>> {
-        let writer = self.writer.lock_unless(|| self.hung_dir().is_some())?;
-        Some(WriterGuard { log: self, writer })
+    /// Acquires the lock without marking the log as changed. Returns `None` if the log is hung, or hangs during the wait.
+    pub(super) fn writer_unless_hung(&self) -> Option<MutexGuard<'_, Writer>> {
+        self.writer.lock_unless(|| self.is_hung())
     }
 
-    /// Runs `change` with the lock held and returns `true`. If the directory is hung, it returns `false` instead, and
-    /// `change` runs before the log accepts its next append.
+    fn lock_unless_hung(&self) -> Option<WriterGuard<'_>> {
+        Some(WriterGuard { log: self, writer: self.writer_unless_hung()? })
+    }
+
+    /// Runs `change` with the lock held, and returns whether it has finished. If the log is hung, `change` becomes a
+    /// job, and so runs before the log accepts its next append.
     pub(super) fn change_or_defer(
         self: &Arc<Self>,
-        change: impl Fn(&Arc<Self>, WriterGuard<'_>) + Copy + Send + 'static,
+        change: impl FnOnce(&Arc<Self>, WriterGuard<'_>) + Send + 'static,
     ) -> bool {
-        loop {
-            if let Some(writer) = self.lock_unless_hung() {
-                change(self, writer);
-                return true;
-            }
-            let log = Arc::clone(self);
-            let deferred = move || change(&log, log.lock_writer());
-            if self.hung_dir().is_some_and(|dir| dir.io().defer_if_hung(deferred)) {
-                return false;
-            }
-        }
+        let Some(writer) = self.lock_unless_hung() else {
+            return self.run_job(move |log| change(&log, log.lock_writer())).is_some();
+        };
+        change(self, writer);
+        true
     }
 
     /// Like [`Log::lock_to_write`], but fails instead of waiting for a hung directory.

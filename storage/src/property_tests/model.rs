@@ -221,7 +221,7 @@ impl LogModel {
         }
         // If the log was reset to its start offset, the producer state was lost with the earlier records.
         let was_reset = start == end && log.segment_offsets() == [end] && end > min_end;
-        if was_reset && log.active_producers().is_empty() {
+        if was_reset && log.active_producers().unwrap().is_empty() {
             self.batches.clear();
             self.compaction.clear();
         }

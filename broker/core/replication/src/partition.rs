@@ -262,9 +262,9 @@ impl Partition {
         self.log.as_ref().is_none_or(|log| log.dir().is_offline())
     }
 
-    /// Returns whether the disk of this replica's log directory does not respond.
+    /// Returns whether this replica has a log that [is hung](Log::is_hung).
     pub fn is_hung(&self) -> bool {
-        self.log.as_ref().is_some_and(|log| log.dir().is_hung())
+        self.log.as_ref().is_some_and(|log| log.is_hung())
     }
 
     /// Returns whether clients must be redirected because the log directory is hung. The only in-sync replica keeps

@@ -25,7 +25,7 @@ impl LedPartition {
     /// Returns whether the log has the leader role in this epoch and its disk responds. A log keeps the follower role
     /// while it has to be reset to the end of the remote data.
     pub fn is_active(&self) -> bool {
-        !self.log.dir().is_hung()
+        !self.log.is_hung()
             && match self.log.role() {
                 ReplicaRole::Leader { epoch } | ReplicaRole::Resigned { epoch } => {
                     epoch == self.leader_epoch

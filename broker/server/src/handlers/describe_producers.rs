@@ -71,15 +71,12 @@ fn describe(
             return failed(partition_index, ApiError::bare(error));
         }
     };
-    match partition.any_log(None) {
-        // Reading the producers would block on the hung disk.
-        Ok((log, _)) if log.is_blocked() => {
-            failed(partition_index, ApiError::bare(ErrorCode::NotLeaderOrFollower))
-        }
-        Ok((log, _)) => {
-            let active_producers = log.active_producers().iter().map(producer).collect();
+    match partition.any_log(None).map(|(log, _)| log.active_producers()) {
+        Ok(Some(producers)) => {
+            let active_producers = producers.iter().map(producer).collect();
             PartitionResponse { partition_index, active_producers, ..Default::default() }
         }
+        Ok(None) => failed(partition_index, ApiError::bare(ErrorCode::NotLeaderOrFollower)),
         Err(error) => failed(partition_index, ApiError::bare(error.error_code())),
     }
 }

@@ -275,7 +275,7 @@ fn has_late_transaction(broker: &Broker, partition: &Partition) -> bool {
     }
     let timeout_ms = i64::from(broker.config().transactions.transaction_max_timeout_ms);
     let since_ms = broker.clock().wall_ms().saturating_sub(timeout_ms + LATE_AFTER_MS);
-    let Some(producers) = log.active_producers_unless_hung() else { return false };
+    let Some(producers) = log.active_producers() else { return false };
     let open = producers.iter().filter(|item| item.current_txn_first_offset().is_some());
     open.map(|producer| producer.last_timestamp()).any(|last_ms| last_ms < since_ms)
 }

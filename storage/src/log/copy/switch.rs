@@ -147,7 +147,7 @@ impl LogCopy {
             && log.stored_start_offset() <= start_offset
             && (prepared.recovery_point.is_some() || writer.next_offset == Offset::ZERO);
         let is_far_behind = log.size().saturating_sub(self.copied_bytes()) > 2 * TAIL_BYTES_MAX;
-        if !is_prepared || is_far_behind || log.hung_dir().is_some() {
+        if !is_prepared || is_far_behind || log.is_hung() {
             return Ok(None);
         }
         locations.peer.store(self.destination, Ordering::SeqCst);

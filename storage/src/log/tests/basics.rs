@@ -205,7 +205,7 @@ fn deduplicates_retries_and_rejects_sequence_gaps() {
     let log = disk.open();
     assert!(append(&log, &idempotent(9, 2, 3)).duplicate);
     assert_eq!(append(&log, &idempotent(9, 5, 1)).base_offset, Offset(5));
-    assert_eq!(log.active_producers().len(), 1);
+    assert_eq!(log.active_producers().unwrap().len(), 1);
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn truncation_updates_batches_producers_and_epochs() {
     );
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch(2)), log.end_offset_for_epoch(LeaderEpoch(1)));
-    assert_eq!(log.active_producers()[0].last_sequence(), 9);
+    assert_eq!(log.active_producers().unwrap()[0].last_sequence(), 9);
     assert_eq!(append(&log, &idempotent(1, 10, 2)).base_offset, Offset(10));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8, 10]);
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);

@@ -54,7 +54,7 @@ fn recovery_scans_only_after_checkpoint() {
     let (log, recovery) = disk.try_open().unwrap();
     assert_eq!((recovery.segments_scanned, recovery.bytes_truncated), (1, 0));
     assert_eq!(log.log_end_offset(), Offset(offset + 6));
-    assert_eq!(log.active_producers().len(), 2);
+    assert_eq!(log.active_producers().unwrap().len(), 2);
     assert_eq!(batches(&log, offset), [offset, offset + 3]);
     // Without the saved indexes, the scan detects it.
     disk.mem.remove_file(Path::new(SAVED)).unwrap();

@@ -155,7 +155,7 @@ fn retains_last_record_per_key_across_restarts() {
     fill(&log);
     let before = committed(&log);
     let segments = log.segment_count();
-    let producers = sorted(log.active_producers());
+    let producers = sorted(log.active_producers().unwrap());
     let dirty_end = log.segment_offsets().last().copied().unwrap();
 
     let done = clean(&log, 10_000);
@@ -186,7 +186,7 @@ fn retains_last_record_per_key_across_restarts() {
     disk.recovery_point = log.recovery_point();
     let log = disk.open();
     assert_eq!(committed(&log), after);
-    assert_eq!(sorted(log.active_producers()), producers);
+    assert_eq!(sorted(log.active_producers().unwrap()), producers);
     let log = disk.restart(log);
     assert_eq!(committed(&log), after);
     assert!(disk.names().iter().all(|name| !name.contains(".cleaned") && !name.contains(".swap")));

@@ -54,7 +54,7 @@ fn appends_fetched_batches_unchanged_in_one_write() {
     let recorder = Arc::clone(&notified);
     log.set_offset_listener(Arc::new(move |advanced| recorder.lock().push(advanced)));
     assert_eq!(fetched(&log, 0), records);
-    assert_eq!(log.active_producers(), leader.active_producers());
+    assert_eq!(log.active_producers().unwrap(), leader.active_producers().unwrap());
 
     // Duplicate batches are skipped, and so is a partial batch at the end of a response.
     append(&leader, &batch(1, 0));
@@ -320,4 +320,28 @@ fn truncation_drops_epoch_without_records() {
     log.become_follower(LeaderEpoch(5));
     assert!(!log.in_job().truncate_to(Offset(2), LeaderEpoch(5)).unwrap());
     assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(0));
+}
+
+#[test]
+fn a_hung_log_fails_waiters_at_once_and_applies_changes_in_order() {
+    let log = TestDisk::new().create();
+    log.become_leader(LeaderEpoch(4));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(4), RequiredAcks::All, 0).unwrap();
+    let waits = wait_for(&log, 2, 4);
+    log.dir().io().while_hung(|| {
+        let appended = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::All, 0);
+        assert!(matches!(appended, Err(AppendError::Unwritable(Unwritable::DirHung { .. }))));
+        assert!(log.active_producers().is_some());
+
+        let _blocked_append = log.lock_writer();
+        assert!(log.active_producers().is_none());
+        log.become_follower(LeaderEpoch(5));
+        assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
+        // The truncation succeeds only between the two role changes.
+        assert!(log.run_job(|log| log.truncate_to(Offset(0), LeaderEpoch(5))).is_none());
+        log.become_leader(LeaderEpoch(6));
+        assert_eq!(log.log_end_offset(), Offset(2));
+    });
+    let appended = log.append_as_leader(&batch(1, 0), LeaderEpoch(6), RequiredAcks::All, 0);
+    assert_eq!(appended.unwrap().last_offset, Offset(0));
 }

@@ -207,7 +207,7 @@ impl ReplicaPair {
         assert!(read_up_to(leader, end) == read_up_to(follower, end));
         let producers = |log: &Log| {
             // Compare only the last batch of each producer.
-            let entries = log.active_producers();
+            let entries = log.active_producers().unwrap();
             let entries = entries.iter().map(|producer| {
                 let first_offset = producer.current_txn_first_offset();
                 (producer.producer_id(), producer.last_data_offset(), first_offset)

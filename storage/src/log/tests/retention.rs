@@ -142,8 +142,8 @@ fn appends_continue_during_retention_fsyncs() {
     disk.mem.sync_dir(TestDisk::path()).unwrap();
     disk.mem.crash();
     let log = disk.open();
-    assert_eq!((log.log_start_offset(), log.active_producers().len()), (Offset(4), 1));
-    assert_eq!(log.active_producers()[0].last_sequence(), 3);
+    assert_eq!((log.log_start_offset(), log.active_producers().unwrap().len()), (Offset(4), 1));
+    assert_eq!(log.active_producers().unwrap()[0].last_sequence(), 3);
 }
 
 #[test]

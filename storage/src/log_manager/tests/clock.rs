@@ -31,7 +31,7 @@ fn expiry_runs_by_the_monotonic_clock_and_uses_the_lower_bound() {
     let latest_ms = NOW + 8 * DAY_MS;
     let tick = |monotonic_ms, earliest_ms| {
         manager.tick(ClockReading { monotonic_ms, earliest_ms, latest_ms });
-        (log.log_start_offset(), log.active_producers().len())
+        (log.log_start_offset(), log.active_producers().unwrap().len())
     };
     for day in 0..4 {
         assert_eq!(tick(day * DAY_MS, NOW), (Offset(0), 1));
@@ -96,10 +96,10 @@ fn producer_expires_only_when_its_last_record_is_old() {
     log.append_as_leader(&producer_batch, LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     for now_ms in [NOW, NOW - DAY_MS, 0, 700_000, NOW + DAY_MS - 1] {
         manager.tick(now_ms);
-        assert_eq!(log.active_producers().len(), 1, "at {now_ms}");
+        assert_eq!(log.active_producers().unwrap().len(), 1, "at {now_ms}");
     }
     manager.tick(NOW + 2 * DAY_MS);
-    assert!(log.active_producers().is_empty());
+    assert!(log.active_producers().unwrap().is_empty());
 }
 
 #[test]

@@ -117,9 +117,13 @@ fn keeps_producer_of_old_records_until_expiration_check() {
         log.append_as_leader(&old, LeaderEpoch(0), RequiredAcks::Leader, TODAY).unwrap().duplicate
     );
     manager.tick(TODAY + 600_000);
-    assert_eq!(log.active_producers().len(), 1, "the producer has written since the last check");
+    assert_eq!(
+        log.active_producers().unwrap().len(),
+        1,
+        "the producer has written since the last check"
+    );
     manager.tick(TODAY + 1_200_000);
-    assert!(log.active_producers().is_empty());
+    assert!(log.active_producers().unwrap().is_empty());
 }
 
 #[test]

@@ -222,8 +222,12 @@ impl Partition {
     ) -> Result<CopyEnd, CopyError> {
         let (log, leadership) = self.leader_log(Some(epoch))?;
         let stale = PartitionError::NotLeader(Some(leadership));
+        if log.is_hung() {
+            // The log may not have the role of this epoch yet.
+            return Err(stale.into());
+        }
         // In this order, a late call cannot see the transaction of a local producer.
-        let producers = log.active_producers_unless_hung().filter(|_| self.is_read_only());
+        let producers = log.active_producers().filter(|_| self.is_read_only());
         let mut producers = producers.ok_or(stale)?;
         producers.sort_unstable_by_key(|producer| producer.producer_id());
         for producer in producers {
@@ -295,9 +299,8 @@ impl Partition {
 
     /// Returns whether [`truncate_to_common_end`] would change the log, or the log cannot be checked now.
     pub(super) fn may_need_truncation(&self, log: &Log) -> bool {
-        self.common_end().is_some_and(|point| {
-            log.dir().is_hung() || excess_start(log, point) >= Some(remote_end(log))
-        })
+        self.common_end()
+            .is_some_and(|point| log.is_hung() || excess_start(log, point) >= Some(remote_end(log)))
     }
 
     /// Returns whether this follower must discard its log instead of truncating it to `offset`.

@@ -129,7 +129,7 @@ fn abort_deleted_transactions(
     accepted: &Accepted,
     now_ms: i64,
 ) -> Result<(), Problem> {
-    let producers = leader.log.active_producers_unless_hung();
+    let producers = leader.log.active_producers();
     let mut open = producers.ok_or_else(|| local_error("its disk does not respond"))?;
     open.retain(|it| it.current_txn_first_offset().is_some());
     if open.len() as i64 > accepted.skipped {

@@ -40,7 +40,7 @@ impl IoWatch {
         let (sender, result) = channel();
         // The caller no longer listens if the directory has hung.
         let job = Box::new(move || drop(sender.send(work())));
-        self.push(job, false);
+        self.push(job);
         run_blocking(Latency::Long, || {
             while !self.is_hung() {
                 match result.recv_timeout(HUNG_CHECK_INTERVAL) {
@@ -52,12 +52,6 @@ impl IoWatch {
         })
     }
 
-    /// Queues `work` to run before the directory resumes. Returns `false`, and drops `work`, if the directory is not
-    /// hung.
-    pub fn defer_if_hung(self: &Arc<Self>, work: impl FnOnce() + Send + 'static) -> bool {
-        self.push(Box::new(work), true)
-    }
-
     /// Clears the hung mark, unless jobs have yet to finish. Returns whether the mark is cleared.
     pub(super) fn try_resume(&self) -> bool {
         let jobs = self.jobs.lock();
@@ -67,14 +61,11 @@ impl IoWatch {
         !jobs.is_running
     }
 
-    fn push(self: &Arc<Self>, job: Job, only_if_hung: bool) -> bool {
+    fn push(self: &Arc<Self>, job: Job) {
         let mut jobs = self.jobs.lock();
-        if only_if_hung && !self.is_hung() {
-            return false;
-        }
         jobs.queue.push_back(job);
         if std::mem::replace(&mut jobs.is_running, true) {
-            return true;
+            return;
         }
         drop(jobs);
         let watch = Arc::clone(self);
@@ -83,7 +74,6 @@ impl IoWatch {
             tracing::warn!(%error, "Cannot start a thread for disk I/O, so the caller performs it");
             self.run_jobs();
         }
-        true
     }
 
     fn run_jobs(&self) {

@@ -38,7 +38,6 @@ fn waiters_return_on_hang_and_jobs_run_before_resume() {
     let watch = Arc::new(IoWatch::default());
     watch.attach_monitor();
     assert_eq!(watch.run_job(|| 7), Some(7));
-    assert!(!watch.defer_if_hung(|| unreachable!("the directory is not hung")));
 
     let (thaw, frozen) = channel::<()>();
     let (done, order) = channel();
@@ -49,7 +48,7 @@ fn waiters_return_on_hang_and_jobs_run_before_resume() {
         first.send(1).unwrap();
     };
     assert_eq!(watch.run_job(stuck), None);
-    assert!(watch.defer_if_hung(move || done.send(2).unwrap()));
+    assert_eq!(watch.run_job(move || done.send(2).unwrap()), None);
     assert!(!watch.try_resume() && watch.is_hung());
 
     thaw.send(()).unwrap();
