@@ -26,6 +26,7 @@ use broker_metrics::TopicCounters;
 use controller::image::topics::PartitionRegistration;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
+use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
@@ -377,7 +378,7 @@ impl Partition {
     /// Appends a batch to this partition's `log` and wakes delayed fetches.
     ///
     /// # Errors
-    /// The log rejected the batch or failed to write it.
+    /// The log rejected the batch or failed to write it, or the watchdog has abandoned the current task.
     pub fn append<'a>(
         &self,
         log: &Arc<Log>,
@@ -387,6 +388,11 @@ impl Partition {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
+        if watchdog::is_abandoned() {
+            // The disk blocked an earlier batch of this request, and the client has retried all of them since.
+            let log = self.topic_partition.to_string();
+            return Err(AppendError::NotLeader { log, epoch: leader_epoch });
+        }
         self.check_followers_have_space()?;
         self.append_and_wake(log, || {
             log.append_verified(batch, admission, leader_epoch, acks, now_ms)

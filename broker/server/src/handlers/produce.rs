@@ -27,7 +27,6 @@ use broker_security::{Operation, Resource};
 use bytes::Bytes;
 use node_common::blocking;
 use node_common::fair_semaphore::FairPermit;
-use node_common::watchdog;
 use parking_lot::Mutex;
 use protocol_codec::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, Request, Response, TopicProduceData,
@@ -342,10 +341,6 @@ impl<'a> ProduceContext<'a> {
     ) -> Result<Option<AppendInfo>, BatchRejection> {
         if !self.may_write_internal && is_internal(&topic.name) {
             return Err(ErrorCode::InvalidTopicException.into());
-        }
-        if watchdog::is_abandoned() {
-            // The disk blocked an earlier batch of this request, and the client has retried all of them since.
-            return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         let absent = || absent_by_name(&self.broker.image(), &topic.name, data.index);
         let partition = topic.partition(data.index).ok_or_else(absent)?;

@@ -14,7 +14,6 @@ use broker_security::context::RequestContext;
 use broker_transport::budget::OVERCOMMIT_TIME_MAX;
 use bytes::Bytes;
 use node_common::fair_semaphore::FairPermit;
-use node_common::watchdog;
 use protocol_codec::messages::produce::Response;
 use protocol_codec::{ErrorCode, LeaderEpoch};
 use storage::{AppendInfo, Verification, with_group_commit};
@@ -129,7 +128,7 @@ impl ProduceContext<'_> {
         permit: Option<FairPermit>,
     ) -> Result<Option<AppendInfo>, BatchRejection> {
         let (log, leadership) = batch.partition.leader_log(None)?;
-        if watchdog::is_abandoned() || leadership.epoch != batch.placement.leader_epoch {
+        if leadership.epoch != batch.placement.leader_epoch {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         self.append_records((&batch.partition, log), &batch.records, batch.placement, permit)
