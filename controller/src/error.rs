@@ -43,7 +43,7 @@ impl From<Violation> for ApiError {
     }
 }
 
-/// The reason that a command has no outcome. An [`ApiError`] is a result and is part of the [`crate::CommandOutcome`].
+/// The reason that a command has no outcome. An [`ApiError`] is a result and is part of the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ControllerError {
     /// The node that received the command is not the leader. From [`crate::ControllerHandle::submit`], no leader was

@@ -3,6 +3,7 @@
 //! The caller gets the outcome only after the local image includes the change, which gives read-your-writes
 //! consistency.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::balancer_link::UsageRequest;
-use crate::command::{Command, CommandOutcome};
+use crate::command::{AnyCommand, AnyOutcome, Command, DescribeQuorum, outcome_of};
 use crate::config_rules::AclExceptions;
 use crate::error::ControllerError;
 use crate::handle::ControllerHandle;
@@ -46,7 +47,7 @@ const FORWARDED_BYTES_MAX: usize = 32 << 20;
 pub struct ForwardResponse {
     /// The index of a log entry. An image that has applied it includes the outcome.
     pub applied: u64,
-    pub result: Result<CommandOutcome, ControllerError>,
+    pub result: Result<AnyOutcome, ControllerError>,
     /// The request of the balancer.
     pub usage_request: UsageRequest,
     /// `None` if the controller has no authorizer.
@@ -55,7 +56,7 @@ pub struct ForwardResponse {
 
 impl ForwardResponse {
     /// Creates a response without a usage request.
-    pub fn new(applied: u64, result: Result<CommandOutcome, ControllerError>) -> Self {
+    pub fn new(applied: u64, result: Result<AnyOutcome, ControllerError>) -> Self {
         Self { applied, result, usage_request: UsageRequest::default(), acl_exceptions: None }
     }
 }
@@ -71,17 +72,25 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// [`ControllerError`] if the command has no outcome, for example because there is no active controller.
-    pub async fn submit(&self, command: Command) -> Result<CommandOutcome, ControllerError> {
-        self.submit_until(Instant::now() + FORWARD_TIMEOUT, command).await
+    pub async fn submit<C: Command>(&self, command: C) -> Result<C::Outcome, ControllerError> {
+        outcome_of::<C>(self.submit_any(command.into()).await?)
+    }
+
+    /// Boxes the future, so that the crates that submit commands do not compile it again.
+    pub(crate) fn submit_any(
+        &self,
+        command: AnyCommand,
+    ) -> Pin<Box<dyn Future<Output = Result<AnyOutcome, ControllerError>> + Send + '_>> {
+        Box::pin(self.submit_until(Instant::now() + FORWARD_TIMEOUT, command))
     }
 
     pub(crate) async fn submit_until(
         &self,
         deadline: Instant,
-        command: Command,
-    ) -> Result<CommandOutcome, ControllerError> {
+        command: AnyCommand,
+    ) -> Result<AnyOutcome, ControllerError> {
         if self.is_sole_voter() {
-            return self.execute_locally(command).await;
+            return self.execute_any(command).await;
         }
         if self.state().borrow().is_terminated() {
             return Err(self.stopped_error());
@@ -105,8 +114,8 @@ impl ControllerHandle {
         tokio::select! {
             biased;
             _no_leader = leader.wait_for(Option::is_none) => {}
-            described = self.submit_until(deadline, Command::DescribeQuorum) => {
-                if let Ok(CommandOutcome::DescribeQuorum(status)) = described {
+            described = self.submit_until(deadline, DescribeQuorum.into()) => {
+                if let Ok(AnyOutcome::DescribeQuorum(status)) = described {
                     return status;
                 }
             }
@@ -123,12 +132,12 @@ impl ControllerHandle {
     /// Finds the active controller and sends the command to it.
     async fn send_to_leader(
         &self,
-        command: Command,
+        command: AnyCommand,
         deadline: Instant,
     ) -> Result<ForwardResponse, ControllerError> {
         let encoded = Bytes::from(encode(&command)?);
         let (bytes, max) = (encoded.len(), FORWARDED_BYTES_MAX);
-        if bytes > max && command.is_from_client() {
+        if bytes > max && command.flags().is_size_limited {
             return Err(ControllerError::TooLarge { bytes, max });
         }
         let mut leader = self.leader();
@@ -149,9 +158,7 @@ impl ControllerHandle {
                     response
                 }
                 // A local command completes only after the image includes it.
-                Some(_) | None => {
-                    ForwardResponse::new(0, self.execute_locally(command.clone()).await)
-                }
+                Some(_) | None => ForwardResponse::new(0, self.execute_any(command.clone()).await),
             };
             let Err(ControllerError::NotController { leader: hint }) = response.result else {
                 return Ok(response);
@@ -170,7 +177,8 @@ impl ControllerHandle {
     /// Keeps this node a member of the quorum until it stops. The leader does not contact a node that it has dropped,
     /// so the join request is repeated periodically and whenever no leader is known.
     pub(crate) async fn maintain_membership(self, endpoint: Option<ControllerEndpoint>) {
-        let join = Command::ChangeVoters(VoterChange::Join { voter: self.local_voter(), endpoint });
+        let join =
+            AnyCommand::VoterChange(VoterChange::Join { voter: self.local_voter(), endpoint });
         let (mut leader, mut state) = (self.watch_leader(), self.state());
         let (mut logged_error, mut removed) = (None, false);
         loop {
@@ -179,7 +187,7 @@ impl ControllerHandle {
                 self.send_to_leader(join.clone(), Instant::now() + FORWARD_TIMEOUT).await;
             match response.and_then(|response| response.result) {
                 Err(ControllerError::Stopped(_)) => return,
-                Ok(CommandOutcome::ChangeVoters(Err(error)))
+                Ok(AnyOutcome::VoterChange(Err(error)))
                     if logged_error.as_ref() != Some(&error) =>
                 {
                     tracing::info!(%error, "This node cannot join the metadata quorum yet");
@@ -225,8 +233,7 @@ impl ControllerHandle {
         acl_exceptions: Option<Arc<AclExceptions>>,
     ) -> Result<Bytes, ForwardDecodeError> {
         let command = decode_command(&command)?;
-        let result =
-            self.execute_locally(command).await.map(|outcome| self.with_observers(outcome));
+        let result = self.execute_any(command).await.map(|outcome| self.with_observers(outcome));
         let usage_request = self.balancer().usage_request();
         let applied = self.image().last_applied.index;
         let response = ForwardResponse { applied, result, usage_request, acl_exceptions };
@@ -236,11 +243,11 @@ impl ControllerHandle {
     async fn forward(
         &self,
         leader: BrokerId,
-        command: &Command,
+        command: &AnyCommand,
         encoded: Bytes,
         deadline: Instant,
     ) -> Result<ForwardResponse, ControllerError> {
-        let response = if matches!(command, Command::CallBalancer(_)) {
+        let response = if matches!(command, AnyCommand::CallBalancer(_)) {
             self.peers().forward_to_balancer(leader, encoded)
         } else {
             self.peers().forward(leader, encoded)
@@ -274,7 +281,7 @@ impl ControllerHandle {
 
 // The body of an `async fn` is compiled in each crate that awaits it. These functions keep the derived code in this one.
 
-fn decode_command(bytes: &[u8]) -> serde_json::Result<Command> {
+fn decode_command(bytes: &[u8]) -> serde_json::Result<AnyCommand> {
     serde_json::from_slice(bytes)
 }
 
@@ -286,7 +293,7 @@ fn encode_response(response: &ForwardResponse) -> serde_json::Result<Vec<u8>> {
     serde_json::to_vec(response)
 }
 
-fn encode(command: &Command) -> Result<Vec<u8>, ControllerError> {
+fn encode(command: &AnyCommand) -> Result<Vec<u8>, ControllerError> {
     serde_json::to_vec(command).map_err(|error| ControllerError::Internal(error.to_string()))
 }
 
@@ -317,7 +324,7 @@ mod tests {
     async fn a_stopped_leader_is_not_reported_as_a_stopped_local_controller() {
         let (handle, _publisher) =
             ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(StoppedLeader)).unwrap();
-        let result = handle.submit(Command::DescribeQuorum).await;
+        let result = handle.submit(DescribeQuorum).await;
         assert_eq!(result, Err(ControllerError::OutcomeUnknown));
     }
 

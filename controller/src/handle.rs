@@ -2,7 +2,6 @@
 
 mod mirrors;
 pub mod observers;
-pub mod tier;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::balancer_link::BalancerLink;
-use crate::command::{Command, CommandOutcome};
+use crate::command::{AnyCommand, AnyOutcome, CallBalancer, Command, outcome_of};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::image::MetadataImage;
@@ -152,16 +151,23 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// [`ControllerError`] if the command has no outcome, for example because this node is not the leader.
-    pub async fn execute_locally(
+    pub async fn execute_locally<C: Command>(
         &self,
-        command: Command,
-    ) -> Result<CommandOutcome, ControllerError> {
+        command: C,
+    ) -> Result<C::Outcome, ControllerError> {
+        outcome_of::<C>(self.execute_any(command.into()).await?)
+    }
+
+    pub(crate) async fn execute_any(
+        &self,
+        command: AnyCommand,
+    ) -> Result<AnyOutcome, ControllerError> {
         if self.shared.is_bypassed() {
             return Err(ControllerError::NotController { leader: self.leader() });
         }
-        if let Command::CallBalancer(call) = command {
+        if let AnyCommand::CallBalancer(CallBalancer(call)) = command {
             let result = self.shared.balancer.call(call, self.leader()).await;
-            return result.map(CommandOutcome::CallBalancer);
+            return result.map(AnyOutcome::CallBalancer);
         }
         let mut is_bypassed = self.shared.is_bypassed.subscribe();
         tokio::select! {
@@ -173,8 +179,8 @@ impl ControllerHandle {
 
     async fn execute_on_raft_thread(
         &self,
-        command: Command,
-    ) -> Result<CommandOutcome, ControllerError> {
+        command: AnyCommand,
+    ) -> Result<AnyOutcome, ControllerError> {
         // The semaphore is never closed, so this always yields a permit.
         let permit = self.permits.clone().acquire_owned().await.ok();
         let (sender, receiver) = oneshot::channel();

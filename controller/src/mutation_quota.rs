@@ -6,10 +6,11 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
+use serde::{Deserialize, Serialize};
 
-use crate::command::MutatingClient;
 use crate::error::ApiError;
 use crate::image::client_quotas::{ClientQuotasImage, QuotaKey, QuotaScope};
 
@@ -24,6 +25,15 @@ const BUCKETS_MAX: usize = 100_000;
 
 /// Longer client IDs are stored as a hash.
 const CLIENT_ID_BYTES_MAX: usize = 128;
+
+/// The client whose mutation quota a command is charged to.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MutatingClient {
+    pub user: Arc<str>,
+    pub client_id: Arc<str>,
+    /// Whether the client supports `THROTTLING_QUOTA_EXCEEDED`. Requests of older clients succeed and are throttled.
+    pub understands_rejection: bool,
+}
 
 /// The partition mutations that one request may still perform. It is unlimited for a client without a quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::command::CommandOutcome;
+use crate::command::AnyOutcome;
 use crate::delta::MetadataDelta;
 use crate::error::ControllerError;
 use crate::image::{LogPosition, MetadataImage};
@@ -23,7 +23,7 @@ use crate::status::ControllerState;
 pub type MetadataListener = Box<dyn FnMut(&MetadataDelta, &Arc<MetadataImage>) + Send>;
 
 /// A callback that receives the result of one command.
-pub type Reply = Box<dyn FnOnce(Result<CommandOutcome, ControllerError>) + Send>;
+pub type Reply = Box<dyn FnOnce(Result<AnyOutcome, ControllerError>) + Send>;
 
 /// The output of a node since the previous publication. Its size is bounded by the commands in flight.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub struct Publication {
     /// The latest image, if it changed.
     pub image: Option<Arc<MetadataImage>>,
     /// The outcomes to deliver after the image is published.
-    pub replies: Vec<(Reply, CommandOutcome)>,
+    pub replies: Vec<(Reply, AnyOutcome)>,
     /// Whether the node has just caught up with the quorum, so that the image is no longer stale.
     pub is_current: bool,
 }

@@ -35,7 +35,7 @@ struct BrokerSession {
     applied: u64,
 }
 
-/// A broker whose session has expired, with the fields that [`crate::Command::FenceBroker`] needs.
+/// A broker whose session has expired, with the fields that [`crate::command::FenceBroker`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiredSession {
     pub broker_id: BrokerId,

@@ -5,11 +5,10 @@ use std::sync::Arc;
 
 use protocol_codec::{BrokerId, Uuid};
 
-use crate::command::{Command, CommandOutcome, NewTopic, RegisterBroker};
+use crate::command::{NewTopic, RegisterBroker, UnfenceBroker};
 use crate::config::ControllerConfig;
 use crate::config_rules::{ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits};
 use crate::error::ApiError;
-use crate::error::ControllerError;
 use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use crate::peers::NoPeers;
@@ -149,12 +148,8 @@ pub(crate) fn broker_registration(broker_id: i32) -> RegisterBroker {
 }
 
 pub(crate) async fn register_and_unfence(handle: &ControllerHandle, broker_id: i32) -> i64 {
-    let register = Command::RegisterBroker(broker_registration(broker_id));
-    let Ok(CommandOutcome::RegisterBroker(Ok(broker_epoch))) = handle.submit(register).await else {
-        panic!("not registered");
-    };
-    let unfence = Command::UnfenceBroker { broker_id: BrokerId(broker_id), broker_epoch };
-    let unfenced: Result<CommandOutcome, ControllerError> = handle.submit(unfence).await;
-    assert_eq!(unfenced, Ok(CommandOutcome::UnfenceBroker(Ok(()))));
+    let broker_epoch = handle.submit(broker_registration(broker_id)).await.unwrap().unwrap();
+    let unfence = UnfenceBroker { broker_id: BrokerId(broker_id), broker_epoch };
+    assert_eq!(handle.submit(unfence).await, Ok(Ok(())));
     broker_epoch
 }

@@ -301,7 +301,7 @@ pub(crate) fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource
 mod tests {
     use std::sync::Arc;
 
-    use controller::command::{Command, CommandOutcome, CreateDelegationToken};
+    use controller::command::CreateDelegationToken;
     use controller::mutation_quota::MutationBudget;
     use controller::state::{DecisionContext, decide};
     use controller::{LogPosition, MetadataRecord, apply};
@@ -408,15 +408,12 @@ mod tests {
             budget: MutationBudget::default(),
             log_reports: &Default::default(),
         };
-        let command = Command::CreateDelegationToken(CreateDelegationToken {
+        let command = CreateDelegationToken {
             max_lifetime_ms: 1000,
             expiry_time_ms: 100,
             ..Default::default()
-        });
-        let outcome = decide(&MetadataImage::default(), &command, &context).outcome;
-        let CommandOutcome::CreateDelegationToken(token) = outcome else {
-            panic!("no token was created")
         };
+        let token = decide(&MetadataImage::default(), &command, &context).outcome.unwrap();
         assert_eq!((token.expiration_timestamp_ms, token.max_timestamp_ms), (7, 70));
     }
 

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_registry::service::topic::is_in_use;
 use controller::ControllerHandle;
-use controller::command::MutatingClient;
-use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
+use controller::command::{Charged, CreateTopics, MutatingClient, NewTopic, Throttled};
 use node_common::fair_share::FairShare;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use node_common::internal_topics::SCHEMAS_TOPIC;
@@ -99,23 +98,19 @@ impl AutoTopicCreator {
         }
         let names = topics.iter().map(|topic| topic.name.clone()).collect();
         let pending = PendingCreation { names, user, in_flight: self.in_flight.clone() };
-        let command = create_command(topics, &config);
-        let command = match client {
-            Some(client) => client.charge(command, &self.controller.image().client_quotas),
-            None => command,
-        };
+        let command = Charged { client, command: create_command(topics, &config) };
         spawn(submit(self.controller.clone(), command, pending));
     }
 }
 
 /// Builds the command for topics that the broker creates by itself. A count of -1 selects the default.
-pub(crate) fn create_command(topics: Vec<NewTopic>, config: &BrokerConfig) -> Command {
-    Command::CreateTopics(CreateTopics {
+pub(crate) fn create_command(topics: Vec<NewTopic>, config: &BrokerConfig) -> CreateTopics {
+    CreateTopics {
         topics,
         validate_only: false,
         default_num_partitions: config.topics.num_partitions,
         default_replication_factor: config.topics.default_replication_factor,
-    })
+    }
 }
 
 /// The topics of one CreateTopics command. Dropping it, even in a panic, allows them to be requested again.
@@ -137,13 +132,13 @@ impl Drop for PendingCreation {
     }
 }
 
-async fn submit(controller: ControllerHandle, command: Command, pending: PendingCreation) {
-    let outcome = match controller.submit(command).await {
-        Ok(CommandOutcome::Throttled { outcome, .. }) => Ok(*outcome),
-        other => other,
-    };
-    match outcome {
-        Ok(CommandOutcome::CreateTopics(results)) => {
+async fn submit(
+    controller: ControllerHandle,
+    command: Charged<CreateTopics>,
+    pending: PendingCreation,
+) {
+    match controller.submit(command).await {
+        Ok(Throttled { outcome: results, .. }) => {
             for topic in results {
                 match topic.result {
                     Ok(created) => tracing::info!(
@@ -161,7 +156,6 @@ async fn submit(controller: ControllerHandle, command: Command, pending: Pending
                 }
             }
         }
-        Ok(_) => {}
         Err(error) => tracing::warn!(
             names = ?pending.names, "Topics cannot be created automatically: {error}"
         ),

@@ -13,9 +13,10 @@ use broker_replication::purgatory::{ChangedPartitions, OffsetKind};
 use broker_replication::replica_manager::fetcher::suspected_leaders::SuspectedLeaders;
 use broker_replication::throttle::Transfer;
 use controller::command::{
-    AlterConfigs, AlterPartitionReassignments, BrokerIntent, Command, CommandOutcome, ConfigChange,
-    ConfigOperation, ConfigOperations, CreateTopics, InSyncReplica, IsrChange, LinkReport,
-    NewTopic, PartitionRef, Reassignment, RegisterBroker, ReplicaDirectory,
+    AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignReplicasToDirs,
+    BrokerHeartbeat, BrokerIntent, ConfigChange, ConfigOperation, ConfigOperations, CreateTopics,
+    InSyncReplica, IsrChange, LinkReport, NewTopic, PartitionRef, Reassignment, RegisterBroker,
+    ReplicaDirectory,
 };
 use controller::image::configs::ConfigResource;
 use node_common::address::Address;
@@ -47,12 +48,9 @@ impl Fixture {
             log_dirs: vec![Uuid::from_bytes([8; 16])],
             ..RegisterBroker::default()
         };
-        let outcome = controller.submit(Command::RegisterBroker(registration)).await.unwrap();
-        let CommandOutcome::RegisterBroker(Ok(follower_epoch)) = outcome else {
-            panic!("{outcome:?}")
-        };
+        let follower_epoch = controller.submit(registration).await.unwrap().unwrap();
         let applied = controller.image().last_applied.index;
-        let heartbeat = Command::BrokerHeartbeat {
+        let heartbeat = BrokerHeartbeat {
             broker_id: FOLLOWER,
             broker_epoch: follower_epoch,
             applied,
@@ -64,7 +62,7 @@ impl Fixture {
             is_cordoned: false,
             links: LinkReport::default(),
         };
-        controller.submit(heartbeat).await.unwrap();
+        controller.submit(heartbeat).await.unwrap().unwrap();
         let topic = NewTopic {
             name: "t".into(),
             num_partitions: -1,
@@ -73,8 +71,7 @@ impl Fixture {
             configs: vec![],
         };
         let create = CreateTopics { topics: vec![topic], ..CreateTopics::default() };
-        let outcome = controller.submit(Command::CreateTopics(create)).await.unwrap();
-        let CommandOutcome::CreateTopics(created) = outcome else { panic!("{outcome:?}") };
+        let created = controller.submit(create).await.unwrap();
         let topic_id = created[0].result.as_ref().unwrap().topic_id;
         Self { node, topic_id, follower_epoch }
     }
@@ -84,18 +81,17 @@ impl Fixture {
         let operations = ConfigOperations::Incremental(vec![(name.into(), operation)]);
         let changes = vec![ConfigChange { resource, operations }];
         let alter = AlterConfigs { changes, validate_only: false };
-        let outcome = self.node.broker().controller().submit(Command::AlterConfigs(alter)).await;
-        let Ok(CommandOutcome::AlterConfigs(results)) = outcome else { panic!("{outcome:?}") };
+        let results = self.node.broker().controller().submit(alter).await.unwrap();
         results[0].result.as_ref().unwrap();
     }
 
     async fn reassign(&self, replicas: Vec<BrokerId>) {
         let partition = PartitionRef { topic: "t".into(), partition_id: 0 };
         let reassignment = Reassignment { partition, replicas: Some(replicas) };
-        let command = Command::AlterPartitionReassignments(AlterPartitionReassignments {
+        let command = AlterPartitionReassignments {
             reassignments: vec![reassignment],
             allow_replication_factor_change: true,
-        });
+        };
         self.node.broker().controller().submit(command).await.unwrap();
     }
 
@@ -205,8 +201,8 @@ async fn reassigned_replica_is_removed() {
         take_over: false,
         resign: false,
     }];
-    let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
-    fixture.node.broker().controller().submit(command).await.unwrap();
+    let command = AlterPartition { broker_id, broker_epoch, partitions };
+    fixture.node.broker().controller().submit(command).await.unwrap().unwrap();
     assert!(replicas.partition("t", 0).is_none());
     assert!(replicas.logs().get(partition.topic_partition()).is_none());
     fixture.node.stop().await;
@@ -397,7 +393,7 @@ async fn a_delayed_assignment_is_corrected() {
         configs: vec![],
     };
     let create = CreateTopics { topics: vec![topic], ..CreateTopics::default() };
-    controller.submit(Command::CreateTopics(create)).await.unwrap();
+    controller.submit(create).await.unwrap();
     let partition = broker.replicas().partition("t", 0).unwrap();
     let actual = broker.log_manager().directory_id(partition.topic_partition()).unwrap();
     let metadata_is_correct = async || loop {
@@ -413,15 +409,12 @@ async fn a_delayed_assignment_is_corrected() {
     let mut directories = broker.log_manager().online_directory_ids().into_iter();
     let directory = directories.find(|id| *id != actual).unwrap();
     let replica = ReplicaDirectory { topic_id: partition.topic_id(), partition_id: 0, directory };
-    let delayed = Command::AssignReplicasToDirs {
+    let delayed = AssignReplicasToDirs {
         broker_id: broker.node_id(),
         broker_epoch: broker.epoch(),
         replicas: vec![replica],
     };
-    assert_eq!(
-        controller.submit(delayed).await.unwrap(),
-        CommandOutcome::AssignReplicasToDirs(Ok(()))
-    );
+    assert_eq!(controller.submit(delayed).await.unwrap(), Ok(()));
     tokio::time::timeout(Duration::from_secs(60), metadata_is_correct()).await.unwrap();
     node.stop().await;
 }

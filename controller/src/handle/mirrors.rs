@@ -1,7 +1,7 @@
 //! Submits the commands of cluster mirroring.
 
 use super::ControllerHandle;
-use crate::command::{Command, CommandOutcome, MirrorChange};
+use crate::command::{ChangeMirrors, MirrorChange};
 use crate::error::{ApiError, ControllerError};
 use crate::image::MetadataImage;
 
@@ -22,12 +22,7 @@ impl ControllerHandle {
         let mut results = Vec::with_capacity(changes.len());
         let batches = split(&self.image(), changes);
         for batch in batches {
-            match self.submit(Command::Mirror(batch)).await? {
-                CommandOutcome::Mirror(more) => results.extend(more),
-                other => {
-                    return Err(ControllerError::Internal(format!("unexpected outcome {other:?}")));
-                }
-            }
+            results.extend(self.submit(ChangeMirrors(batch)).await?);
         }
         Ok(results)
     }

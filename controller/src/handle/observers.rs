@@ -8,7 +8,7 @@ use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::command::CommandOutcome;
+use crate::command::AnyOutcome;
 use crate::handle::ControllerHandle;
 use crate::image::LogPosition;
 use crate::image::voters::Voter;
@@ -84,10 +84,10 @@ impl ControllerHandle {
     }
 
     /// Adds the observers to a DescribeQuorum outcome.
-    pub(crate) fn with_observers(&self, outcome: CommandOutcome) -> CommandOutcome {
+    pub(crate) fn with_observers(&self, outcome: AnyOutcome) -> AnyOutcome {
         match outcome {
-            CommandOutcome::DescribeQuorum(status) => {
-                CommandOutcome::DescribeQuorum(self.add_observers(status))
+            AnyOutcome::DescribeQuorum(status) => {
+                AnyOutcome::DescribeQuorum(self.add_observers(status))
             }
             other => other,
         }

@@ -4,7 +4,7 @@
 //! Brokers send a heartbeat immediately after they apply such a change (`broker/server/src/run/lifecycle.rs`).
 
 use super::node::{Proposal, RaftNode};
-use crate::command::CommandOutcome;
+use crate::command::AnyOutcome;
 use crate::publisher::Reply;
 
 /// The maximum delay of a reply. A broker may have just died, and the change is committed regardless.
@@ -22,7 +22,7 @@ struct DelayedReply {
     /// The index of the entry that all brokers must apply.
     index: u64,
     deadline_ms: i64,
-    outcome: CommandOutcome,
+    outcome: AnyOutcome,
     reply: Reply,
 }
 

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use super::liveness::TICK_MS;
 use super::node::{LogSuffix, RaftNode, RaftNodeError};
 use super::store::StoreError;
-use crate::command::Command;
+use crate::command::AnyCommand;
 use crate::image::LogPosition;
 use crate::peers::Peers;
 use crate::publisher::{Publisher, Reply, panic_message};
@@ -37,7 +37,7 @@ const EVENTS_PER_ROUND_MAX: usize = 256;
 /// An input to the raft thread.
 pub(crate) enum RaftEvent {
     Submit {
-        command: Command,
+        command: AnyCommand,
         reply: Reply,
     },
     Receive {

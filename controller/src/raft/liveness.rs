@@ -3,7 +3,10 @@
 //! Time is measured in ticks that this node has processed, so sessions do not expire while it is paused or slow.
 
 use super::node::RaftNode;
-use crate::command::{BypassLinks, Command, CommandOutcome, HeartbeatState};
+use crate::command::{
+    AnyCommand, AnyOutcome, BrokerHeartbeat, BypassLinks, FenceBroker, HeartbeatState,
+    MaintainPartitions,
+};
 use crate::config_rules::LeaderBalance;
 use crate::publisher::Reply;
 use crate::sessions::{BrokerSessions, ExpiredSession};
@@ -34,8 +37,14 @@ impl RaftNode {
 
     /// Renews a broker's session on a heartbeat, regardless of the command's result. For a stale heartbeat from before
     /// the broker was fenced, returns an outcome that changes nothing.
-    pub(super) fn record_heartbeat(&mut self, command: &Command) -> Option<CommandOutcome> {
-        let Command::BrokerHeartbeat { broker_id, broker_epoch, applied, links, .. } = command
+    pub(super) fn record_heartbeat(&mut self, command: &AnyCommand) -> Option<AnyOutcome> {
+        let AnyCommand::BrokerHeartbeat(BrokerHeartbeat {
+            broker_id,
+            broker_epoch,
+            applied,
+            links,
+            ..
+        }) = command
         else {
             return None;
         };
@@ -43,7 +52,7 @@ impl RaftNode {
         let sessions = self.sessions.as_mut()?;
         if !sessions.proves_liveness(*broker_id, *applied) {
             let behind = HeartbeatState { caught_up: false, fenced: true, may_shut_down: false };
-            return Some(CommandOutcome::BrokerHeartbeat(Ok(behind)));
+            return Some(AnyOutcome::BrokerHeartbeat(Ok(behind)));
         }
         sessions.touch(*broker_id, *broker_epoch, *applied, now_ms);
         sessions.links.report(*broker_id, links);
@@ -60,7 +69,7 @@ impl RaftNode {
         let BypassLinks { links, demoted, .. } = bypass.clone();
         // A failed command is repeated while the links stay broken.
         let log: Reply = Box::new(move |outcome| {
-            if let Ok(CommandOutcome::BypassLinks(partitions @ 1..)) = outcome {
+            if let Ok(AnyOutcome::BypassLinks(partitions @ 1..)) = outcome {
                 tracing::warn!(
                     ?links,
                     ?demoted,
@@ -69,7 +78,7 @@ impl RaftNode {
                 );
             }
         });
-        self.submit(now_ms, 0, Command::BypassLinks(bypass), log);
+        self.submit(now_ms, 0, AnyCommand::BypassLinks(bypass), log);
     }
 
     /// Submits the periodic partition maintenance when it is due.
@@ -81,7 +90,12 @@ impl RaftNode {
             // The preferred leader may be a broker that its followers cannot reach.
             let prefer = prefer && self.sessions.as_ref().is_some_and(|all| all.links.is_empty());
             // A failure is retried at the next interval.
-            self.submit(now_ms, 0, Command::MaintainPartitions { prefer }, Box::new(|_| {}));
+            self.submit(
+                now_ms,
+                0,
+                AnyCommand::MaintainPartitions(MaintainPartitions { prefer }),
+                Box::new(|_| {}),
+            );
         }
     }
 
@@ -104,7 +118,7 @@ impl RaftNode {
                 "Fencing an unresponsive broker and moving its leaderships"
             );
             // The outcome is not needed: if the command fails, the next tick retries it.
-            let fence = Command::FenceBroker { broker_id, broker_epoch };
+            let fence = AnyCommand::FenceBroker(FenceBroker { broker_id, broker_epoch });
             self.submit(now_ms, 0, fence, Box::new(|_| {}));
             if let (Some(sessions), Some(image)) = (&mut self.sessions, &self.speculative) {
                 sessions.fence(broker_id, image.last_applied.index);

@@ -9,7 +9,7 @@ use raft::{ProgressState, SnapshotStatus};
 
 use super::conf_change;
 use super::node::{RaftNode, RaftNodeError};
-use crate::command::CommandOutcome;
+use crate::command::AnyOutcome;
 use crate::encoding;
 use crate::error::ApiError;
 use crate::error::ControllerError;
@@ -155,7 +155,7 @@ impl RaftNode {
     }
 
     fn reply_to_change(&mut self, result: Result<(), ApiError>, reply: Reply) {
-        self.replies.push((reply, CommandOutcome::ChangeVoters(result)));
+        self.replies.push((reply, AnyOutcome::VoterChange(result)));
     }
 
     /// Starts the next membership step if the previous one is complete.

@@ -29,16 +29,16 @@ use super::replay::{check_cluster, replay_entry};
 use super::snapshot;
 use super::store::{self, RaftStorage, RaftStore, SnapshotWriter};
 use super::{conf_change, start};
-use crate::command::{Command, CommandOutcome};
+use crate::command::{AnyCommand, AnyOutcome, Bootstrap};
 use crate::config::ControllerConfig;
 use crate::config_rules::ConfigRules;
 use crate::error::ControllerError;
 use crate::image::voters::Voter;
 use crate::image::{LogPosition, MetadataImage};
-use crate::log_reports::LogReports;
 use crate::mutation_quota::MutationBuckets;
 use crate::publisher::{Publication, Reply};
 use crate::sessions::BrokerSessions;
+use crate::state::LogReports;
 use crate::state::features;
 
 /// The maximum number of commands that wait for a new leader to become ready. Further ones are rejected.
@@ -70,7 +70,7 @@ pub struct RaftNode {
     catch_up: CatchUp,
     /// The position of the last published image.
     published: LogPosition,
-    pub(super) replies: Vec<(Reply, CommandOutcome)>,
+    pub(super) replies: Vec<(Reply, AnyOutcome)>,
     /// The image with all proposed entries. It is present only while this node is the active controller.
     pub(super) speculative: Option<MetadataImage>,
     /// The tick at which this node last resigned because its disk was full.
@@ -84,7 +84,7 @@ pub struct RaftNode {
     pub(super) proposals: VecDeque<Proposal>,
     pub(super) access_propagation: AccessPropagation,
     /// Commands that arrived after the election but before this leader was ready.
-    waiting: VecDeque<(Command, u128, Reply)>,
+    waiting: VecDeque<(AnyCommand, u128, Reply)>,
     /// The term in which this node is the leader, or 0 if it is not.
     leader_term: u64,
     bytes_since_snapshot: u64,
@@ -116,7 +116,7 @@ pub enum LogSuffix {
 /// An outcome that is held until the entries that it depends on are applied.
 pub(super) struct Proposal {
     pub(super) at: LogPosition,
-    pub(super) outcome: CommandOutcome,
+    pub(super) outcome: AnyOutcome,
     pub(super) reply: Reply,
     /// The index of the entry that all brokers must apply before the reply is sent.
     pub(super) propagate_index: Option<u64>,
@@ -275,16 +275,16 @@ impl RaftNode {
 
     /// Submits a command. `reply` is called after a later [`RaftNode::process`], or immediately if this node cannot
     /// execute the command. `seed` must be freshly random.
-    pub fn submit(&mut self, now_ms: i64, seed: u128, command: Command, reply: Reply) {
+    pub fn submit(&mut self, now_ms: i64, seed: u128, command: AnyCommand, reply: Reply) {
         // A new single node serves no client until the heartbeat that follows its registration has unfenced it.
-        if !matches!(command, Command::RegisterBroker(_)) {
+        if !matches!(command, AnyCommand::RegisterBroker(_)) {
             self.raw.mut_store().store.defer_fsync(false);
         }
         if let Some(outcome) = self.record_heartbeat(&command) {
             self.replies.push((reply, outcome));
-        } else if let Command::ChangeVoters(change) = command {
+        } else if let AnyCommand::VoterChange(change) = command {
             self.change_voters(change, reply);
-        } else if command == Command::DescribeQuorum {
+        } else if let AnyCommand::DescribeQuorum(_) = command {
             self.describe_quorum(reply);
         } else if self.speculative.is_some() {
             self.propose(now_ms, seed, &command, reply);
@@ -439,7 +439,7 @@ impl RaftNode {
         self.start_broker_sessions();
         if let Some(cluster_id) = self.config.cluster_id.clone() {
             let credentials = self.config.bootstrap_credentials.clone();
-            let bootstrap = Command::Bootstrap { cluster_id, credentials };
+            let bootstrap = AnyCommand::Bootstrap(Bootstrap { cluster_id, credentials });
             self.propose(now_ms, 0, &bootstrap, Box::new(|_| {}));
         }
         // A broker that was lost with the previous leader must not keep its leaderships for another session timeout.

@@ -7,13 +7,13 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::node::{Proposal, RaftNode};
-use crate::command::{Command, CommandOutcome};
+use crate::command::{AnyCommand, AnyOutcome, Throttled};
 use crate::encoding;
 use crate::error::ControllerError;
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::publisher::{Reply, panic_message};
-use crate::state::{CommandDecision, DecisionContext, decide};
+use crate::state::{CommandDecision, DecisionContext};
 
 /// The maximum number of records per entry of a non-atomic command. A partition change takes about 100 bytes.
 pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
@@ -23,24 +23,27 @@ pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
 const REQUESTED_BYTES_MAX: usize = 8 << 20;
 
 impl RaftNode {
-    pub(super) fn propose(&mut self, now_ms: i64, seed: u128, command: &Command, reply: Reply) {
+    pub(super) fn propose(&mut self, now_ms: i64, seed: u128, command: &AnyCommand, reply: Reply) {
         let node_id = self.local_voter().node_id;
         let Some(speculative) = &self.speculative else {
             return reply(Err(ControllerError::NotController { leader: self.leader() }));
         };
         let burst_s = self.rules.mutation_burst_seconds();
-        let (command, (budget, scope)) = match command {
-            Command::Charged(charged) => {
-                let quotas = &speculative.client_quotas;
-                let budget = self.buckets.budget(quotas, &charged.client, burst_s, now_ms);
-                (&charged.command, budget)
-            }
-            own => (own, Default::default()),
+        let (command, charged) = match command {
+            AnyCommand::Charged(charged) => (&charged.command, Some(charged)),
+            own => (own, None),
         };
-        if let Command::ReportLogs(request) = command {
-            self.log_reports.record(speculative, request);
+        let (budget, scope) = match charged.and_then(|charged| charged.client.as_ref()) {
+            Some(client) => {
+                self.buckets.budget(&speculative.client_quotas, client, burst_s, now_ms)
+            }
+            None => Default::default(),
+        };
+        match command {
+            AnyCommand::ReportLogs(request) => self.log_reports.record(speculative, request),
+            AnyCommand::BrokerHeartbeat(it) => self.log_reports.disks.record(speculative, it),
+            _ => {}
         }
-        self.log_reports.disks.record(speculative, command);
         let log_reports = &self.log_reports;
         let context =
             DecisionContext { rules: &*self.rules, now_ms, seed, node_id, budget, log_reports };
@@ -51,45 +54,57 @@ impl RaftNode {
             };
         self.buckets.store_remaining(scope, &budget, burst_s, now_ms);
         let throttle_ms = budget.throttle_ms;
-        let outcome = match throttle_ms {
-            0 => outcome,
-            _ => CommandOutcome::Throttled { outcome: Box::new(outcome), throttle_ms },
+        let outcome = match charged {
+            Some(_) => AnyOutcome::Charged(Box::new(Throttled { outcome, throttle_ms })),
+            None => outcome,
         };
-        let records_per_entry =
-            if command.is_atomic() { usize::MAX } else { RECORDS_PER_ENTRY_MAX };
-        let entries: Vec<(&[MetadataRecord], Vec<u8>)> = records
-            .chunks(records_per_entry)
-            .map(|entry| (entry, encoding::encode_entry(entry)))
-            .collect();
-        let bytes = entries.iter().map(|(_, data)| data.len()).sum();
-        if bytes > REQUESTED_BYTES_MAX && command.is_from_client() {
-            return reply(Err(ControllerError::TooLarge { bytes, max: REQUESTED_BYTES_MAX }));
+        if let Err(error) = self.propose_records(command, &records) {
+            return reply(Err(error));
         }
-        let may_use_reserve = command.may_use_reserve(&*self.rules);
-        if bytes > 0 && !self.raw.mut_store().store.has_space(bytes, may_use_reserve) {
-            return reply(Err(if self.resign_on_full_disk() {
-                ControllerError::NotController { leader: None }
-            } else {
-                ControllerError::NoSpace
-            }));
-        }
-        for (records, data) in entries {
-            if let Err(error) = self.propose_entry(records, data) {
-                if let ControllerError::Internal(error) = &error {
-                    tracing::error!(%error, ?command, "Failed to propose the records of a controller command");
-                }
-                return reply(Err(error));
-            }
-        }
-        if let (Command::ReportLogs(_), Some(image)) = (command, &self.speculative) {
+        if let (AnyCommand::ReportLogs(_), Some(image)) = (command, &self.speculative) {
             self.log_reports.prune(image);
         }
         // Even an outcome without records depends on all earlier proposals, so it waits until they are committed.
         let at =
             self.speculative.as_ref().map_or_else(LogPosition::default, |image| image.last_applied);
         let new = Some(at.index).filter(|_| !records.is_empty());
-        let propagate_index = command.changes_access().then(|| self.access_propagation.track(new));
+        let propagate_index =
+            command.flags().changes_access.then(|| self.access_propagation.track(new));
         self.proposals.push_back(Proposal { at, outcome, reply, propagate_index });
+    }
+
+    /// Proposes the records of a command in one or more entries, if they are within its limits.
+    fn propose_records(
+        &mut self,
+        command: &AnyCommand,
+        records: &[MetadataRecord],
+    ) -> Result<(), ControllerError> {
+        let flags = command.flags();
+        let records_per_entry = if flags.is_atomic { usize::MAX } else { RECORDS_PER_ENTRY_MAX };
+        let entries: Vec<(&[MetadataRecord], Vec<u8>)> = records
+            .chunks(records_per_entry)
+            .map(|entry| (entry, encoding::encode_entry(entry)))
+            .collect();
+        let bytes = entries.iter().map(|(_, data)| data.len()).sum();
+        if bytes > REQUESTED_BYTES_MAX && flags.is_size_limited {
+            return Err(ControllerError::TooLarge { bytes, max: REQUESTED_BYTES_MAX });
+        }
+        let may_use_reserve = command.may_use_reserve(&*self.rules);
+        if bytes > 0 && !self.raw.mut_store().store.has_space(bytes, may_use_reserve) {
+            return Err(if self.resign_on_full_disk() {
+                ControllerError::NotController { leader: None }
+            } else {
+                ControllerError::NoSpace
+            });
+        }
+        for (records, data) in entries {
+            self.propose_entry(records, data).inspect_err(|error| {
+                if let ControllerError::Internal(error) = error {
+                    tracing::error!(%error, ?command, "Failed to propose the records of a controller command");
+                }
+            })?;
+        }
+        Ok(())
     }
 
     pub(super) fn propose_entry(
@@ -120,12 +135,14 @@ impl RaftNode {
 /// stopped, the sender would retry on the next controller and stop that one too.
 fn try_decide(
     image: &MetadataImage,
-    command: &Command,
+    command: &AnyCommand,
     context: &DecisionContext<'_>,
-) -> Result<CommandDecision, ControllerError> {
-    catch_unwind(AssertUnwindSafe(|| decide(image, command, context))).map_err(|panic| {
-        let reason = panic_message(&*panic);
-        tracing::error!(reason, ?command, "A controller command panicked");
-        ControllerError::Internal(reason.to_owned())
-    })
+) -> Result<CommandDecision<AnyOutcome>, ControllerError> {
+    let decision =
+        catch_unwind(AssertUnwindSafe(|| command.decide(image, context))).map_err(|panic| {
+            let reason = panic_message(&*panic);
+            tracing::error!(reason, ?command, "A controller command panicked");
+            ControllerError::Internal(reason.to_owned())
+        })?;
+    decision.ok_or_else(|| ControllerError::Internal(format!("{command:?} has no decision")))
 }

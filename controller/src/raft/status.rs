@@ -3,7 +3,7 @@
 use raft::StateRole;
 
 use super::node::RaftNode;
-use crate::command::CommandOutcome;
+use crate::command::AnyOutcome;
 use crate::error::ControllerError;
 use crate::image::voters::Voter;
 use crate::metrics::RaftPosition;
@@ -65,7 +65,7 @@ impl RaftNode {
         if !self.is_ready() {
             return reply(Err(ControllerError::NotController { leader: self.leader() }));
         }
-        self.replies.push((reply, CommandOutcome::DescribeQuorum(self.quorum_status())));
+        self.replies.push((reply, AnyOutcome::DescribeQuorum(self.quorum_status())));
     }
 
     fn log_end(&self, voter: &Voter) -> Option<i64> {

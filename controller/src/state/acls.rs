@@ -3,13 +3,15 @@
 use std::collections::{BTreeSet, HashSet};
 
 use protocol_codec::{ErrorCode, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::random::SeededRandom;
-use super::{DecisionContext, RECORDS_PER_USER_OP_MAX};
+use super::{Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX};
 use crate::acl::{
     ALLOW, ANY, AclBinding, AclBindingFilter, DENY, HostPattern, LITERAL, OPERATIONS,
     PATTERN_TYPES, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, WILDCARD, code_name,
 };
+use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::features::METADATA_VERSION;
@@ -22,6 +24,30 @@ const METADATA_VERSION_CIDR: i16 = 32;
 /// The maximum number of filter-to-ACL comparisons per request, during which the controller is blocked. It takes a few
 /// tenths of a second, and allows a separate filter for each of 10,000 ACLs.
 const COMPARISONS_MAX: usize = RECORDS_PER_USER_OP_MAX * RECORDS_PER_USER_OP_MAX;
+
+/// A CreateAcls request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CreateAcls {
+    pub acls: Vec<AclBinding>,
+}
+
+impl Decide for CreateAcls {
+    /// One result per ACL, in request order.
+    type Outcome = Vec<Result<(), ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::ACCESS
+    }
+
+    fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
+        // Revoking access cannot wait for free space.
+        self.acls.iter().all(|acl| acl.permission_type == DENY)
+    }
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        create(image, &self.acls, context, out)
+    }
+}
 
 /// Creates ACLs and returns the results in request order.
 pub(super) fn create(
@@ -113,8 +139,26 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
         .map_err(|reason| ApiError::new(ErrorCode::InvalidRequest, invalid(reason)))
 }
 
+/// Deletes the ACLs that match any of the filters.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteAcls {
+    pub filters: Vec<AclBindingFilter>,
+}
+
+impl Decide for DeleteAcls {
+    type Outcome = Vec<Result<Vec<AclBinding>, ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::ACCESS
+    }
+
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) -> Self::Outcome {
+        delete(image, &self.filters, out)
+    }
+}
+
 /// Deletes ACLs and returns the matches of each filter, including those that another filter also matched.
-pub(super) fn delete(
+fn delete(
     image: &MetadataImage,
     filters: &[AclBindingFilter],
     out: &mut Vec<MetadataRecord>,

@@ -1,16 +1,16 @@
 //! IncrementalAlterConfigs and AlterConfigs. The changes to each resource are atomic.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::fmt;
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode};
+use serde::{Deserialize, Serialize};
 
 use super::limits::MetadataUsage;
 use super::{
-    DecisionContext, RECORDS_PER_USER_OP_MAX, elections, mirrors, schedule, tier, topic_name,
-};
-use crate::command::{
-    AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
+    Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX, elections, mirrors,
+    schedule, tier, topic_name,
 };
 use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
@@ -25,41 +25,139 @@ use crate::image::record::MetadataRecord;
 const VALUE_LENGTH_MAX: usize = 32767;
 const VALUE_TOO_LONG: &str = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
 
+/// The config changes for one resource.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ConfigChange {
+    pub resource: ConfigResource,
+    pub operations: ConfigOperations,
+}
+
+impl ConfigChange {
+    /// Returns whether the change may help to delete, move or consume the records on a full disk.
+    fn may_relieve_disks(&self, rules: &dyn ConfigRules) -> bool {
+        match &self.operations {
+            ConfigOperations::Incremental(entries) => {
+                entries.iter().any(|(name, _)| rules.relieves_disks(self.resource.kind, name))
+            }
+            // Omitted configs revert to their defaults, which may retain less.
+            ConfigOperations::Replace(_) => true,
+        }
+    }
+}
+
+/// The config operations for one resource.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub enum ConfigOperations {
+    /// IncrementalAlterConfigs: changes the listed configs and keeps the others.
+    Incremental(Vec<(Arc<str>, ConfigOperation)>),
+    /// AlterConfigs: replaces all configs of the resource.
+    Replace(Vec<(Arc<str>, Option<Arc<str>>)>),
+}
+
+/// Prints only the keys, because a value may be a password and failed commands are logged.
+impl fmt::Debug for ConfigOperations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Incremental(entries) => f.debug_tuple("Incremental").field(entries).finish(),
+            Self::Replace(entries) => {
+                let names: Vec<&str> = entries.iter().map(|(name, _)| &**name).collect();
+                f.debug_tuple("Replace").field(&names).finish()
+            }
+        }
+    }
+}
+
+/// An IncrementalAlterConfigs operation on one config key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConfigOperation {
+    Set(Option<Arc<str>>),
+    Delete,
+    /// Appends the elements of a comma-separated list that are not already present.
+    Append(Option<Arc<str>>),
+    Subtract(Option<Arc<str>>),
+}
+
+/// Omits the value, like [`ConfigOperations`].
+impl fmt::Debug for ConfigOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Set(_) => "Set",
+            Self::Delete => "Delete",
+            Self::Append(_) => "Append",
+            Self::Subtract(_) => "Subtract",
+        })
+    }
+}
+
+impl ConfigOperation {
+    fn lacks_value(&self) -> bool {
+        match self {
+            ConfigOperation::Set(value)
+            | ConfigOperation::Append(value)
+            | ConfigOperation::Subtract(value) => value.is_none(),
+            ConfigOperation::Delete => false,
+        }
+    }
+}
+
+/// The result of altering the configs of one resource.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AlterConfigsResult {
+    pub resource: ConfigResource,
+    pub result: Result<(), ApiError>,
+}
+
 /// The new value of each changed config. `None` removes the config.
 type ConfigValueChanges = BTreeMap<Arc<str>, Option<Arc<str>>>;
 
-/// Returns the results in request order. Every occurrence of a duplicate resource is rejected.
-pub(super) fn decide(
-    image: &MetadataImage,
-    request: &AlterConfigs,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<AlterConfigsResult> {
-    let mut occurrences: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
-    for change in &request.changes {
-        *occurrences.entry(&change.resource).or_default() += 1;
+/// An AlterConfigs or IncrementalAlterConfigs request.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct AlterConfigs {
+    pub changes: Vec<ConfigChange>,
+    pub validate_only: bool,
+}
+
+impl Decide for AlterConfigs {
+    type Outcome = Vec<AlterConfigsResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
     }
-    let mut results = Vec::with_capacity(request.changes.len());
-    let mut usage = MetadataUsage::new(image, context);
-    for change in &request.changes {
-        let result = if occurrences.get(&change.resource) == Some(&1) {
-            let before = out.len();
-            alter(image, change, context, out)
-                .and_then(|proposed| check_policies(image, &change.resource, &proposed, context))
-                .and_then(|()| mirrors::check_config_records(image, &out[before..]))
-                .and_then(|()| usage.try_add(&out[before..]))
-                .inspect_err(|_| out.truncate(before))
-        } else {
-            Err(invalid_request("Each resource must appear at most once."))
-        };
-        results.push(AlterConfigsResult { resource: change.resource.clone(), result });
+
+    fn may_use_reserve(&self, rules: &dyn ConfigRules) -> bool {
+        self.changes.iter().all(|change| change.may_relieve_disks(rules))
     }
-    if request.validate_only {
-        out.clear();
+
+    /// Returns the results in request order. Every occurrence of a duplicate resource is rejected.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let mut occurrences: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
+        for change in &self.changes {
+            *occurrences.entry(&change.resource).or_default() += 1;
+        }
+        let mut results = Vec::with_capacity(self.changes.len());
+        let mut usage = MetadataUsage::new(image, context);
+        for change in &self.changes {
+            let result = if occurrences.get(&change.resource) == Some(&1) {
+                let before = out.len();
+                alter(image, change, context, out)
+                    .and_then(|proposed| {
+                        check_policies(image, &change.resource, &proposed, context)
+                    })
+                    .and_then(|()| mirrors::check_config_records(image, &out[before..]))
+                    .and_then(|()| usage.try_add(&out[before..]))
+                    .inspect_err(|_| out.truncate(before))
+            } else {
+                Err(invalid_request("Each resource must appear at most once."))
+            };
+            results.push(AlterConfigsResult { resource: change.resource.clone(), result });
+        }
+        if self.validate_only {
+            out.clear();
+        }
+        elections::apply_min_isr_change(image, context, out);
+        tier::apply_disabling(image, out);
+        results
     }
-    elections::apply_min_isr_change(image, context, out);
-    tier::apply_disabling(image, out);
-    results
 }
 
 fn check_policies(
@@ -82,8 +180,8 @@ pub struct ResolvedChange {
 }
 
 /// Omits the values, which may be passwords.
-impl std::fmt::Debug for ResolvedChange {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for ResolvedChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ResolvedChange").finish_non_exhaustive()
     }
 }
@@ -331,4 +429,27 @@ fn check_exists(image: &MetadataImage, resource: &ConfigResource) -> Result<(), 
 
 fn invalid_request(message: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_output_omits_config_values() {
+        let secret = || Some(Arc::from("secret"));
+        let incremental = [
+            ConfigOperation::Set(secret()),
+            ConfigOperation::Append(secret()),
+            ConfigOperation::Subtract(secret()),
+        ];
+        let incremental = incremental.map(|operation| (Arc::from("name"), operation)).to_vec();
+        for operations in [
+            ConfigOperations::Incremental(incremental),
+            ConfigOperations::Replace(vec![(Arc::from("name"), secret())]),
+        ] {
+            let shown = format!("{operations:?}");
+            assert!(shown.contains("name") && !shown.contains("secret"), "{shown}");
+        }
+    }
 }

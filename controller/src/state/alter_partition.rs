@@ -2,44 +2,95 @@
 //! eligible only with the broker epoch in which it fetched (KIP-903). Unlike in Kafka, an in-sync follower can also
 //! request the leadership ([`IsrChange::take_over`]), and a leader can give it up ([`IsrChange::resign`]).
 
-use protocol_codec::{BrokerId, ErrorCode};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::partition_update::PartitionUpdate;
-use super::{DecisionContext, checked_broker, leadership};
-use crate::command::{InSyncReplica, IsrChange, IsrChangeResult};
+use super::{Decide, Decision, DecisionContext, Flags, checked_broker, leadership};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration};
 
-pub(super) fn decide(
-    image: &MetadataImage,
-    (broker_id, broker_epoch): (BrokerId, i64),
-    changes: &[IsrChange],
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<Vec<IsrChangeResult>, ApiError> {
-    checked_broker(image, broker_id, broker_epoch)?;
-    let mut results = Vec::with_capacity(changes.len());
-    let mut changed = Vec::new();
-    for change in changes {
-        let IsrChange { topic_id, partition_id, .. } = *change;
-        // Both proposals were based on the same state, and the first has changed it. A rejected proposal does not block
-        // a later one for the same partition: the error would make the leader wait for a newer state that does not
-        // exist.
-        let result = if changed.contains(&(topic_id, partition_id)) {
-            Err(ApiError::bare(ErrorCode::InvalidUpdateVersion))
-        } else {
-            let logged = out.len();
-            let result = alter(image, broker_id, change, context, out);
-            if out.len() > logged {
-                changed.push((topic_id, partition_id));
-            }
-            result
-        };
-        results.push(IsrChangeResult { topic_id, partition_id, result });
+/// A new ISR proposed by the partition leader.
+///
+/// The epochs are those of the partition state that the leader knows. A proposal with a stale epoch is rejected.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsrChange {
+    pub topic_id: Uuid,
+    pub partition_id: i32,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    pub isr: Vec<InSyncReplica>,
+    /// The leader has fsynced every committed record, and commits no more in this partition epoch. This completes a
+    /// reassignment that leaves it alone in the ISR. With `min.insync.replicas=1` it also clears the ELR, which allows
+    /// the leader to commit records alone.
+    pub flushed: bool,
+    /// The sender is an in-sync follower that has records which the leader lacks, and requests the leadership. `isr` is
+    /// then ignored.
+    pub take_over: bool,
+    /// The leader's log has failed, and a member of `isr` must replace it. `isr` is a part of the current ISR without the
+    /// leader.
+    pub resign: bool,
+}
+
+/// An ISR member with the broker epoch of its fetches (KIP-903). A broker that has restarted since may have lost
+/// records and no longer be in sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InSyncReplica {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+}
+
+/// The result of an ISR change for one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsrChangeResult {
+    pub topic_id: Uuid,
+    pub partition_id: i32,
+    /// `NEW_LEADER_ELECTED` means that the change was applied and that the sender is no longer the leader.
+    pub result: Result<(), ApiError>,
+}
+
+/// Changes the ISR of partitions at the request of their leader (KIP-497).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AlterPartition {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+    pub partitions: Vec<IsrChange>,
+}
+
+impl Decide for AlterPartition {
+    /// One result per partition, in request order.
+    type Outcome = Result<Vec<IsrChangeResult>, ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
     }
-    Ok(results)
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self { broker_id, broker_epoch, partitions: ref changes } = *self;
+        checked_broker(image, broker_id, broker_epoch)?;
+        let mut results = Vec::with_capacity(changes.len());
+        let mut changed = Vec::new();
+        for change in changes {
+            let IsrChange { topic_id, partition_id, .. } = *change;
+            // Both proposals were based on the same state, and the first has changed it. A rejected proposal does not block
+            // a later one for the same partition: the error would make the leader wait for a newer state that does not
+            // exist.
+            let result = if changed.contains(&(topic_id, partition_id)) {
+                Err(ApiError::bare(ErrorCode::InvalidUpdateVersion))
+            } else {
+                let logged = out.len();
+                let result = alter(image, broker_id, change, context, out);
+                if out.len() > logged {
+                    changed.push((topic_id, partition_id));
+                }
+                result
+            };
+            results.push(IsrChangeResult { topic_id, partition_id, result });
+        }
+        Ok(results)
+    }
 }
 
 fn alter(

@@ -6,52 +6,95 @@
 
 use std::collections::BTreeSet;
 
-use protocol_codec::{BrokerId, ErrorCode};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
+use serde::{Deserialize, Serialize};
 
-use super::{DecisionContext, reassignments};
-use crate::command::{BalancerChange, Command, CommandOutcome, MoveChange, PartitionRef};
+use super::brokers::RegisterBroker;
+use super::create_partitions::CreatePartitions;
+use super::create_topics::CreateTopics;
+use super::elections::PartitionRef;
+use super::reassignments::AlterPartitionReassignments;
+use super::{Decide, Decided, Decision, DecisionContext, Flags, reassignments};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
-use crate::image::balancer::{BalancerRecord, BrokerMark, MoveReason, PartitionId};
+use crate::image::balancer::{BalancerRecord, BrokerMark, MoveReason, PartitionId, QueuedMove};
 use crate::image::controllers::VoterOverride;
 use crate::image::record::MetadataRecord;
 
-/// Returns one result per change. A command must not contain two changes of the same partition.
-///
-/// If one change violates a topic policy, all fail, because the operator has confirmed the plan as a whole.
-pub(super) fn decide(
-    image: &MetadataImage,
-    changes: &[BalancerChange],
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<Result<(), ApiError>> {
-    let before = out.len();
-    let mut results = Vec::with_capacity(changes.len());
-    for change in changes {
-        let record = match *change {
-            BalancerChange::Mark { broker_id, mark } => {
-                Ok(Some(BalancerRecord::Broker { broker_id, mark }))
-            }
-            BalancerChange::Pause(is_paused) => Ok(Some(BalancerRecord::Paused(is_paused))),
-            BalancerChange::SetManual { topic_id, is_manual } => {
-                let is_change = image.balancer.manual_topics.contains_key(&topic_id) != is_manual
-                    && image.topics.by_id(&topic_id).is_some();
-                let reassigned_ms = is_manual.then_some(0);
-                Ok(is_change.then_some(BalancerRecord::ManualTopic { topic_id, reassigned_ms }))
-            }
-            BalancerChange::Move(partition, ref change) => {
-                change_move(image, partition, change, context, out)
-            }
-        };
-        if let Err(error) = &record
-            && error.code == ErrorCode::PolicyViolation
-        {
-            out.truncate(before);
-            return vec![Err(error.clone()); changes.len()];
-        }
-        results.push(record.map(|record| out.extend(record.map(MetadataRecord::Balancer))));
+/// One decision of the balancer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BalancerChange {
+    /// Marks a broker as new or draining. `None` removes the mark.
+    Mark { broker_id: BrokerId, mark: Option<BrokerMark> },
+    /// Pauses or resumes the balancer. Running reassignments continue while it is paused.
+    Pause(bool),
+    /// Sets whether an operator chose the replicas of a topic. An unknown topic is ignored.
+    SetManual { topic_id: Uuid, is_manual: bool },
+    /// Changes the move of one partition.
+    Move(PartitionId, MoveChange),
+}
+
+/// A change to the move of one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MoveChange {
+    /// Sets the target. The partition must have no external reassignment, and the `expected` replicas if they are set.
+    Queue { queued: QueuedMove, expected: Option<Vec<BrokerId>> },
+    /// Starts the reassignment to these replicas, as one step towards the target. It can replace a step whose added
+    /// replicas are in sync.
+    Start(Vec<BrokerId>),
+    /// Cancels the running step and keeps the target.
+    Revert,
+    /// Cancels the running step, if any, and removes the target.
+    Remove,
+    /// Like `Remove`, but also cancels an external reassignment. Only operators request this.
+    Cancel,
+}
+
+/// Applies decisions of the balancer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Balance(pub Vec<BalancerChange>);
+
+impl Decide for Balance {
+    type Outcome = Vec<Result<(), ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
     }
-    results
+
+    /// Returns one result per change. A command must not contain two changes of the same partition.
+    ///
+    /// If one change violates a topic policy, all fail, because the operator has confirmed the plan as a whole.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self(changes) = self;
+        let before = out.len();
+        let mut results = Vec::with_capacity(changes.len());
+        for change in changes {
+            let record = match *change {
+                BalancerChange::Mark { broker_id, mark } => {
+                    Ok(Some(BalancerRecord::Broker { broker_id, mark }))
+                }
+                BalancerChange::Pause(is_paused) => Ok(Some(BalancerRecord::Paused(is_paused))),
+                BalancerChange::SetManual { topic_id, is_manual } => {
+                    let is_change = image.balancer.manual_topics.contains_key(&topic_id)
+                        != is_manual
+                        && image.topics.by_id(&topic_id).is_some();
+                    let reassigned_ms = is_manual.then_some(0);
+                    Ok(is_change.then_some(BalancerRecord::ManualTopic { topic_id, reassigned_ms }))
+                }
+                BalancerChange::Move(partition, ref change) => {
+                    change_move(image, partition, change, context, out)
+                }
+            };
+            if let Err(error) = &record
+                && error.code == ErrorCode::PolicyViolation
+            {
+                out.truncate(before);
+                return vec![Err(error.clone()); changes.len()];
+            }
+            results.push(record.map(|record| out.extend(record.map(MetadataRecord::Balancer))));
+        }
+        results
+    }
 }
 
 /// Appends the change to the partition, if any, and returns the change to the queue, which must follow it.
@@ -131,64 +174,56 @@ fn is_destination(image: &MetadataImage, id: BrokerId) -> bool {
 /// Appends the balancer's records for a command whose own records are already in `out`.
 pub(super) fn observe(
     image: &MetadataImage,
-    command: &Command,
-    outcome: &CommandOutcome,
+    decided: Decided<'_>,
     now_ms: i64,
     out: &mut Vec<MetadataRecord>,
 ) {
-    let manual = |topic_id, ms| BalancerRecord::ManualTopic { topic_id, reassigned_ms: Some(ms) };
     let mut records = Vec::new();
-    match (command, outcome) {
-        (Command::RegisterBroker(request), CommandOutcome::RegisterBroker(Ok(_)))
-            if is_new(image, request.broker_id) =>
-        {
-            let (broker_id, mark) = (request.broker_id, Some(BrokerMark::New));
-            records.push(BalancerRecord::Broker { broker_id, mark });
-        }
-        (Command::CreateTopics(request), CommandOutcome::CreateTopics(results))
-            if !request.validate_only =>
-        {
-            let assigned = request.topics.iter().filter(|topic| !topic.assignments.is_empty());
-            let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
-            let results = results.iter().filter(|topic| assigned.contains(&topic.name));
-            let created = results.filter_map(|topic| topic.result.as_ref().ok());
-            records.extend(created.map(|topic| manual(topic.topic_id, 0)));
-        }
-        (
-            Command::CreatePartitions { topics, validate_only: false },
-            CommandOutcome::CreatePartitions(results),
-        ) => {
-            let assigned = topics.iter().filter(|topic| topic.assignments.is_some());
-            let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
-            let extended = results
-                .iter()
-                .filter(|topic| topic.result.is_ok() && assigned.contains(&topic.name));
-            let ids = extended.filter_map(|topic| Some(image.topics.by_name(&topic.name)?.id));
-            let ids = ids.filter(|id| !image.balancer.manual_topics.contains_key(id));
-            records.extend(ids.map(|id| manual(id, 0)));
-        }
-        (
-            Command::AlterPartitionReassignments(request),
-            CommandOutcome::AlterPartitionReassignments(results),
-        ) => {
-            let mut reassigned = BTreeSet::new();
-            let both = request.reassignments.iter().zip(results);
-            for (requested, _) in both.filter(|(_, result)| result.result.is_ok()) {
-                let Some(topic) = image.topics.by_name(&requested.partition.topic) else {
-                    continue;
-                };
-                // The other tool takes the partition over from the balancer.
-                let partition = (topic.id, requested.partition.partition_id);
-                if image.balancer.moves.contains_key(&partition) {
-                    records.push(BalancerRecord::Move { partition, queued: None });
-                }
-                reassigned.extend(requested.replicas.as_ref().map(|_| topic.id));
+    if let Some((request, Ok(_))) = decided.get::<RegisterBroker>()
+        && is_new(image, request.broker_id)
+    {
+        let mark = Some(BrokerMark::New);
+        records.push(BalancerRecord::Broker { broker_id: request.broker_id, mark });
+    }
+    if let Some((request, results)) = decided.get::<CreateTopics>()
+        && !request.validate_only
+    {
+        let assigned = request.topics.iter().filter(|topic| !topic.assignments.is_empty());
+        let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
+        let results = results.iter().filter(|topic| assigned.contains(&topic.name));
+        let created = results.filter_map(|topic| topic.result.as_ref().ok());
+        records.extend(created.map(|topic| manual(topic.topic_id, 0)));
+    }
+    if let Some((request, results)) = decided.get::<CreatePartitions>()
+        && !request.validate_only
+    {
+        let assigned = request.topics.iter().filter(|topic| topic.assignments.is_some());
+        let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
+        let extended =
+            results.iter().filter(|topic| topic.result.is_ok() && assigned.contains(&topic.name));
+        let ids = extended.filter_map(|topic| Some(image.topics.by_name(&topic.name)?.id));
+        let ids = ids.filter(|id| !image.balancer.manual_topics.contains_key(id));
+        records.extend(ids.map(|id| manual(id, 0)));
+    }
+    if let Some((request, results)) = decided.get::<AlterPartitionReassignments>() {
+        let mut reassigned = BTreeSet::new();
+        let both = request.reassignments.iter().zip(results);
+        for (requested, _) in both.filter(|(_, result)| result.result.is_ok()) {
+            let Some(topic) = image.topics.by_name(&requested.partition.topic) else { continue };
+            // The other tool takes the partition over from the balancer.
+            let partition = (topic.id, requested.partition.partition_id);
+            if image.balancer.moves.contains_key(&partition) {
+                records.push(BalancerRecord::Move { partition, queued: None });
             }
-            records.extend(reassigned.into_iter().map(|id| manual(id, now_ms)));
+            reassigned.extend(requested.replicas.as_ref().map(|_| topic.id));
         }
-        _ => {}
+        records.extend(reassigned.into_iter().map(|id| manual(id, now_ms)));
     }
     out.extend(records.into_iter().map(MetadataRecord::Balancer));
+}
+
+fn manual(topic_id: Uuid, reassigned_ms: i64) -> BalancerRecord {
+    BalancerRecord::ManualTopic { topic_id, reassigned_ms: Some(reassigned_ms) }
 }
 
 /// Returns whether a registering broker joins a cluster that already has partitions. The initial controllers belong to

@@ -1,15 +1,16 @@
 //! Broker registration, fencing, unfencing and unregistration, and AssignReplicasToDirs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
-use super::{DecisionContext, checked_broker, internal_topics};
-use crate::command::{RegisterBroker, ReplicaDirectory};
+use super::{Decide, Decision, DecisionContext, Flags, checked_broker, internal_topics};
 use crate::error::ApiError;
-use crate::image::brokers::{BrokerFeature, BrokerRegistration};
+use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::configs::{ConfigResource, ConfigsImage};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::topics::{LOST_DIRECTORY, PartitionRegistration, UNASSIGNED_DIRECTORY};
@@ -17,61 +18,107 @@ use crate::image::{MetadataImage, apply};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
+/// The log directory in which a broker keeps one replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaDirectory {
+    pub topic_id: Uuid,
+    pub partition_id: i32,
+    pub directory: Uuid,
+}
+
 /// Returns the entry with which a broker registers that it does not set `min.insync.replicas`. It has the form of a
 /// feature that is never finalized, so older releases ignore it.
 pub fn unset_min_isr_feature() -> BrokerFeature {
     BrokerFeature { name: "barnabas.min.isr.unset".into(), min_supported: 0, max_supported: 0 }
 }
 
-/// Registers a broker as fenced and returns its new epoch. Its leaderships move to other replicas where possible.
-pub(super) fn register(
-    image: &MetadataImage,
-    request: &RegisterBroker,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<i64, ApiError> {
-    check_registration(image, request)?;
-    super::tier::check_registration(image, request)?;
-    if let Some(current) = image.brokers.get(request.broker_id)
-        && let Some(replaces) = request.replaces_epoch.filter(|epoch| *epoch != current.epoch)
-    {
-        // A retry or duplicate of the request that created the current registration changes nothing.
-        if request.incarnation_id == current.incarnation_id {
-            return Ok(current.epoch);
+/// A broker's registration request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RegisterBroker {
+    pub broker_id: BrokerId,
+    /// If present, it must match the cluster's ID.
+    pub cluster_id: Option<Arc<str>>,
+    pub incarnation_id: Uuid,
+    pub endpoints: Vec<BrokerEndpoint>,
+    pub features: Vec<BrokerFeature>,
+    pub rack: Option<Arc<str>>,
+    pub log_dirs: Vec<Uuid>,
+    /// The broker epoch at the last shutdown, if the broker is known to have lost no data since. Without it, the broker
+    /// is removed from all ISRs before it can lead (KIP-966).
+    pub previous_broker_epoch: Option<i64>,
+    /// The epoch of the registration that this one replaces according to the sender's metadata, or -1 if
+    /// there is none. It keeps a delayed request from replacing a later registration. `None` skips the check.
+    pub replaces_epoch: Option<i64>,
+}
+
+impl Default for RegisterBroker {
+    fn default() -> Self {
+        RegisterBroker {
+            broker_id: BrokerId(0),
+            cluster_id: None,
+            incarnation_id: Uuid::ZERO,
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            log_dirs: Vec::new(),
+            previous_broker_epoch: None,
+            replaces_epoch: None,
         }
-        return Err(ApiError::new(
-            ErrorCode::StaleBrokerEpoch,
-            format!("Expected to replace broker epoch {replaces}, but it is {}", current.epoch),
-        ));
     }
-    let is_clean = if let Some(earlier) = image.brokers.get(request.broker_id) {
-        check_is_same_node(earlier, request)?;
-        // The same process has lost no data. It is retrying a registration whose response was lost.
-        let is_repeated = request.incarnation_id == earlier.incarnation_id;
-        // A directory that failed after the earlier registration may have dropped writes.
-        let has_no_failed_dir = request.log_dirs.iter().all(|dir| earlier.log_dirs.contains(dir));
-        is_repeated || has_no_failed_dir && request.previous_broker_epoch == Some(earlier.epoch)
-    } else {
-        // An unregistered broker may still be in an ELR, and it is unknown whether its shutdown was clean.
-        false
-    };
-    let event = if is_clean { BrokerEvent::CleanRestart } else { BrokerEvent::UncleanRestart };
-    leadership::apply_event(image, context, event(request.broker_id), out);
-    // As in Kafka, the epoch is the log position of the registration, so it always increases.
-    let epoch = i64::try_from(image.last_applied.index + 1).unwrap_or(i64::MAX);
-    out.push(MetadataRecord::RegisterBroker(BrokerRegistration {
-        id: request.broker_id,
-        epoch,
-        incarnation_id: request.incarnation_id,
-        endpoints: request.endpoints.clone(),
-        features: request.features.clone(),
-        rack: request.rack.clone(),
-        fenced: true,
-        in_controlled_shutdown: false,
-        log_dirs: request.log_dirs.clone(),
-    }));
-    out.extend(inherited_min_isr(image, request, context));
-    Ok(epoch)
+}
+
+impl Decide for RegisterBroker {
+    type Outcome = Result<i64, ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
+    }
+
+    /// Registers a broker as fenced and returns its new epoch. Its leaderships move to other replicas where possible.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        check_registration(image, self)?;
+        super::tier::check_registration(image, self)?;
+        if let Some(current) = image.brokers.get(self.broker_id)
+            && let Some(replaces) = self.replaces_epoch.filter(|epoch| *epoch != current.epoch)
+        {
+            // A retry or duplicate of the request that created the current registration changes nothing.
+            if self.incarnation_id == current.incarnation_id {
+                return Ok(current.epoch);
+            }
+            return Err(ApiError::new(
+                ErrorCode::StaleBrokerEpoch,
+                format!("Expected to replace broker epoch {replaces}, but it is {}", current.epoch),
+            ));
+        }
+        let is_clean = if let Some(earlier) = image.brokers.get(self.broker_id) {
+            check_is_same_node(earlier, self)?;
+            // The same process has lost no data. It is retrying a registration whose response was lost.
+            let is_repeated = self.incarnation_id == earlier.incarnation_id;
+            // A directory that failed after the earlier registration may have dropped writes.
+            let has_no_failed_dir = self.log_dirs.iter().all(|dir| earlier.log_dirs.contains(dir));
+            is_repeated || has_no_failed_dir && self.previous_broker_epoch == Some(earlier.epoch)
+        } else {
+            // An unregistered broker may still be in an ELR, and it is unknown whether its shutdown was clean.
+            false
+        };
+        let event = if is_clean { BrokerEvent::CleanRestart } else { BrokerEvent::UncleanRestart };
+        leadership::apply_event(image, context, event(self.broker_id), out);
+        // As in Kafka, the epoch is the log position of the registration, so it always increases.
+        let epoch = i64::try_from(image.last_applied.index + 1).unwrap_or(i64::MAX);
+        out.push(MetadataRecord::RegisterBroker(BrokerRegistration {
+            id: self.broker_id,
+            epoch,
+            incarnation_id: self.incarnation_id,
+            endpoints: self.endpoints.clone(),
+            features: self.features.clone(),
+            rack: self.rack.clone(),
+            fenced: true,
+            in_controlled_shutdown: false,
+            log_dirs: self.log_dirs.clone(),
+        }));
+        out.extend(inherited_min_isr(image, self, context));
+        Ok(epoch)
+    }
 }
 
 /// Returns the record that makes this controller's static `min.insync.replicas` the cluster-wide default, if the broker
@@ -139,32 +186,42 @@ fn check_is_same_node(
     ))
 }
 
-pub(super) fn unregister(
-    image: &MetadataImage,
-    broker_id: BrokerId,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    let Some(broker) = image.brokers.get(broker_id) else {
-        return Err(ApiError::new(
-            ErrorCode::BrokerIdNotRegistered,
-            format!("Broker ID {broker_id} is not currently registered"),
-        ));
-    };
-    let sole_replicas = sole_replica_partitions(image, broker_id);
-    if !sole_replicas.is_empty() {
-        return Err(ApiError::new(
-            ErrorCode::InvalidRequest,
-            format!(
-                "Broker {broker_id} has the only replica of {}. Reassign these partitions to \
-                 other brokers or delete their topics first.",
-                sole_replicas.join(", ")
-            ),
-        ));
+/// Removes the registration of a broker, unless it has the only replica of a partition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UnregisterBroker {
+    pub broker_id: BrokerId,
+}
+
+impl Decide for UnregisterBroker {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
     }
-    leadership::apply_event(image, context, BrokerEvent::Deactivated(broker_id), out);
-    out.push(MetadataRecord::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
-    Ok(())
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self { broker_id } = *self;
+        let Some(broker) = image.brokers.get(broker_id) else {
+            return Err(ApiError::new(
+                ErrorCode::BrokerIdNotRegistered,
+                format!("Broker ID {broker_id} is not currently registered"),
+            ));
+        };
+        let sole_replicas = sole_replica_partitions(image, broker_id);
+        if !sole_replicas.is_empty() {
+            return Err(ApiError::new(
+                ErrorCode::InvalidRequest,
+                format!(
+                    "Broker {broker_id} has the only replica of {}. Reassign these partitions to \
+                     other brokers or delete their topics first.",
+                    sole_replicas.join(", ")
+                ),
+            ));
+        }
+        leadership::apply_event(image, context, BrokerEvent::Deactivated(broker_id), out);
+        out.push(MetadataRecord::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
+        Ok(())
+    }
 }
 
 /// Returns the names of up to five partitions whose only replica is on this broker.
@@ -177,19 +234,48 @@ fn sole_replica_partitions(image: &MetadataImage, broker_id: BrokerId) -> Vec<St
         .collect()
 }
 
-pub(super) fn fence(
-    image: &MetadataImage,
-    broker_id: BrokerId,
-    broker_epoch: i64,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    if checked_broker(image, broker_id, broker_epoch)?.fenced {
-        return Ok(());
+/// Fences a broker and moves its leaderships to other in-sync replicas.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FenceBroker {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+}
+
+impl Decide for FenceBroker {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
     }
-    leadership::apply_event(image, context, BrokerEvent::Deactivated(broker_id), out);
-    out.push(fenced_record(broker_id, broker_epoch, true));
-    Ok(())
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self { broker_id, broker_epoch } = *self;
+        if checked_broker(image, broker_id, broker_epoch)?.fenced {
+            return Ok(());
+        }
+        leadership::apply_event(image, context, BrokerEvent::Deactivated(broker_id), out);
+        out.push(fenced_record(broker_id, broker_epoch, true));
+        Ok(())
+    }
+}
+
+/// Unfences a broker and elects it for the partitions that only it can lead.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UnfenceBroker {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+}
+
+impl Decide for UnfenceBroker {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
+    }
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        unfence(image, self.broker_id, self.broker_epoch, context, out)
+    }
 }
 
 pub(super) fn unfence(
@@ -212,79 +298,92 @@ pub(super) fn unfence(
     Ok(())
 }
 
-/// Records the log directories of a broker's replicas (KIP-858).
-///
-/// Replicas of deleted topics are ignored. A replica that its broker cannot find is assigned to [`LOST_DIRECTORY`]. A
-/// replica whose previous directory is offline was recreated empty, so it leaves the ELR. The assignment may be
-/// reported late, so data that the broker later finds in the new directory proves nothing.
-///
-/// The directory may have failed before its assignment arrives. The assignment is still recorded, because the log is
-/// there, and the replica loses its leadership and leaves the ISR like the other replicas in that directory.
-pub(super) fn assign_replicas_to_dirs(
-    image: &MetadataImage,
-    (broker_id, broker_epoch): (BrokerId, i64),
-    replicas: &[ReplicaDirectory],
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    let broker = checked_broker(image, broker_id, broker_epoch)?;
-    // A replica that has moved twice is in its last directory.
-    let latest: BTreeMap<(Uuid, i32), Uuid> = replicas
-        .iter()
-        .map(|replica| ((replica.topic_id, replica.partition_id), replica.directory))
-        .collect();
-    for ((topic_id, partition_id), directory) in &latest {
-        let is_offline = *directory != LOST_DIRECTORY && !broker.log_dirs.contains(directory);
-        let is_foreign = || image.brokers.iter().any(|other| other.log_dirs.contains(directory));
-        if is_offline && (*directory == UNASSIGNED_DIRECTORY || is_foreign()) {
-            return Err(ApiError::new(
-                ErrorCode::InvalidRequest,
-                format!("Broker {broker_id} has no online log directory with id {directory}"),
-            ));
-        }
-        let Some(topic) = image.topics.by_id(topic_id) else { continue };
-        let Some(partition) = topic.partition(*partition_id) else { continue };
-        let Some(current) = partition.directory(broker_id).filter(|id| id != directory) else {
-            continue;
-        };
-        let directories: Vec<Uuid> = partition
-            .replicas
-            .iter()
-            .map(|id| {
-                let current = partition.directory(*id).unwrap_or(UNASSIGNED_DIRECTORY);
-                if *id == broker_id { *directory } else { current }
-            })
-            .collect();
-        let mut moved =
-            PartitionRegistration { directories, ..PartitionRegistration::clone(partition) };
-        if current != UNASSIGNED_DIRECTORY && !broker.log_dirs.contains(&current) {
-            moved.eligible_leader_replicas.retain(|id| *id != broker_id);
-            moved.last_known_elr.retain(|id| *id != broker_id);
-        }
-        let change = if partition.leader == Some(broker_id) && !is_offline {
-            PartitionChange::default()
-        } else {
-            let is_online = |id| !is_offline || id != broker_id;
-            let may_lead = |id| is_online(id) && leadership::may_lead(image, &moved, id, None);
-            let config = context.rules.election(&image.configs, &topic.name);
-            let mut update = PartitionUpdate::new(&moved, config, &may_lead);
-            update.isr.retain(|id| is_online(*id));
-            let Ok(change) = update.build(*topic_id, *partition_id) else { continue };
-            change.unwrap_or_default()
-        };
-        let left_elr = moved.eligible_leader_replicas != partition.eligible_leader_replicas;
-        let eligible = left_elr.then_some(moved.eligible_leader_replicas);
-        let last_known = Some(moved.last_known_elr).filter(|ids| *ids != partition.last_known_elr);
-        out.push(MetadataRecord::PartitionChange(PartitionChange {
-            topic_id: *topic_id,
-            partition_id: *partition_id,
-            directories: change.directories.or(Some(moved.directories)),
-            eligible_leader_replicas: change.eligible_leader_replicas.or(eligible),
-            last_known_elr: change.last_known_elr.or(last_known),
-            ..change
-        }));
+/// Records the log directories that hold a broker's replicas (KIP-858).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AssignReplicasToDirs {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+    pub replicas: Vec<ReplicaDirectory>,
+}
+
+impl Decide for AssignReplicasToDirs {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
     }
-    Ok(())
+
+    /// Records the log directories of a broker's replicas (KIP-858).
+    ///
+    /// Replicas of deleted topics are ignored. A replica that its broker cannot find is assigned to [`LOST_DIRECTORY`]. A
+    /// replica whose previous directory is offline was recreated empty, so it leaves the ELR. The assignment may be
+    /// reported late, so data that the broker later finds in the new directory proves nothing.
+    ///
+    /// The directory may have failed before its assignment arrives. The assignment is still recorded, because the log is
+    /// there, and the replica loses its leadership and leaves the ISR like the other replicas in that directory.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self { broker_id, broker_epoch, ref replicas } = *self;
+        let broker = checked_broker(image, broker_id, broker_epoch)?;
+        // A replica that has moved twice is in its last directory.
+        let latest: BTreeMap<(Uuid, i32), Uuid> = replicas
+            .iter()
+            .map(|replica| ((replica.topic_id, replica.partition_id), replica.directory))
+            .collect();
+        for ((topic_id, partition_id), directory) in &latest {
+            let is_offline = *directory != LOST_DIRECTORY && !broker.log_dirs.contains(directory);
+            let is_foreign =
+                || image.brokers.iter().any(|other| other.log_dirs.contains(directory));
+            if is_offline && (*directory == UNASSIGNED_DIRECTORY || is_foreign()) {
+                return Err(ApiError::new(
+                    ErrorCode::InvalidRequest,
+                    format!("Broker {broker_id} has no online log directory with id {directory}"),
+                ));
+            }
+            let Some(topic) = image.topics.by_id(topic_id) else { continue };
+            let Some(partition) = topic.partition(*partition_id) else { continue };
+            let Some(current) = partition.directory(broker_id).filter(|id| id != directory) else {
+                continue;
+            };
+            let directories: Vec<Uuid> = partition
+                .replicas
+                .iter()
+                .map(|id| {
+                    let current = partition.directory(*id).unwrap_or(UNASSIGNED_DIRECTORY);
+                    if *id == broker_id { *directory } else { current }
+                })
+                .collect();
+            let mut moved =
+                PartitionRegistration { directories, ..PartitionRegistration::clone(partition) };
+            if current != UNASSIGNED_DIRECTORY && !broker.log_dirs.contains(&current) {
+                moved.eligible_leader_replicas.retain(|id| *id != broker_id);
+                moved.last_known_elr.retain(|id| *id != broker_id);
+            }
+            let change = if partition.leader == Some(broker_id) && !is_offline {
+                PartitionChange::default()
+            } else {
+                let is_online = |id| !is_offline || id != broker_id;
+                let may_lead = |id| is_online(id) && leadership::may_lead(image, &moved, id, None);
+                let config = context.rules.election(&image.configs, &topic.name);
+                let mut update = PartitionUpdate::new(&moved, config, &may_lead);
+                update.isr.retain(|id| is_online(*id));
+                let Ok(change) = update.build(*topic_id, *partition_id) else { continue };
+                change.unwrap_or_default()
+            };
+            let left_elr = moved.eligible_leader_replicas != partition.eligible_leader_replicas;
+            let eligible = left_elr.then_some(moved.eligible_leader_replicas);
+            let last_known =
+                Some(moved.last_known_elr).filter(|ids| *ids != partition.last_known_elr);
+            out.push(MetadataRecord::PartitionChange(PartitionChange {
+                topic_id: *topic_id,
+                partition_id: *partition_id,
+                directories: change.directories.or(Some(moved.directories)),
+                eligible_leader_replicas: change.eligible_leader_replicas.or(eligible),
+                last_known_elr: change.last_known_elr.or(last_known),
+                ..change
+            }));
+        }
+        Ok(())
+    }
 }
 
 fn fenced_record(broker_id: BrokerId, broker_epoch: i64, fenced: bool) -> MetadataRecord {

@@ -6,46 +6,72 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
+use serde::{Deserialize, Serialize};
 
-use super::RECORDS_PER_USER_OP_MAX;
-use crate::command::{AlterClientQuotas, QuotaAlteration, QuotaAlterationResult};
+use super::{Decide, Decision, Flags, RECORDS_PER_USER_OP_MAX};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::client_quotas::{CLIENT_ID, IP, QuotaEntity, QuotaKey, USER};
 use crate::image::record::MetadataRecord;
 
-/// Returns one result per entity, in request order.
-pub(super) fn decide(
-    image: &MetadataImage,
-    request: &AlterClientQuotas,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<QuotaAlterationResult> {
-    let mut results: Vec<QuotaAlterationResult> = Vec::with_capacity(request.alterations.len());
-    let mut result_indexes: BTreeMap<&QuotaEntity, usize> = BTreeMap::new();
-    for alteration in &request.alterations {
-        let entity = &alteration.entity;
-        if let Some(index) = result_indexes.get(entity).copied() {
-            let message = format!("Ignoring duplicate entity {}", display(entity));
-            if let Some(first) = results.get_mut(index) {
-                // As in Kafka, the changes of the first occurrence still apply.
-                first.result = Err(invalid(message));
+/// The quota changes for one entity. If any of them is invalid, none is applied.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QuotaAlteration {
+    pub entity: QuotaEntity,
+    /// Keys such as `producer_byte_rate` with their finite new values; `None` removes the quota.
+    pub ops: Vec<(Arc<str>, Option<f64>)>,
+}
+
+/// The result of altering the quotas of one entity.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QuotaAlterationResult {
+    pub entity: QuotaEntity,
+    pub result: Result<(), ApiError>,
+}
+
+/// An AlterClientQuotas request.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct AlterClientQuotas {
+    pub alterations: Vec<QuotaAlteration>,
+    pub validate_only: bool,
+}
+
+impl Decide for AlterClientQuotas {
+    type Outcome = Vec<QuotaAlterationResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
+    }
+
+    /// Returns one result per entity, in request order.
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) -> Self::Outcome {
+        let mut results: Vec<QuotaAlterationResult> = Vec::with_capacity(self.alterations.len());
+        let mut result_indexes: BTreeMap<&QuotaEntity, usize> = BTreeMap::new();
+        for alteration in &self.alterations {
+            let entity = &alteration.entity;
+            if let Some(index) = result_indexes.get(entity).copied() {
+                let message = format!("Ignoring duplicate entity {}", display(entity));
+                if let Some(first) = results.get_mut(index) {
+                    // As in Kafka, the changes of the first occurrence still apply.
+                    first.result = Err(invalid(message));
+                }
+                continue;
             }
-            continue;
+            result_indexes.insert(entity, results.len());
+            let result = alter(image, alteration, out);
+            results.push(QuotaAlterationResult { entity: entity.clone(), result });
         }
-        result_indexes.insert(entity, results.len());
-        let result = alter(image, alteration, out);
-        results.push(QuotaAlterationResult { entity: entity.clone(), result });
+        if out.len() > RECORDS_PER_USER_OP_MAX {
+            out.clear();
+            let message = "Unable to perform excessively large batch operation.";
+            let error = ApiError::new(ErrorCode::PolicyViolation, message);
+            results.iter_mut().for_each(|entry| entry.result = Err(error.clone()));
+        }
+        if self.validate_only {
+            out.clear();
+        }
+        results
     }
-    if out.len() > RECORDS_PER_USER_OP_MAX {
-        out.clear();
-        let message = "Unable to perform excessively large batch operation.";
-        let error = ApiError::new(ErrorCode::PolicyViolation, message);
-        results.iter_mut().for_each(|entry| entry.result = Err(error.clone()));
-    }
-    if request.validate_only {
-        out.clear();
-    }
-    results
 }
 
 fn alter(

@@ -3,66 +3,99 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
+use serde::{Deserialize, Serialize};
 
 use super::create_topics::{assigned_partition, new_partition};
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
-use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, mirrors, placement, schedule};
-use crate::command::{CreatePartitionsResult, NewPartitions};
-use crate::config_rules::TopicChange;
+use super::{
+    Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX, mirrors, placement, schedule,
+};
+use crate::config_rules::{ConfigRules, TopicChange};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
-use crate::mutation_quota::MutationBudget;
 
-/// Returns the results in request order. A duplicate topic gets a single error.
-pub(super) fn decide(
-    image: &MetadataImage,
-    topics: &[NewPartitions],
-    context: &DecisionContext<'_>,
-    budget: &mut MutationBudget,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<CreatePartitionsResult> {
-    let mut random = SeededRandom::new(context.seed);
-    let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
-    for topic in topics {
-        *occurrences.entry(&topic.name).or_default() += 1;
+/// A request to add partitions to one topic.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NewPartitions {
+    pub name: Arc<str>,
+    /// The new total number of partitions.
+    pub count: i32,
+    /// The replicas of each new partition. If `None`, the controller assigns them.
+    pub assignments: Option<Vec<Vec<BrokerId>>>,
+}
+
+/// The result of adding partitions to one topic.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CreatePartitionsResult {
+    pub name: Arc<str>,
+    pub result: Result<(), ApiError>,
+}
+
+/// A CreatePartitions request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CreatePartitions {
+    pub topics: Vec<NewPartitions>,
+    pub validate_only: bool,
+}
+
+impl Decide for CreatePartitions {
+    type Outcome = Vec<CreatePartitionsResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
     }
-    if too_many_partitions(image, topics) {
-        let error = ApiError::new(
-            ErrorCode::PolicyViolation,
-            "Excessively large number of additional partitions per request.",
-        );
-        let names = occurrences.into_keys().cloned();
-        return names
-            .map(|name| CreatePartitionsResult { name, result: Err(error.clone()) })
-            .collect();
+
+    fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
+        false
     }
-    let mut results = Vec::with_capacity(topics.len());
-    let mut usage = MetadataUsage::new(image, context);
-    for topic in topics {
-        let result = match occurrences.get(&topic.name) {
-            Some(1) => {
-                let before = out.len();
-                let added = add_partitions(image, topic, context, &mut random, out);
-                let added = added.and_then(|()| usage.try_add(&out[before..]));
-                let charged = added.and_then(|()| budget.charge(out.len() - before));
-                if charged.is_err() {
-                    out.truncate(before);
+
+    /// Returns the results in request order. A duplicate topic gets a single error.
+    fn decide(&self, Decision { image, context, out, budget }: Decision<'_>) -> Self::Outcome {
+        let topics = &self.topics;
+        let out = if self.validate_only { &mut Vec::new() } else { out };
+        let mut random = SeededRandom::new(context.seed);
+        let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
+        for topic in topics {
+            *occurrences.entry(&topic.name).or_default() += 1;
+        }
+        if too_many_partitions(image, topics) {
+            let error = ApiError::new(
+                ErrorCode::PolicyViolation,
+                "Excessively large number of additional partitions per request.",
+            );
+            let names = occurrences.into_keys().cloned();
+            return names
+                .map(|name| CreatePartitionsResult { name, result: Err(error.clone()) })
+                .collect();
+        }
+        let mut results = Vec::with_capacity(topics.len());
+        let mut usage = MetadataUsage::new(image, context);
+        for topic in topics {
+            let result = match occurrences.get(&topic.name) {
+                Some(1) => {
+                    let before = out.len();
+                    let added = add_partitions(image, topic, context, &mut random, out);
+                    let added = added.and_then(|()| usage.try_add(&out[before..]));
+                    let charged = added.and_then(|()| budget.charge(out.len() - before));
+                    if charged.is_err() {
+                        out.truncate(before);
+                    }
+                    charged
                 }
-                charged
-            }
-            Some(_) => {
-                occurrences.remove(&topic.name);
-                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
-            }
-            None => continue,
-        };
-        results.push(CreatePartitionsResult { name: topic.name.clone(), result });
+                Some(_) => {
+                    occurrences.remove(&topic.name);
+                    Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                }
+                None => continue,
+            };
+            results.push(CreatePartitionsResult { name: topic.name.clone(), result });
+        }
+        results
     }
-    results
 }
 
 /// Checks the per-request limit before any replicas are placed or memory is allocated.

@@ -4,85 +4,142 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::alter_configs::check_value_length;
 use super::limits::MetadataUsage;
-use super::placement;
 use super::random::SeededRandom;
-use super::schedule;
-use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, topic_name};
-use crate::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
-use crate::config_rules::{ConfigMap, TopicChange};
+use super::{
+    Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX, placement, schedule,
+    topic_name,
+};
+use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY};
-use crate::mutation_quota::MutationBudget;
 
-/// Returns the results in request order, followed by the errors for duplicates and for the metadata topic.
-pub(super) fn decide(
-    image: &MetadataImage,
-    request: &CreateTopics,
-    context: &DecisionContext<'_>,
-    budget: &mut MutationBudget,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<CreateTopicResult> {
-    let overrides = context.rules.overrides();
-    let request = &CreateTopics {
-        default_num_partitions: overrides.num_partitions.unwrap_or(request.default_num_partitions),
-        default_replication_factor: overrides
-            .replication_factor
-            .unwrap_or(request.default_replication_factor),
-        ..schedule::with_defaults(image, request).into_owned()
-    };
-    let mut random = SeededRandom::new(context.seed);
-    let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
-    for topic in &request.topics {
-        *occurrences.entry(&topic.name).or_default() += 1;
-    }
-    if let Some(error) = too_many_partitions(request, &occurrences) {
-        let names: BTreeSet<&Arc<str>> = occurrences.into_keys().collect();
-        return names.into_iter().map(|name| failed(name, error.clone())).collect();
+/// A topic to create.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NewTopic {
+    pub name: Arc<str>,
+    /// -1 for the default, or when there are assignments.
+    pub num_partitions: i32,
+    /// -1 for the default, or when there are assignments.
+    pub replication_factor: i16,
+    /// Partition indexes with their replicas. If empty, the controller assigns the replicas.
+    pub assignments: Vec<(i32, Vec<BrokerId>)>,
+    pub configs: Vec<(Arc<str>, Option<Arc<str>>)>,
+}
+
+/// The result of creating one topic.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CreateTopicResult {
+    pub name: Arc<str>,
+    pub result: Result<CreatedTopic, ApiError>,
+}
+
+/// The properties of a newly created topic.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CreatedTopic {
+    /// With `validate_only`, an unused ID.
+    pub topic_id: Uuid,
+    pub num_partitions: i32,
+    pub replication_factor: i16,
+    /// The configs that were set on creation, without defaults.
+    pub configs: BTreeMap<Arc<str>, Arc<str>>,
+}
+
+/// A CreateTopics request with the defaults of the broker that received it, which the controller can override.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct CreateTopics {
+    pub topics: Vec<NewTopic>,
+    pub validate_only: bool,
+    /// `num.partitions`, for topics that specify -1.
+    pub default_num_partitions: i32,
+    /// `default.replication.factor`, for topics that specify -1.
+    pub default_replication_factor: i16,
+}
+
+impl Decide for CreateTopics {
+    type Outcome = Vec<CreateTopicResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
     }
 
-    let mut results = Vec::with_capacity(request.topics.len());
-    let mut last_results = Vec::new();
-    let mut usage = MetadataUsage::new(image, context);
-    for topic in &request.topics {
-        match occurrences.get(&topic.name) {
-            Some(1) if &*topic.name == topic_name::CLUSTER_METADATA_TOPIC => {
-                let message = "Creation of internal topic __cluster_metadata is prohibited.";
-                last_results.push(failed(&topic.name, invalid_request(message)));
-            }
-            Some(1) => {
-                let before = out.len();
-                let created = create(image, request, topic, context, &mut random, out);
-                let result = created.and_then(|created| {
-                    // Groups and transactions must keep working when other topics have reached a limit.
-                    if context.rules.internal_replication_factor(&topic.name).is_none() {
-                        usage.try_add(&out[before..])?;
-                    }
-                    budget.charge(usize::try_from(created.num_partitions).unwrap_or(0))?;
-                    Ok(created)
-                });
-                if result.is_err() {
-                    out.truncate(before);
+    fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
+        // Consumer groups need their coordinator's internal topic.
+        self.topics.iter().all(|topic| topic.name.starts_with("__"))
+    }
+
+    /// Returns the results in request order, followed by the errors for duplicates and for the metadata topic.
+    fn decide(&self, Decision { image, context, out, budget }: Decision<'_>) -> Self::Outcome {
+        let request = &self.with_defaults(image, context);
+        let mut random = SeededRandom::new(context.seed);
+        let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
+        for topic in &request.topics {
+            *occurrences.entry(&topic.name).or_default() += 1;
+        }
+        if let Some(error) = too_many_partitions(request, &occurrences) {
+            let names: BTreeSet<&Arc<str>> = occurrences.into_keys().collect();
+            return names.into_iter().map(|name| failed(name, error.clone())).collect();
+        }
+
+        let mut results = Vec::with_capacity(request.topics.len());
+        let mut last_results = Vec::new();
+        let mut usage = MetadataUsage::new(image, context);
+        for topic in &request.topics {
+            match occurrences.get(&topic.name) {
+                Some(1) if &*topic.name == topic_name::CLUSTER_METADATA_TOPIC => {
+                    let message = "Creation of internal topic __cluster_metadata is prohibited.";
+                    last_results.push(failed(&topic.name, invalid_request(message)));
                 }
-                results.push(CreateTopicResult { name: topic.name.clone(), result });
+                Some(1) => {
+                    let before = out.len();
+                    let created = create(image, request, topic, context, &mut random, out);
+                    let result = created.and_then(|created| {
+                        // Groups and transactions must keep working when other topics have reached a limit.
+                        if context.rules.internal_replication_factor(&topic.name).is_none() {
+                            usage.try_add(&out[before..])?;
+                        }
+                        budget.charge(usize::try_from(created.num_partitions).unwrap_or(0))?;
+                        Ok(created)
+                    });
+                    if result.is_err() {
+                        out.truncate(before);
+                    }
+                    results.push(CreateTopicResult { name: topic.name.clone(), result });
+                }
+                Some(_) => {
+                    occurrences.remove(&topic.name);
+                    last_results
+                        .push(failed(&topic.name, invalid_request("Duplicate topic name.")));
+                }
+                None => {}
             }
-            Some(_) => {
-                occurrences.remove(&topic.name);
-                last_results.push(failed(&topic.name, invalid_request("Duplicate topic name.")));
-            }
-            None => {}
+        }
+        results.append(&mut last_results);
+        if request.validate_only {
+            out.clear();
+        }
+        results
+    }
+}
+
+impl CreateTopics {
+    /// Returns this request with the defaults of the controller and of schedule topics.
+    fn with_defaults(&self, image: &MetadataImage, context: &DecisionContext<'_>) -> Self {
+        let overrides = context.rules.overrides();
+        Self {
+            default_num_partitions: overrides.num_partitions.unwrap_or(self.default_num_partitions),
+            default_replication_factor: overrides
+                .replication_factor
+                .unwrap_or(self.default_replication_factor),
+            ..schedule::with_defaults(image, self).into_owned()
         }
     }
-    results.append(&mut last_results);
-    if request.validate_only {
-        out.clear();
-    }
-    results
 }
 
 /// Checks the per-request limit before any replicas are placed or memory is allocated.

@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use node_common::fair_share::FairShare;
 use protocol_codec::ErrorCode;
+use serde::{Deserialize, Serialize};
 
-use super::DecisionContext;
 use super::random::SeededRandom;
-use crate::command::{
-    ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
-};
+use super::{Decide, Decision, DecisionContext, Flags};
+use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
@@ -19,41 +18,90 @@ use crate::image::security::{DelegationToken, JAAS_TOKEN_PREFIX};
 /// The prefix of the principals that authenticate with SCRAM.
 const USER_PREFIX: &str = "User:";
 
-pub(super) fn create(
-    image: &MetadataImage,
-    request: &CreateDelegationToken,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<DelegationToken, ApiError> {
-    let prefix = match request.requester_credential {
-        RequesterCredential::Scram(mechanism) => {
-            // A request that was in flight when its user was deleted must not leave a token behind.
-            let user = request.requester.strip_prefix(USER_PREFIX);
-            if user.and_then(|user| image.scram.get(user, mechanism)).is_none() {
-                let code = ErrorCode::DelegationTokenRequestNotAllowed;
-                return Err(ApiError::new(code, "The requester's SCRAM credential was deleted."));
+/// The credential with which the requester of a token authenticated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequesterCredential {
+    /// A SCRAM credential in the metadata, with Kafka's number for its mechanism.
+    Scram(i8),
+    /// A user in the JAAS configuration of a listener.
+    Jaas,
+    /// A certificate or an OAuth token. The cluster cannot detect when its user is deleted.
+    #[default]
+    External,
+}
+
+/// A change to the lifetime of a delegation token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TokenChange {
+    /// Extends the token by `period_ms`.
+    Renew {
+        period_ms: i64,
+    },
+    /// Makes the token expire `period_ms` from now, to shorten its lifetime.
+    Expire {
+        period_ms: i64,
+    },
+    Remove,
+}
+
+/// A request to create a delegation token.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateDelegationToken {
+    pub owner: Arc<str>,
+    pub requester: Arc<str>,
+    pub renewers: Vec<Arc<str>>,
+    /// The token cannot be renewed beyond this lifetime.
+    pub max_lifetime_ms: i64,
+    /// How long the token is valid unless it is renewed.
+    pub expiry_time_ms: i64,
+    pub requester_credential: RequesterCredential,
+}
+
+impl Decide for CreateDelegationToken {
+    type Outcome = Result<DelegationToken, ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::ACCESS
+    }
+
+    fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
+        false
+    }
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let prefix = match self.requester_credential {
+            RequesterCredential::Scram(mechanism) => {
+                // A request that was in flight when its user was deleted must not leave a token behind.
+                let user = self.requester.strip_prefix(USER_PREFIX);
+                if user.and_then(|user| image.scram.get(user, mechanism)).is_none() {
+                    let code = ErrorCode::DelegationTokenRequestNotAllowed;
+                    return Err(ApiError::new(
+                        code,
+                        "The requester's SCRAM credential was deleted.",
+                    ));
+                }
+                ""
             }
-            ""
-        }
-        RequesterCredential::Jaas => JAAS_TOKEN_PREFIX,
-        RequesterCredential::External => "",
-    };
-    let now = context.now_ms;
-    let lifetime_ms_max = context.rules.overrides().token_max_lifetime_ms.unwrap_or(i64::MAX);
-    let max_timestamp_ms = now.saturating_add(request.max_lifetime_ms.min(lifetime_ms_max));
-    let period_ms = limit_period(request.expiry_time_ms, context);
-    let token = DelegationToken {
-        token_id: format!("{prefix}{}", SeededRandom::new(context.seed).topic_id()).into(),
-        owner: request.owner.clone(),
-        requester: request.requester.clone(),
-        renewers: request.renewers.clone(),
-        issue_timestamp_ms: now,
-        max_timestamp_ms,
-        expiration_timestamp_ms: max_timestamp_ms.min(now.saturating_add(period_ms)),
-    };
-    check_share(image, &token, context)?;
-    out.push(MetadataRecord::DelegationToken(token.clone()));
-    Ok(token)
+            RequesterCredential::Jaas => JAAS_TOKEN_PREFIX,
+            RequesterCredential::External => "",
+        };
+        let now = context.now_ms;
+        let lifetime_ms_max = context.rules.overrides().token_max_lifetime_ms.unwrap_or(i64::MAX);
+        let max_timestamp_ms = now.saturating_add(self.max_lifetime_ms.min(lifetime_ms_max));
+        let period_ms = limit_period(self.expiry_time_ms, context);
+        let token = DelegationToken {
+            token_id: format!("{prefix}{}", SeededRandom::new(context.seed).topic_id()).into(),
+            owner: self.owner.clone(),
+            requester: self.requester.clone(),
+            renewers: self.renewers.clone(),
+            issue_timestamp_ms: now,
+            max_timestamp_ms,
+            expiration_timestamp_ms: max_timestamp_ms.min(now.saturating_add(period_ms)),
+        };
+        check_share(image, &token, context)?;
+        out.push(MetadataRecord::DelegationToken(token.clone()));
+        Ok(token)
+    }
 }
 
 /// Caps the time until the next renewal at the controller's `delegation.token.expiry.time.ms`.
@@ -97,54 +145,76 @@ pub(super) fn remove_for_users(
     }
 }
 
-/// Renews, expires or removes a token, and returns its new expiry timestamp.
-pub(super) fn change(
-    image: &MetadataImage,
-    request: &ChangeDelegationToken,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<i64, ApiError> {
-    let reject = |code| Err(ApiError::bare(code));
-    let Some(token) = image.delegation_tokens.get(&request.token_id) else {
-        return reject(ErrorCode::DelegationTokenNotFound);
-    };
-    let now = context.now_ms;
-    let is_allowed = token.is_managed_by(&request.requester);
-    let mismatch = (!is_allowed).then_some(ErrorCode::DelegationTokenOwnerMismatch);
-    let expired = token.is_expired(now).then_some(ErrorCode::DelegationTokenExpired);
-    // If both errors apply, the precedence matches Kafka's.
-    let (rejection, period_ms) = match request.change {
-        TokenChange::Renew { period_ms } => {
-            (expired.or(mismatch), Some(limit_period(period_ms, context)))
-        }
-        TokenChange::Expire { period_ms } => (mismatch.or(expired), Some(period_ms)),
-        TokenChange::Remove => (mismatch, None),
-    };
-    if let Some(code) = rejection {
-        return reject(code);
-    }
-    let Some(period_ms) = period_ms else {
-        out.push(MetadataRecord::RemoveDelegationToken { token_id: token.token_id.clone() });
-        return Ok(now);
-    };
-    let expiration_timestamp_ms = token.max_timestamp_ms.min(now.saturating_add(period_ms));
-    out.push(MetadataRecord::DelegationToken(DelegationToken {
-        expiration_timestamp_ms,
-        ..DelegationToken::clone(token)
-    }));
-    Ok(expiration_timestamp_ms)
+/// A request to renew, expire or remove a delegation token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeDelegationToken {
+    pub token_id: Arc<str>,
+    pub requester: Arc<str>,
+    pub change: TokenChange,
 }
 
-/// Removes the expired tokens and returns their number.
-pub(super) fn remove_expired(
-    image: &MetadataImage,
-    now_ms: i64,
-    out: &mut Vec<MetadataRecord>,
-) -> usize {
-    let expired = image.delegation_tokens.iter().filter(|token| token.is_expired(now_ms));
-    let before = out.len();
-    out.extend(expired.map(|token| MetadataRecord::RemoveDelegationToken {
-        token_id: Arc::clone(&token.token_id),
-    }));
-    out.len() - before
+impl Decide for ChangeDelegationToken {
+    type Outcome = Result<i64, ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::ACCESS
+    }
+
+    /// Renews, expires or removes a token, and returns its new expiry timestamp.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let reject = |code| Err(ApiError::bare(code));
+        let Some(token) = image.delegation_tokens.get(&self.token_id) else {
+            return reject(ErrorCode::DelegationTokenNotFound);
+        };
+        let now = context.now_ms;
+        let is_allowed = token.is_managed_by(&self.requester);
+        let mismatch = (!is_allowed).then_some(ErrorCode::DelegationTokenOwnerMismatch);
+        let expired = token.is_expired(now).then_some(ErrorCode::DelegationTokenExpired);
+        // If both errors apply, the precedence matches Kafka's.
+        let (rejection, period_ms) = match self.change {
+            TokenChange::Renew { period_ms } => {
+                (expired.or(mismatch), Some(limit_period(period_ms, context)))
+            }
+            TokenChange::Expire { period_ms } => (mismatch.or(expired), Some(period_ms)),
+            TokenChange::Remove => (mismatch, None),
+        };
+        if let Some(code) = rejection {
+            return reject(code);
+        }
+        let Some(period_ms) = period_ms else {
+            out.push(MetadataRecord::RemoveDelegationToken { token_id: token.token_id.clone() });
+            return Ok(now);
+        };
+        let expiration_timestamp_ms = token.max_timestamp_ms.min(now.saturating_add(period_ms));
+        out.push(MetadataRecord::DelegationToken(DelegationToken {
+            expiration_timestamp_ms,
+            ..DelegationToken::clone(token)
+        }));
+        Ok(expiration_timestamp_ms)
+    }
+}
+
+/// Removes the delegation tokens that have expired both at `now_ms` and by the controller's clock.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RemoveExpiredTokens {
+    pub now_ms: i64,
+}
+
+impl Decide for RemoveExpiredTokens {
+    type Outcome = usize;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    /// Removes the expired tokens and returns their number.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let now_ms = self.now_ms.min(context.now_ms);
+        let expired = image.delegation_tokens.iter().filter(|token| token.is_expired(now_ms));
+        let before = out.len();
+        out.extend(expired.map(|token| MetadataRecord::RemoveDelegationToken {
+            token_id: Arc::clone(&token.token_id),
+        }));
+        out.len() - before
+    }
 }

@@ -3,81 +3,109 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
-use protocol_codec::Uuid;
+use protocol_codec::{ErrorCode, Uuid};
+use serde::{Deserialize, Serialize};
 
-use crate::command::{DeleteTopicResult, TopicRef};
+use super::{Decide, Decision, Flags};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::DELETION_PROTECTION;
 use crate::image::record::MetadataRecord;
-use crate::mutation_quota::MutationBudget;
 
 /// Kafka's default message for `UNKNOWN_TOPIC_OR_PARTITION`, sent when the name lookup fails.
 pub const UNKNOWN_NAME: &str = "This server does not host this topic-partition.";
 /// Kafka's default message for `UNKNOWN_TOPIC_ID`.
 pub const UNKNOWN_ID: &str = "This server does not host this topic ID.";
 
-/// Returns the results in request order. A duplicate name or ID gets a single result.
-pub(super) fn decide(
-    image: &MetadataImage,
-    topics: &[TopicRef],
-    budget: &mut MutationBudget,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<DeleteTopicResult> {
-    let mut times_given: BTreeMap<(Option<&str>, Uuid), usize> = BTreeMap::new();
-    let mut ids_given: BTreeSet<Uuid> = BTreeSet::new();
-    let mut names_given: BTreeSet<&str> = BTreeSet::new();
-    for topic in topics {
-        *times_given.entry(key(topic)).or_default() += 1;
-        match &topic.name {
-            Some(name) if topic.id == Uuid::ZERO => {
-                names_given.insert(name);
-            }
-            Some(_) => {}
-            None => {
-                ids_given.insert(topic.id);
+/// Identifies a topic by name or by ID. An invalid request can specify both or neither.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicRef {
+    pub name: Option<Arc<str>>,
+    /// [`Uuid::ZERO`] if the topic is identified by name.
+    pub id: Uuid,
+}
+
+/// The result of deleting one topic.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteTopicResult {
+    pub name: Option<Arc<str>>,
+    pub topic_id: Uuid,
+    pub result: Result<(), ApiError>,
+}
+
+/// A DeleteTopics request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteTopics {
+    pub topics: Vec<TopicRef>,
+}
+
+impl Decide for DeleteTopics {
+    type Outcome = Vec<DeleteTopicResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
+    }
+
+    /// Returns the results in request order. A duplicate name or ID gets a single result.
+    fn decide(&self, Decision { image, context, out, budget }: Decision<'_>) -> Self::Outcome {
+        let Self { topics } = self;
+        if context.rules.overrides().forbids_topic_deletion {
+            return reject_all(topics);
+        }
+        let mut times_given: BTreeMap<(Option<&str>, Uuid), usize> = BTreeMap::new();
+        let mut ids_given: BTreeSet<Uuid> = BTreeSet::new();
+        let mut names_given: BTreeSet<&str> = BTreeSet::new();
+        for topic in topics {
+            *times_given.entry(key(topic)).or_default() += 1;
+            match &topic.name {
+                Some(name) if topic.id == Uuid::ZERO => {
+                    names_given.insert(name);
+                }
+                Some(_) => {}
+                None => {
+                    ids_given.insert(topic.id);
+                }
             }
         }
-    }
-    let mut results = Vec::with_capacity(topics.len());
-    for topic in topics {
-        // Both copies of a duplicate are rejected with a single result.
-        let Some(times) = times_given.remove(&key(topic)) else { continue };
-        let (name, topic_id, result) = match resolve(image, topic, times > 1) {
-            Ok((name, id)) if topic.name.is_some() && ids_given.contains(&id) => {
-                let error =
-                    invalid("The provided topic name maps to an ID that was already supplied.");
-                (Some(name), id, Err(error))
-            }
-            // The request also lists this topic by name, and that entry carries the result for both.
-            Ok((name, _)) if topic.name.is_none() && names_given.contains(&*name) => continue,
-            Ok((name, id)) if image.configs.is_protected(&name) => {
-                let message = format!(
-                    "Topic {name} is protected from deletion. To delete it, first set its config \
-                     {DELETION_PROTECTION}=false."
-                );
-                (Some(name), id, Err(ApiError::new(ErrorCode::TopicDeletionDisabled, message)))
-            }
-            Ok((name, id)) => {
-                let partitions =
-                    image.topics.by_id(&id).map_or(0, |topic| topic.partitions().len());
-                let charged = budget.charge(partitions);
-                if charged.is_ok() {
-                    out.push(MetadataRecord::RemoveTopic { topic_id: id });
+        let mut results = Vec::with_capacity(topics.len());
+        for topic in topics {
+            // Both copies of a duplicate are rejected with a single result.
+            let Some(times) = times_given.remove(&key(topic)) else { continue };
+            let (name, topic_id, result) = match resolve(image, topic, times > 1) {
+                Ok((name, id)) if topic.name.is_some() && ids_given.contains(&id) => {
+                    let error =
+                        invalid("The provided topic name maps to an ID that was already supplied.");
+                    (Some(name), id, Err(error))
                 }
-                (Some(name), id, charged)
-            }
-            Err(error) => (topic.name.clone(), topic.id, Err(error)),
-        };
-        results.push(DeleteTopicResult { name, topic_id, result });
+                // The request also lists this topic by name, and that entry carries the result for both.
+                Ok((name, _)) if topic.name.is_none() && names_given.contains(&*name) => continue,
+                Ok((name, id)) if image.configs.is_protected(&name) => {
+                    let message = format!(
+                        "Topic {name} is protected from deletion. To delete it, first set its config \
+                         {DELETION_PROTECTION}=false."
+                    );
+                    (Some(name), id, Err(ApiError::new(ErrorCode::TopicDeletionDisabled, message)))
+                }
+                Ok((name, id)) => {
+                    let partitions =
+                        image.topics.by_id(&id).map_or(0, |topic| topic.partitions().len());
+                    let charged = budget.charge(partitions);
+                    if charged.is_ok() {
+                        out.push(MetadataRecord::RemoveTopic { topic_id: id });
+                    }
+                    (Some(name), id, charged)
+                }
+                Err(error) => (topic.name.clone(), topic.id, Err(error)),
+            };
+            results.push(DeleteTopicResult { name, topic_id, result });
+        }
+        super::mirrors::exclude_deleted(image, out);
+        results
     }
-    super::mirrors::exclude_deleted(image, out);
-    results
 }
 
 /// Returns the results for a controller with `delete.topic.enable=false`.
-pub(super) fn reject_all(topics: &[TopicRef]) -> Vec<DeleteTopicResult> {
+fn reject_all(topics: &[TopicRef]) -> Vec<DeleteTopicResult> {
     let reject = |topic: &TopicRef| DeleteTopicResult {
         name: topic.name.clone(),
         topic_id: topic.id,

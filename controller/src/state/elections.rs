@@ -1,69 +1,120 @@
 //! ElectLeaders and the controller's periodic partition maintenance.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
+use serde::{Deserialize, Serialize};
 
 use super::partition_update::{ElectionPolicy, PartitionUpdate, RecoveredLeader};
-use super::{DecisionContext, internal_topics, leadership, unclean_recovery};
-use crate::command::{ElectionType, PartitionRef, PartitionResult};
+use super::{
+    Decide, Decision, DecisionContext, Flags, internal_topics, leadership, unclean_recovery,
+};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{PartitionRegistration, TopicImage};
 
-/// Elects leaders for the given partitions, or for all that need an election.
-pub(super) fn elect(
-    image: &MetadataImage,
-    election: ElectionType,
-    partitions: Option<&[PartitionRef]>,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<PartitionResult> {
-    let Some(partitions) = partitions else {
-        return elect_all(image, election, context, out);
-    };
-    // A duplicate partition gets the same result without a second election.
-    let mut results: BTreeMap<&PartitionRef, Result<(), ApiError>> = BTreeMap::new();
-    for partition in partitions {
-        results
-            .entry(partition)
-            .or_insert_with(|| elect_named(image, election, partition, context, out));
-    }
-    partitions
-        .iter()
-        .filter_map(|partition| {
-            let result = results.get(partition)?.clone();
-            Some(PartitionResult { partition: partition.clone(), result })
-        })
-        .collect()
+/// The type of election in an ElectLeaders request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ElectionType {
+    /// Elects the first replica if it is in sync.
+    Preferred,
+    /// Elects any replica of a leaderless partition, which can lose records.
+    Unclean,
 }
 
-/// Elects a leader for every partition that has no active leader but an electable replica, and runs preferred leader
-/// elections if `prefer` is set. Returns the number of changed partitions.
-pub(super) fn maintain_partitions(
-    image: &MetadataImage,
-    prefer: bool,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> usize {
-    let before = out.len();
-    let election = if prefer { ElectionPolicy::Preferred } else { ElectionPolicy::IfNeeded };
-    for (topic, partition_id, partition) in leadership::partitions(image) {
-        let is_healthy = partition.leader.is_some_and(|id| image.brokers.is_active(id))
-            && (!prefer || partition.replicas.first() == partition.leader.as_ref())
-            // The ISR may now be large enough, if a node's static `min.insync.replicas` has changed.
-            && !partition.has_elr();
-        if !is_healthy {
-            let change = election_change(image, topic, partition_id, election, None, context);
-            out.extend(change.map(MetadataRecord::PartitionChange));
+/// Identifies a partition by topic name and index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PartitionRef {
+    pub topic: Arc<str>,
+    pub partition_id: i32,
+}
+
+/// The result of an election or reassignment for one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionResult {
+    pub partition: PartitionRef,
+    pub result: Result<(), ApiError>,
+}
+
+/// Elects leaders at the request of a client.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ElectLeaders {
+    pub election: ElectionType,
+    /// `None` selects all partitions.
+    pub partitions: Option<Vec<PartitionRef>>,
+}
+
+impl Decide for ElectLeaders {
+    type Outcome = Vec<PartitionResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
+    }
+
+    /// Elects leaders for the given partitions, or for all that need an election.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let election = self.election;
+        let partitions = self.partitions.as_deref();
+        let Some(partitions) = partitions else {
+            return elect_all(image, election, context, out);
+        };
+        // A duplicate partition gets the same result without a second election.
+        let mut results: BTreeMap<&PartitionRef, Result<(), ApiError>> = BTreeMap::new();
+        for partition in partitions {
+            results
+                .entry(partition)
+                .or_insert_with(|| elect_named(image, election, partition, context, out));
         }
+        partitions
+            .iter()
+            .filter_map(|partition| {
+                let result = results.get(partition)?.clone();
+                Some(PartitionResult { partition: partition.clone(), result })
+            })
+            .collect()
     }
-    if out.len() == before {
-        // Both steps may change the same partition, so they run in separate rounds.
-        internal_topics::add_missing_replicas(image, None, context, out);
+}
+
+/// Runs periodic partition maintenance: elects leaders for partitions without a live one, and adds missing replicas
+/// to internal topics.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MaintainPartitions {
+    /// Whether to also run preferred leader elections (`auto.leader.rebalance.enable`).
+    pub prefer: bool,
+}
+
+impl Decide for MaintainPartitions {
+    /// The number of partitions that changed.
+    type Outcome = usize;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
     }
-    out.len() - before
+
+    /// Elects a leader for every partition that has no active leader but an electable replica, and runs preferred leader
+    /// elections if `prefer` is set. Returns the number of changed partitions.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self { prefer } = *self;
+        let before = out.len();
+        let election = if prefer { ElectionPolicy::Preferred } else { ElectionPolicy::IfNeeded };
+        for (topic, partition_id, partition) in leadership::partitions(image) {
+            let is_healthy = partition.leader.is_some_and(|id| image.brokers.is_active(id))
+                && (!prefer || partition.replicas.first() == partition.leader.as_ref())
+                // The ISR may now be large enough, if a node's static `min.insync.replicas` has changed.
+                && !partition.has_elr();
+            if !is_healthy {
+                let change = election_change(image, topic, partition_id, election, None, context);
+                out.extend(change.map(MetadataRecord::PartitionChange));
+            }
+        }
+        if out.len() == before {
+            // Both steps may change the same partition, so they run in separate rounds.
+            internal_topics::add_missing_replicas(image, None, context, out);
+        }
+        out.len() - before
+    }
 }
 
 /// Updates the partitions that have an ELR after a change of `min.insync.replicas`. With a lower value, records are

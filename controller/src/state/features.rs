@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, ErrorCode};
+use serde::{Deserialize, Serialize};
 
-use super::DecisionContext;
-use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
+use super::{Decide, Decision, DecisionContext, Flags};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::features::{
@@ -14,6 +14,23 @@ use crate::image::features::{
 };
 use crate::image::record::MetadataRecord;
 use crate::image::security::ScramCredential;
+
+/// Finalizes a feature at a level. Level 0 disables the feature.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeatureUpdate {
+    pub name: Arc<str>,
+    pub level: i16,
+    /// `None` if the request has an unknown upgrade type.
+    pub upgrade_type: Option<UpgradeType>,
+}
+
+/// The direction in which a feature level may change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpgradeType {
+    Upgrade,
+    SafeDowngrade,
+    UnsafeDowngrade,
+}
 
 /// A feature and the range of levels that this release supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,60 +95,83 @@ pub(crate) fn is_bootstrapped(image: &MetadataImage) -> bool {
     image.cluster_id.is_some() && image.features.iter().next().is_some()
 }
 
-/// Writes the initial records of a cluster, and the configured SCRAM credentials that it has never had. A changed
-/// password is not reset, and a deleted user is not recreated.
-pub(super) fn bootstrap(
-    image: &MetadataImage,
-    cluster_id: &Arc<str>,
-    credentials: &[ScramCredential],
-    out: &mut Vec<MetadataRecord>,
-) {
-    if !is_bootstrapped(image) {
-        out.push(MetadataRecord::ClusterId { cluster_id: cluster_id.clone() });
-        for feature in SUPPORTED {
-            let (name, level) = (feature.name.into(), feature.max);
-            out.push(MetadataRecord::FeatureLevel { name, level });
-        }
-    } else if image.features.level(BARNABAS_VERSION) == 0 {
-        // The initial levels came from an import or from `kafka-storage format`, which know only Kafka's features.
-        let name = BARNABAS_VERSION.into();
-        out.push(MetadataRecord::FeatureLevel { name, level: BARNABAS_VERSION_LATEST });
-    }
-    let is_new = |credential: &&ScramCredential| {
-        let scram = &image.scram;
-        scram.get(&credential.user, credential.mechanism).is_none()
-            && !scram.is_removed(&credential.user, credential.mechanism)
-    };
-    let new = credentials.iter().filter(is_new).cloned();
-    out.extend(new.map(MetadataRecord::UserScramCredential));
+/// Sets the cluster ID, the initial finalized features and the initial users. Every new leader submits it first. It
+/// has no effect on a cluster that is already bootstrapped.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Bootstrap {
+    pub cluster_id: Arc<str>,
+    /// The SCRAM credentials of the users in the submitting node's configuration.
+    pub credentials: Vec<ScramCredential>,
 }
 
-/// Finalizes all requested levels, or none if any is invalid.
-pub(super) fn update(
-    image: &MetadataImage,
-    request: &UpdateFeatures,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    // `kafka-features.sh --release-version` lists every feature, with level 0 for those that the release lacks.
-    let selects_release = request.updates.iter().any(|update| *update.name == *METADATA_VERSION);
-    for update in &request.updates {
-        if !(selects_release && update.level == 0 && is_always_enabled(&update.name)) {
-            check(image, update, context)?;
+impl Decide for Bootstrap {
+    type Outcome = ();
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    /// Writes the initial records of a cluster, and the configured SCRAM credentials that it has never had. A changed
+    /// password is not reset, and a deleted user is not recreated.
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) {
+        let Self { cluster_id, credentials } = self;
+        if !is_bootstrapped(image) {
+            out.push(MetadataRecord::ClusterId { cluster_id: cluster_id.clone() });
+            for feature in SUPPORTED {
+                let (name, level) = (feature.name.into(), feature.max);
+                out.push(MetadataRecord::FeatureLevel { name, level });
+            }
+        } else if image.features.level(BARNABAS_VERSION) == 0 {
+            // The initial levels came from an import or from `kafka-storage format`, which know only Kafka's features.
+            let name = BARNABAS_VERSION.into();
+            out.push(MetadataRecord::FeatureLevel { name, level: BARNABAS_VERSION_LATEST });
         }
+        let is_new = |credential: &&ScramCredential| {
+            let scram = &image.scram;
+            scram.get(&credential.user, credential.mechanism).is_none()
+                && !scram.is_removed(&credential.user, credential.mechanism)
+        };
+        let new = credentials.iter().filter(is_new).cloned();
+        out.extend(new.map(MetadataRecord::UserScramCredential));
     }
-    if !request.validate_only {
-        let changed = request
-            .updates
-            .iter()
-            .filter(|update| !is_always_enabled(&update.name))
-            .filter(|update| image.features.level(&update.name) != update.level);
-        out.extend(changed.map(|update| MetadataRecord::FeatureLevel {
-            name: update.name.clone(),
-            level: update.level,
-        }));
+}
+
+/// An UpdateFeatures request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateFeatures {
+    pub updates: Vec<FeatureUpdate>,
+    pub validate_only: bool,
+}
+
+impl Decide for UpdateFeatures {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
     }
-    Ok(())
+
+    /// Finalizes all requested levels, or none if any is invalid.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        // `kafka-features.sh --release-version` lists every feature, with level 0 for those that the release lacks.
+        let selects_release = self.updates.iter().any(|update| *update.name == *METADATA_VERSION);
+        for update in &self.updates {
+            if !(selects_release && update.level == 0 && is_always_enabled(&update.name)) {
+                check(image, update, context)?;
+            }
+        }
+        if !self.validate_only {
+            let changed = self
+                .updates
+                .iter()
+                .filter(|update| !is_always_enabled(&update.name))
+                .filter(|update| image.features.level(&update.name) != update.level);
+            out.extend(changed.map(|update| MetadataRecord::FeatureLevel {
+                name: update.name.clone(),
+                level: update.level,
+            }));
+        }
+        Ok(())
+    }
 }
 
 fn check(

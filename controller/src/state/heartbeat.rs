@@ -2,35 +2,86 @@
 //! down and from a log directory that has failed, is full or hangs. It also records whether the broker is cordoned.
 
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::leadership::{self, BrokerEvent};
-use super::{DecisionContext, brokers, checked_broker};
-use crate::command::{BrokerIntent, HeartbeatState};
+use super::{Decide, Decision, DecisionContext, Flags, brokers, checked_broker};
 use crate::error::ApiError;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord};
 use crate::image::{MetadataImage, apply};
 
-/// The fields of a broker heartbeat that the decision needs.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Heartbeat<'a> {
-    pub(super) broker_id: BrokerId,
-    pub(super) broker_epoch: i64,
-    pub(super) applied: u64,
-    pub(super) intent: BrokerIntent,
-    pub(super) offline_dirs: &'a [Uuid],
-    pub(super) full_dirs: &'a [Uuid],
-    pub(super) hung_dirs: &'a [Uuid],
-    pub(super) is_cordoned: bool,
+/// The state that a broker requests with each heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BrokerIntent {
+    /// The broker wants to start or continue serving clients.
+    Serve,
+    /// The broker requests a controlled shutdown: its leaderships are moved first.
+    ShutDown,
+    /// Moves the leaders like `ShutDown`, but keeps the broker unfenced so that it can redirect its clients.
+    HandOver,
 }
 
-pub(super) fn decide(
+/// The state of a broker on the controller after a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeartbeatState {
+    /// Whether the broker has applied the metadata up to its own registration.
+    pub caught_up: bool,
+    pub fenced: bool,
+    /// The response to [`BrokerIntent::ShutDown`]: no partition depends on the broker any longer.
+    pub may_shut_down: bool,
+}
+
+/// The state of a broker's connections to other brokers, sent with every heartbeat.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkReport {
+    /// The brokers whose inter-broker listener does not respond to the sender.
+    pub unreachable: Vec<BrokerId>,
+    /// The sender has an explicit `replica.lag.time.max.ms`, so its followers stay in the ISR for that long.
+    pub waits_for_followers: bool,
+}
+
+/// Renews a broker's session. The broker is unfenced once it has caught up. If it requests a controlled shutdown,
+/// its leaderships are moved first.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BrokerHeartbeat {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+    /// The index of the last metadata log entry that the broker has applied.
+    pub applied: u64,
+    pub intent: BrokerIntent,
+    /// The log directories that have failed since the broker started.
+    pub offline_dirs: Vec<Uuid>,
+    /// The log directories that have no free space.
+    pub full_dirs: Vec<Uuid>,
+    /// The log directories whose disk does not respond.
+    pub hung_dirs: Vec<Uuid>,
+    /// The slow and hung log directories, each with the milliseconds for which its disk makes no progress.
+    pub dir_stalls_ms: Vec<(Uuid, u32)>,
+    /// Whether all online log directories are cordoned (KIP-1066).
+    pub is_cordoned: bool,
+    pub links: LinkReport,
+}
+
+impl Decide for BrokerHeartbeat {
+    type Outcome = Result<HeartbeatState, ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
+    }
+
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        decide(image, self, context, out)
+    }
+}
+
+fn decide(
     image: &MetadataImage,
-    heartbeat: &Heartbeat<'_>,
+    heartbeat: &BrokerHeartbeat,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<HeartbeatState, ApiError> {
-    let Heartbeat { broker_id, broker_epoch, .. } = *heartbeat;
+    let BrokerHeartbeat { broker_id, broker_epoch, .. } = *heartbeat;
     let broker = checked_broker(image, broker_id, broker_epoch)?;
     // A broker epoch is the log position of its registration.
     let caught_up = i64::try_from(heartbeat.applied).unwrap_or(i64::MAX) >= broker_epoch;
@@ -104,7 +155,7 @@ fn shut_down(
 fn handle_failed_dirs(
     image: &MetadataImage,
     broker: &BrokerRegistration,
-    heartbeat: &Heartbeat<'_>,
+    heartbeat: &BrokerHeartbeat,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> bool {

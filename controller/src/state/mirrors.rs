@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
+use self::commands::{ChangeMirrors, MirrorChange, NewMirrorTopic};
 use super::create_topics::{check_configs, unused_topic_id};
 use super::limits::MetadataUsage;
 use super::random::{RESERVED_IDS, SeededRandom};
+use super::restore::{RestoredPartition, RestoredTopic};
 use super::schedule::DELIVER_TO;
-use super::{DecisionContext, producer_ids, restore, topic_name};
+use super::{Decide, Decision, DecisionContext, Flags, producer_ids, restore, topic_name};
 use crate::acl::AclBinding;
-use crate::command::{MirrorChange, NewMirrorTopic, RestoredPartition, RestoredTopic};
+use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResourceType;
@@ -21,13 +23,14 @@ use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
 use crate::image::topics::TopicImage;
 
+pub(crate) mod commands;
 mod lifecycle;
 
 /// The highest leader epoch that a source may have. The remaining epochs are left for elections and restores.
 const SOURCE_EPOCH_MAX: i32 = 1 << 30;
 
 /// The inputs and the records of one change.
-struct Decision<'a> {
+struct ChangeDecision<'a> {
     /// Includes the earlier changes of the command.
     image: &'a MetadataImage,
     context: &'a DecisionContext<'a>,
@@ -35,30 +38,40 @@ struct Decision<'a> {
     out: Vec<MetadataRecord>,
 }
 
-/// Returns one result per change. A failed change writes no record.
-pub(super) fn decide(
-    image: &MetadataImage,
-    changes: &[MirrorChange],
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<Result<(), ApiError>> {
-    let (mut image, mut random) = (image.clone(), SeededRandom::new(context.seed));
-    let mut results = Vec::with_capacity(changes.len());
-    for change in changes {
-        let decision = Decision { image: &image, context, random: &mut random, out: Vec::new() };
-        let records = decision.records(change);
-        results.push(records.and_then(|records| {
-            // A record that contradicts the image also fails the proposal, so no partial change is committed.
-            let replayed = records.iter().try_for_each(|record| image.replay(record));
-            out.extend(records);
-            replayed
-                .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))
-        }));
+impl Decide for ChangeMirrors {
+    type Outcome = Vec<Result<(), ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
     }
-    results
+
+    fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
+        !self.0.iter().any(|change| matches!(change, MirrorChange::CreateTopic(_)))
+    }
+
+    /// Returns one result per change. A failed change writes no record.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self(changes) = self;
+        let (mut image, mut random) = (image.clone(), SeededRandom::new(context.seed));
+        let mut results = Vec::with_capacity(changes.len());
+        for change in changes {
+            let decision =
+                ChangeDecision { image: &image, context, random: &mut random, out: Vec::new() };
+            let records = decision.records(change);
+            results.push(records.and_then(|records| {
+                // A record that contradicts the image also fails the proposal, so no partial change is committed.
+                let replayed = records.iter().try_for_each(|record| image.replay(record));
+                out.extend(records);
+                replayed.map_err(|error| {
+                    ApiError::new(ErrorCode::UnknownServerError, error.to_string())
+                })
+            }));
+        }
+        results
+    }
 }
 
-impl Decision<'_> {
+impl ChangeDecision<'_> {
     fn records(mut self, change: &MirrorChange) -> Result<Vec<MetadataRecord>, ApiError> {
         match change {
             MirrorChange::SetMirror { expected, mirror } => {

@@ -7,50 +7,70 @@
 use std::collections::BTreeMap;
 
 use protocol_codec::{BrokerId, ErrorCode};
+use serde::{Deserialize, Serialize};
 
 use super::create_topics::{check_assignment, check_uncordoned};
+use super::elections::{PartitionRef, PartitionResult};
 use super::partition_update::PartitionUpdate;
-use super::{DecisionContext, leadership};
-use crate::command::{AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment};
+use super::{Decide, Decision, DecisionContext, Flags, leadership};
 use crate::config_rules::TopicChange;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 
-/// Returns the results in request order. Each partition succeeds or fails independently.
-pub(super) fn decide(
-    image: &MetadataImage,
-    request: &AlterPartitionReassignments,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Vec<PartitionResult> {
-    let mut occurrences: BTreeMap<&PartitionRef, usize> = BTreeMap::new();
-    for reassignment in &request.reassignments {
-        *occurrences.entry(&reassignment.partition).or_default() += 1;
+/// The target replicas of a partition. The first one is the preferred leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassignment {
+    pub partition: PartitionRef,
+    /// `None` cancels the ongoing reassignment.
+    pub replicas: Option<Vec<BrokerId>>,
+}
+
+/// An AlterPartitionReassignments request (KIP-455).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlterPartitionReassignments {
+    pub reassignments: Vec<Reassignment>,
+    /// If false, the number of replicas of a partition must not change.
+    pub allow_replication_factor_change: bool,
+}
+
+impl Decide for AlterPartitionReassignments {
+    type Outcome = Vec<PartitionResult>;
+
+    fn flags(&self) -> Flags {
+        Flags::CLIENT
     }
-    let mut results = Vec::with_capacity(request.reassignments.len());
-    for Reassignment { partition, replicas } in &request.reassignments {
-        let result = if occurrences.get(partition).is_some_and(|occurrences| *occurrences > 1) {
-            Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate partition."))
-        } else {
-            let change = find(image, partition).and_then(|(topic, current)| match replicas {
-                None => cancel(image, topic, partition, current, context),
-                Some(replicas) => {
-                    check_assignment(image, replicas, None)?;
-                    check_uncordoned(image, replicas, &current.replicas)?;
-                    if !request.allow_replication_factor_change {
-                        check_replication_factor(current, replicas.len())?;
+
+    /// Returns the results in request order. Each partition succeeds or fails independently.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let mut occurrences: BTreeMap<&PartitionRef, usize> = BTreeMap::new();
+        for reassignment in &self.reassignments {
+            *occurrences.entry(&reassignment.partition).or_default() += 1;
+        }
+        let mut results = Vec::with_capacity(self.reassignments.len());
+        for Reassignment { partition, replicas } in &self.reassignments {
+            let result = if occurrences.get(partition).is_some_and(|occurrences| *occurrences > 1) {
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate partition."))
+            } else {
+                let change = find(image, partition).and_then(|(topic, current)| match replicas {
+                    None => cancel(image, topic, partition, current, context),
+                    Some(replicas) => {
+                        check_assignment(image, replicas, None)?;
+                        check_uncordoned(image, replicas, &current.replicas)?;
+                        if !self.allow_replication_factor_change {
+                            check_replication_factor(current, replicas.len())?;
+                        }
+                        check_policies(image, topic, current, replicas.len(), context)?;
+                        reassign(image, topic, partition.partition_id, current, replicas, context)
                     }
-                    check_policies(image, topic, current, replicas.len(), context)?;
-                    reassign(image, topic, partition.partition_id, current, replicas, context)
-                }
-            });
-            change.map(|change| out.extend(change))
-        };
-        results.push(PartitionResult { partition: partition.clone(), result });
+                });
+                change.map(|change| out.extend(change))
+            };
+            results.push(PartitionResult { partition: partition.clone(), result });
+        }
+        results
     }
-    results
 }
 
 fn find<'a>(

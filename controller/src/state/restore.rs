@@ -2,64 +2,128 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{ErrorCode, ProducerId, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::create_topics::{check_name, new_partition};
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
 use super::tier::brokers_without_bucket;
-use super::{DecisionContext, acls, mirrors, placement};
-use crate::command::{Restore, RestoreStep, RestoredTopic};
+use super::{Decide, Decision, DecisionContext, Flags, acls, mirrors, placement};
+use crate::acl::AclBinding;
+use crate::config_rules::{ConfigMap, ConfigRules};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
-use crate::image::mirrors::MirrorRecord;
+use crate::image::mirrors::{Mirror, MirrorRecord, MirrorTopic};
 use crate::image::record::MetadataRecord;
-use crate::image::tier::{BucketOwner, TierRecord};
+use crate::image::tier::{
+    BucketOwner, IncompleteTransaction, ManifestPointer, PartitionId, TierRecord,
+};
 
-/// Writes the records of a step, or none if it fails.
-pub(super) fn decide(
-    image: &MetadataImage,
-    Restore { owner, step }: &Restore,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    let is_owner = image.tier.confirmed_owner() == Some(*owner);
-    let is_running = is_owner && image.tier.restoring.is_some();
-    let result = match step {
-        RestoreStep::Begin { backup, next_producer_id, deleted_topics } => {
-            begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
-        }
-        RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
-            mirrors::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
-            Ok(())
-        }
-        RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
-        RestoreStep::Transactions(transactions) if is_running => {
-            let known = transactions.iter().filter(|(id, _)| image.tier.pointers.contains_key(id));
-            let records = known.map(|(id, txn)| TierRecord::IncompleteTransaction(*id, *txn));
-            out.extend(records.map(MetadataRecord::Tier));
-            Ok(())
-        }
-        RestoreStep::DeletedUsers(users) if is_running => {
-            out.extend(users.iter().cloned().map(|(user, mechanism)| {
-                MetadataRecord::RemoveUserScramCredential { user, mechanism }
-            }));
-            Ok(())
-        }
-        RestoreStep::Finish { acls } if is_running => {
-            let created = acls::create(image, acls, context, out).into_iter().collect();
-            out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
-            created
-        }
-        RestoreStep::Finish { .. } if is_owner => Ok(()),
-        RestoreStep::Mirrors { .. }
-        | RestoreStep::Topics(_)
-        | RestoreStep::Transactions(_)
-        | RestoreStep::DeletedUsers(_)
-        | RestoreStep::Finish { .. } => Err(concurrent_restore()),
-    };
-    result.inspect_err(|_| out.clear())
+/// The changes of a [`Restore`] command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestoreStep {
+    /// Makes the cluster the owner of the bucket, and suspends uploads, backups and garbage collection.
+    Begin {
+        /// The key of the metadata backup. All attempts of a restore must use the same one.
+        backup: Arc<str>,
+        next_producer_id: ProducerId,
+        /// The deleted topics that may still have objects.
+        deleted_topics: Vec<Uuid>,
+    },
+    /// Creates paused mirrors. It precedes their topics.
+    Mirrors { mirrors: Vec<Arc<Mirror>>, shared_producer_ids_end: i64 },
+    /// Creates topics with their previous IDs, on the current brokers.
+    Topics(Vec<RestoredTopic>),
+    /// Makes transactions in restored partitions count as aborted.
+    Transactions(Vec<(PartitionId, IncompleteTransaction)>),
+    /// Records the credentials of these users and mechanisms as deleted, whether or not they exist.
+    DeletedUsers(Vec<(Arc<str>, i8)>),
+    /// Creates the last ACLs and ends the restore. These ACLs can revoke the permission to send further steps.
+    Finish { acls: Vec<AclBinding> },
+}
+
+/// A topic from a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredTopic {
+    pub name: Arc<str>,
+    pub id: Uuid,
+    pub configs: ConfigMap,
+    pub replication_factor: i16,
+    pub partitions: Vec<RestoredPartition>,
+    /// `None` for an ordinary topic.
+    pub mirror: Option<MirrorTopic>,
+}
+
+/// A partition of a [`RestoredTopic`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredPartition {
+    /// Higher than any epoch of the previous cluster.
+    pub leader_epoch: LeaderEpoch,
+    pub pointer: Option<ManifestPointer>,
+}
+
+/// One atomic step of a restore. Repeating a step has no effect and succeeds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    /// The marker that fences the previous cluster.
+    pub owner: BucketOwner,
+    pub step: RestoreStep,
+}
+
+impl Decide for Restore {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags { changes_access: matches!(self.step, RestoreStep::Finish { .. }), ..Flags::INTERNAL }
+    }
+
+    fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
+        false
+    }
+
+    /// Writes the records of a step, or none if it fails.
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        let Self { owner, step } = self;
+        let is_owner = image.tier.confirmed_owner() == Some(*owner);
+        let is_running = is_owner && image.tier.restoring.is_some();
+        let result = match step {
+            RestoreStep::Begin { backup, next_producer_id, deleted_topics } => {
+                begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
+            }
+            RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
+                mirrors::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
+                Ok(())
+            }
+            RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
+            RestoreStep::Transactions(transactions) if is_running => {
+                let known =
+                    transactions.iter().filter(|(id, _)| image.tier.pointers.contains_key(id));
+                let records = known.map(|(id, txn)| TierRecord::IncompleteTransaction(*id, *txn));
+                out.extend(records.map(MetadataRecord::Tier));
+                Ok(())
+            }
+            RestoreStep::DeletedUsers(users) if is_running => {
+                out.extend(users.iter().cloned().map(|(user, mechanism)| {
+                    MetadataRecord::RemoveUserScramCredential { user, mechanism }
+                }));
+                Ok(())
+            }
+            RestoreStep::Finish { acls } if is_running => {
+                let created = acls::create(image, acls, context, out).into_iter().collect();
+                out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
+                created
+            }
+            RestoreStep::Finish { .. } if is_owner => Ok(()),
+            RestoreStep::Mirrors { .. }
+            | RestoreStep::Topics(_)
+            | RestoreStep::Transactions(_)
+            | RestoreStep::DeletedUsers(_)
+            | RestoreStep::Finish { .. } => Err(concurrent_restore()),
+        };
+        result.inspect_err(|_| out.clear())
+    }
 }
 
 fn begin(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 
 use super::DecisionContext;
-use crate::command::{CreateTopics, NewTopic};
+use super::create_topics::{CreateTopics, NewTopic};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::image::MetadataImage;

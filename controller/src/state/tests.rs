@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 
 use protocol_codec::BrokerId;
 
-use crate::command::{Command, CommandOutcome};
+use crate::command::{AnyCommand, AnyOutcome};
 use crate::encoding::{decode_entry, encode_entry};
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
-use crate::log_reports::LogReports;
 use crate::mutation_quota::MutationBudget;
-use crate::state::{DecisionContext, decide};
+use crate::state::DecisionContext;
+use crate::state::LogReports;
 use crate::testing::TestConfigRules;
 
 mod balancer;
@@ -145,19 +145,24 @@ impl ScenarioCluster {
         text
     }
 
-    fn decide(&mut self, command: &Command) -> CommandOutcome {
+    fn decide(&mut self, command: &AnyCommand) -> AnyOutcome {
         self.commands += 1;
         let seed = u128::from(self.commands);
-        if let Command::ReportLogs(request) = command {
-            self.log_reports.record(&self.image, request);
+        match command {
+            AnyCommand::ReportLogs(request) => self.log_reports.record(&self.image, request),
+            AnyCommand::BrokerHeartbeat(it) => self.log_reports.disks.record(&self.image, it),
+            _ => {}
         }
-        self.log_reports.disks.record(&self.image, command);
         let (rules, log_reports, budget) =
             (&self.rules, &self.log_reports, MutationBudget::default());
         let context =
             DecisionContext { rules, now_ms: 0, seed, node_id: BrokerId(1), budget, log_reports };
-        let decision = decide(&self.image, command, &context);
-        assert_eq!(decision, decide(&self.image, command, &context), "decisions are deterministic");
+        let decision = command.decide(&self.image, &context).unwrap();
+        assert_eq!(
+            decision,
+            command.decide(&self.image, &context).unwrap(),
+            "decisions are deterministic"
+        );
         let records = decode_entry(&encode_entry(&decision.records)).unwrap();
         assert_eq!(records, decision.records);
         let position = LogPosition { index: self.image.last_applied.index + 1, term: 1 };

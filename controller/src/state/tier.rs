@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
+use serde::{Deserialize, Serialize};
 
-use crate::command::{PointerCommit, RegisterBroker, StartAdvance, TierCommand};
+use super::brokers::RegisterBroker;
+use super::{Decide, Decision, Flags};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -15,12 +17,37 @@ use crate::image::brokers::BrokerFeature;
 use crate::image::configs::ConfigResourceType;
 use crate::image::record::MetadataRecord;
 use crate::image::tier::{
-    BucketOwner, ManifestPointer, PartitionId, REMOTE_STORAGE_ENABLE, TierRecord, is_true,
+    BackupPosition, BucketOwner, ManifestPointer, PartitionId, REMOTE_STORAGE_ENABLE, TierRecord,
+    is_true,
 };
 
 /// Kafka's message for a tiered topic in a cluster without tiered storage.
 pub const TIERING_DISABLED: &str = "Tiered Storage functionality is disabled in the broker. Topic \
                                     cannot be configured with remote log storage.";
+
+/// The maximum number of partitions that a broker puts into one command of tiered storage. It bounds the size of a
+/// metadata log entry.
+pub const TIER_PARTITIONS_MAX: usize = 10_000;
+
+/// Replaces the pointer of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PointerCommit {
+    pub partition: PartitionId,
+    /// Must be the current leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// Its version must be the current version plus one. A start offset below the current one is ignored.
+    pub pointer: ManifestPointer,
+}
+
+/// Advances the log start offset of a tiered partition, for retention or DeleteRecords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartAdvance {
+    pub partition: PartitionId,
+    /// Must be the current leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// At most the high watermark, which only the leader can check. A value below the current one is ignored.
+    pub start_offset: Offset,
+}
 
 /// Returns the entry with which a broker registers that it has a bucket.
 pub fn bucket_feature() -> BrokerFeature {
@@ -30,46 +57,118 @@ pub fn bucket_feature() -> BrokerFeature {
 /// The result for one element of a command: the record to write, if anything changes.
 type Change = Result<Option<TierRecord>, ApiError>;
 
-/// Returns one result per element of the command.
-pub(super) fn decide(
-    image: &MetadataImage,
-    command: &TierCommand,
+/// Commits manifests that were uploaded to the bucket of `owner`. Repeating a commit has no effect and succeeds.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CommitPointers {
+    pub owner: BucketOwner,
+    pub commits: Vec<PointerCommit>,
+}
+
+impl Decide for CommitPointers {
+    /// One result per partition, in request order.
+    type Outcome = Vec<Result<(), ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) -> Self::Outcome {
+        let changes = self.commits.iter().map(|it| (it.partition, commit(image, self.owner, it)));
+        write_each(changes, out)
+    }
+}
+
+/// Advances log start offsets. It needs neither a pointer version nor the object store.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AdvanceStartOffsets(pub Vec<StartAdvance>);
+
+impl Decide for AdvanceStartOffsets {
+    /// One result per partition, in request order.
+    type Outcome = Vec<Result<(), ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) -> Self::Outcome {
+        write_each(self.0.iter().map(|it| (it.partition, advance_start(image, it))), out)
+    }
+}
+
+/// Starts a claim of the bucket, or confirms it if `claimant` is `None`. The current owner must be `expected`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SetBucketOwner {
+    pub expected: Option<BucketOwner>,
+    pub owner: BucketOwner,
+    pub claimant: Option<BrokerId>,
+}
+
+impl Decide for SetBucketOwner {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) -> Self::Outcome {
+        let record = set_owner(image, self.expected, self.owner, self.claimant)?;
+        out.extend(record.map(MetadataRecord::Tier));
+        Ok(())
+    }
+}
+
+/// Records that the prefix of a deleted topic in the bucket is empty.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ForgetDeletedTopic(pub Uuid);
+
+impl Decide for ForgetDeletedTopic {
+    type Outcome = ();
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) {
+        let Self(topic_id) = *self;
+        if image.tier.deleted_topics.contains(&topic_id) {
+            out.push(MetadataRecord::Tier(TierRecord::DeletedTopic { topic_id, is_empty: true }));
+        }
+    }
+}
+
+/// Raises the position of the announced metadata backup. It writes a record even if the position is lower, so after
+/// its outcome the sender's image has every earlier entry.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AnnounceBackup(pub BackupPosition);
+
+impl Decide for AnnounceBackup {
+    type Outcome = ();
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    fn decide(&self, Decision { image, out, .. }: Decision<'_>) {
+        let position = image.tier.announced_backup.max(self.0);
+        out.push(MetadataRecord::Tier(TierRecord::AnnouncedBackup(position)));
+    }
+}
+
+/// Writes the change of each partition, and returns the results in order.
+fn write_each(
+    changes: impl Iterator<Item = (PartitionId, Change)>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<Result<(), ApiError>> {
-    // Each decision is based on `image`, so a second one for the same partition would overwrite the first.
-    let mut changed = BTreeSet::new();
-    let mut once = |partition: PartitionId| {
-        if changed.insert(partition) {
-            Ok(())
-        } else {
-            Err(invalid("The partition is listed twice."))
+    // All changes are based on the same image, so a second one for a partition would overwrite the first.
+    let mut seen = BTreeSet::new();
+    let write = |(partition, change): (PartitionId, Change)| {
+        if !seen.insert(partition) {
+            return Err(invalid("The partition is listed twice."));
         }
+        out.extend(change?.map(MetadataRecord::Tier));
+        Ok(())
     };
-    let changes: Vec<Change> = match command {
-        TierCommand::Commit { owner, commits } => commits
-            .iter()
-            .map(|request| once(request.partition).and_then(|()| commit(image, *owner, request)))
-            .collect(),
-        TierCommand::AdvanceStart(advances) => advances
-            .iter()
-            .map(|request| once(request.partition).and_then(|()| advance_start(image, request)))
-            .collect(),
-        TierCommand::SetOwner { expected, owner, claimant } => {
-            vec![set_owner(image, *expected, *owner, *claimant)]
-        }
-        TierCommand::AnnounceBackup(position) => {
-            vec![Ok(Some(TierRecord::AnnouncedBackup(image.tier.announced_backup.max(*position))))]
-        }
-        TierCommand::ForgetTopics(topics) => topics
-            .iter()
-            .map(|&topic_id| {
-                let record = TierRecord::DeletedTopic { topic_id, is_empty: true };
-                Ok(image.tier.deleted_topics.contains(&topic_id).then_some(record))
-            })
-            .collect(),
-    };
-    let mut write = |record: Option<TierRecord>| out.extend(record.map(MetadataRecord::Tier));
-    changes.into_iter().map(|change| change.map(&mut write)).collect()
+    changes.map(write).collect()
 }
 
 fn commit(image: &MetadataImage, owner: BucketOwner, request: &PointerCommit) -> Change {

@@ -16,30 +16,72 @@
 
 use std::collections::BTreeSet;
 
-use protocol_codec::{BrokerId, Offset};
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
+use serde::{Deserialize, Serialize};
 
 use super::partition_update::{PartitionUpdate, RecoveredLeader};
-use super::{DecisionContext, checked_broker, leadership};
-use crate::command::{LogEnd, LogReport, LogState, ReportLogs};
+use super::{Decide, Decision, DecisionContext, Flags, checked_broker, leadership};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{PartitionRegistration, TopicImage};
 
-/// Elects leaders for the reported partitions where possible. The reports are already in [`DecisionContext::log_reports`].
-pub(super) fn report_logs(
-    image: &MetadataImage,
-    request: &ReportLogs,
-    context: &DecisionContext<'_>,
-    out: &mut Vec<MetadataRecord>,
-) -> Result<(), ApiError> {
-    checked_broker(image, request.broker_id, request.broker_epoch)?;
-    let mut seen = BTreeSet::new();
-    for log in request.logs.iter().filter(|log| seen.insert((log.topic_id, log.partition_id))) {
-        let change = change_for_report(image, request.broker_id, log, context);
-        out.extend(change.map(MetadataRecord::PartitionChange));
+/// The state of one replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogReport {
+    pub topic_id: Uuid,
+    pub partition_id: i32,
+    /// The leader epoch of the partition when the broker read the log.
+    pub leader_epoch: LeaderEpoch,
+    pub state: LogState,
+}
+
+/// Whether a broker has the log of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LogState {
+    Present(LogEnd),
+    /// All log directories of the broker are online, and none has a usable log.
+    Absent,
+    /// The log or a log directory has failed. The records may return after a repair.
+    Offline,
+}
+
+/// The end position of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogEnd {
+    /// The leader epoch of the last record, or `None` if the log has no records.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The log end offset.
+    pub end_offset: Offset,
+    /// The replica's own high watermark, which can be lower than the partition's.
+    pub high_watermark: Offset,
+}
+
+/// A broker's logs for partitions that have no leader. The broker repeats the request until they have one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportLogs {
+    pub broker_id: BrokerId,
+    pub broker_epoch: i64,
+    pub logs: Vec<LogReport>,
+}
+
+impl Decide for ReportLogs {
+    type Outcome = Result<(), ApiError>;
+
+    fn flags(&self) -> Flags {
+        Flags::PER_PARTITION
     }
-    Ok(())
+
+    /// Elects leaders for the reported partitions where possible. The reports are already in [`DecisionContext::log_reports`].
+    fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
+        checked_broker(image, self.broker_id, self.broker_epoch)?;
+        let mut seen = BTreeSet::new();
+        for log in self.logs.iter().filter(|log| seen.insert((log.topic_id, log.partition_id))) {
+            let change = change_for_report(image, self.broker_id, log, context);
+            out.extend(change.map(MetadataRecord::PartitionChange));
+        }
+        Ok(())
+    }
 }
 
 fn change_for_report(

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use controller::ControllerHandle;
-use controller::command::{StartAdvance, TierCommand};
+use controller::command::{AdvanceStartOffsets, StartAdvance, TIER_PARTITIONS_MAX};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -65,13 +65,14 @@ pub async fn commit_start_offsets(
     deadline: Instant,
 ) {
     let mut tiered: Vec<_> = deletions.iter_mut().filter(|item| item.tiered.is_some()).collect();
-    for chunk in tiered.chunks_mut(TierCommand::PARTITIONS_MAX) {
+    for chunk in tiered.chunks_mut(TIER_PARTITIONS_MAX) {
         let advances = chunk.iter().filter_map(|deletion| deletion.start_advance()).collect();
-        let results = match timeout_at(deadline, controller.advance_start_offsets(advances)).await {
-            Ok(Ok(results)) => results,
-            Ok(Err(error)) => return log_failure(&error),
-            Err(_) => return log_failure(&"the controller did not respond within the timeout"),
-        };
+        let results =
+            match timeout_at(deadline, controller.submit(AdvanceStartOffsets(advances))).await {
+                Ok(Ok(results)) => results,
+                Ok(Err(error)) => return log_failure(&error),
+                Err(_) => return log_failure(&"the controller did not respond within the timeout"),
+            };
         for (deletion, result) in chunk.iter_mut().zip(results) {
             let code = match result.map_err(|error| error.code) {
                 Ok(()) => ErrorCode::None,

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use controller::command::{Command, CommandOutcome, ReplicaDirectory};
+use controller::command::{AssignReplicasToDirs, ReplicaDirectory};
 use controller::image::topics::UNASSIGNED_DIRECTORY;
 use controller::{ControllerError, ControllerHandle};
 use node_common::broker_epoch::BrokerEpoch;
@@ -62,18 +62,18 @@ impl DirectoryAssignments {
                 continue;
             }
             let count = replicas.len();
-            let command = Command::AssignReplicasToDirs {
+            let command = AssignReplicasToDirs {
                 broker_id,
                 broker_epoch: epoch.get(),
                 replicas: replicas.clone(),
             };
             match controller.submit(command).await {
-                Ok(CommandOutcome::AssignReplicasToDirs(Ok(()))) => {
+                Ok(Ok(())) => {
                     tracing::debug!(count, "Reported replica directories to the controller");
                 }
-                Ok(outcome) => tracing::error!(
+                Ok(Err(error)) => tracing::error!(
                     count,
-                    ?outcome,
+                    %error,
                     "The controller rejected the replica directory assignments"
                 ),
                 Err(ControllerError::Stopped(_)) => return,

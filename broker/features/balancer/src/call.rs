@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use broker_client::json_api::balancer::BalancerRequest;
-use controller::{ApiError, Command, CommandOutcome, ControllerError, ControllerHandle};
+use controller::command::CallBalancer;
+use controller::{ApiError, ControllerError, ControllerHandle};
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Ticket;
@@ -69,11 +70,6 @@ pub(crate) async fn send(
     call: &Call,
 ) -> Result<Reply, ControllerError> {
     let internal = |error: serde_json::Error| ControllerError::Internal(error.to_string());
-    let command = Command::CallBalancer(serde_json::to_string(call).map_err(internal)?);
-    match controller.submit(command).await? {
-        CommandOutcome::CallBalancer(reply) => serde_json::from_str(&reply).map_err(internal),
-        other => Err(ControllerError::Internal(format!(
-            "the outcome does not match the command: {other:?}"
-        ))),
-    }
+    let command = CallBalancer(serde_json::to_string(call).map_err(internal)?);
+    serde_json::from_str(&controller.submit(command).await?).map_err(internal)
 }

@@ -7,10 +7,8 @@ use std::time::Duration;
 use broker_client::json_api::balancer::Alert;
 use broker_config::LiveConfig;
 use controller::balancer_link::BalancerCall;
-use controller::command::{BalancerChange, MoveChange};
-use controller::{
-    ApiError, Command, CommandOutcome, ControllerError, ControllerHandle, ControllerState,
-};
+use controller::command::{Balance, BalancerChange, MoveChange};
+use controller::{ApiError, ControllerError, ControllerHandle, ControllerState};
 use node_common::blocking;
 use node_common::clock::Clock;
 use node_common::task::spawn;
@@ -187,12 +185,7 @@ impl Runner {
         if changes.is_empty() {
             return Ok(Ok(()));
         }
-        match self.controller.execute_locally(Command::Balance(changes)).await? {
-            CommandOutcome::Balance(results) => Ok(results.into_iter().collect()),
-            other => Err(ControllerError::Internal(format!(
-                "the outcome does not match the command: {other:?}"
-            ))),
-        }
+        Ok(self.controller.execute_locally(Balance(changes)).await?.into_iter().collect())
     }
 }
 

@@ -19,7 +19,7 @@ use broker_replication::error_mapping::ToErrorCode as _;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use bytes::Bytes;
-use controller::command::{Command, MirrorChange, MirrorTopicChange};
+use controller::command::{Barrier, MirrorChange, MirrorTopicChange};
 use controller::image::mirrors::MirrorTopic;
 use controller::image::topics::TopicImage;
 use controller::{ApiError, BoxFuture, MetadataImage};
@@ -118,8 +118,8 @@ impl Context {
 
     /// Returns an image with all changes that the active controller has committed.
     pub(crate) async fn latest_image(&self) -> Result<Arc<MetadataImage>, ApiError> {
-        match self.node.controller.submit(Command::Mirror(Vec::new())).await {
-            Ok(_) => Ok(self.node.image()),
+        match self.node.controller.submit(Barrier).await {
+            Ok(()) => Ok(self.node.image()),
             Err(error) => Err(ApiError::new(error.error_code(), error.to_string())),
         }
     }

@@ -9,11 +9,11 @@ use broker_security::{CLUSTER_NAME, Decision, Operation, ResourceType};
 use controller::acl::{AclBinding, RESOURCE_TYPES, code_name};
 use controller::command::{
     AlterClientQuotas, AlterConfigs, AlterUserScramCredentials, ConfigChange, ConfigOperation,
-    ConfigOperations, QuotaAlteration,
+    ConfigOperations, CreateAcls, QuotaAlteration,
 };
 use controller::image::configs::ConfigResourceType;
 use controller::image::security::{AclsImage, ScramCredential};
-use controller::{Command, CommandOutcome, ControllerHandle, MetadataImage};
+use controller::{ControllerHandle, MetadataImage};
 
 use crate::error::RestoreError;
 use crate::plan::list_warning;
@@ -77,8 +77,7 @@ pub(crate) async fn restore_configs(
     let mut warnings = Vec::new();
     for chunk in changes.chunks(ELEMENTS_PER_COMMAND) {
         let request = AlterConfigs { changes: chunk.to_vec(), validate_only: false };
-        let outcome = controller.submit(Command::AlterConfigs(request)).await?;
-        let CommandOutcome::AlterConfigs(results) = outcome else { return Err(unexpected()) };
+        let results = controller.submit(request).await?;
         for altered in results {
             if let Err(error) = altered.result {
                 let (kind, name) = (altered.resource.kind, altered.resource.name);
@@ -102,8 +101,7 @@ pub(crate) async fn restore_quotas(
     }
     for chunk in alterations.chunks(ELEMENTS_PER_COMMAND) {
         let request = AlterClientQuotas { alterations: chunk.to_vec(), validate_only: false };
-        let outcome = controller.submit(Command::AlterClientQuotas(request)).await?;
-        let CommandOutcome::AlterClientQuotas(results) = outcome else { return Err(unexpected()) };
+        let results = controller.submit(request).await?;
         results.into_iter().try_for_each(|altered| altered.result)?;
     }
     Ok(())
@@ -115,8 +113,7 @@ pub(crate) async fn restore_acls(
     backup: &MetadataImage,
 ) -> Result<(), RestoreError> {
     for chunk in acls(backup, false).chunks(ELEMENTS_PER_COMMAND) {
-        let outcome = controller.submit(Command::CreateAcls { acls: chunk.to_vec() }).await?;
-        let CommandOutcome::CreateAcls(results) = outcome else { return Err(unexpected()) };
+        let results = controller.submit(CreateAcls { acls: chunk.to_vec() }).await?;
         results.into_iter().collect::<Result<(), _>>()?;
     }
     Ok(())
@@ -139,12 +136,8 @@ pub(crate) async fn restore_users(
         for chunk in credentials.chunks(ELEMENTS_PER_COMMAND) {
             let request =
                 AlterUserScramCredentials { deletions: vec![], upsertions: chunk.to_vec() };
-            match controller.submit(Command::AlterUserScramCredentials(request)).await? {
-                CommandOutcome::AlterUserScramCredentials(results) => {
-                    results.into_iter().try_for_each(|user| user.result)?;
-                }
-                _ => return Err(unexpected()),
-            }
+            let results = controller.submit(request).await?;
+            results.into_iter().try_for_each(|user| user.result)?;
         }
     }
     Ok(())
@@ -179,9 +172,4 @@ pub(crate) fn deleted_users(
         kept.into_iter().collect(),
     ));
     deleted
-}
-
-/// Returns the error for an outcome that does not match its command.
-pub(crate) fn unexpected() -> RestoreError {
-    RestoreError::Internal("the controller's response does not match the command".to_owned())
 }

@@ -15,10 +15,10 @@ use broker_client::json_api::tier::{RestoreMode, RestoreReport};
 use broker_security::standard::Requester;
 use broker_tier::Tier;
 use broker_tier::owner::{is_owner_running, read_markers, take_over};
+use controller::MetadataImage;
 use controller::command::{Restore, RestoreStep, RestoredTopic};
 use controller::image::configs::ConfigResource;
 use controller::image::tier::BucketOwner;
-use controller::{Command, CommandOutcome, MetadataImage};
 
 use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
@@ -213,10 +213,7 @@ fn batches(topics: Vec<RestoredTopic>) -> Vec<Vec<RestoredTopic>> {
 }
 
 async fn submit(tier: &Tier, owner: BucketOwner, step: RestoreStep) -> Result<(), RestoreError> {
-    match tier.controller().submit(Command::Restore(Restore { owner, step })).await? {
-        CommandOutcome::Restore(result) => Ok(result?),
-        _ => Err(access::unexpected()),
-    }
+    Ok(tier.controller().submit(Restore { owner, step }).await??)
 }
 
 /// Keeps the report available if the response does not reach the operator.

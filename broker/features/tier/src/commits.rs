@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::command::{PointerCommit, TierCommand};
+use controller::command::{CommitPointers, PointerCommit, TIER_PARTITIONS_MAX};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -50,7 +50,7 @@ async fn send_commits(tier: Arc<Tier>) {
                 queue.is_sending = false;
                 return;
             }
-            let count = queue.waiting.len().min(TierCommand::PARTITIONS_MAX);
+            let count = queue.waiting.len().min(TIER_PARTITIONS_MAX);
             queue.waiting.drain(..count).unzip()
         };
         let results: Vec<Result<(), TierError>> = match send(&tier, commits).await {
@@ -68,6 +68,6 @@ async fn send(
     commits: Vec<PointerCommit>,
 ) -> Result<Vec<Result<(), TierError>>, TierError> {
     let owner = tier.check_owner()?;
-    let results = tier.controller().commit_pointers(owner, commits).await?;
+    let results = tier.controller().submit(CommitPointers { owner, commits }).await?;
     Ok(results.into_iter().map(|result| result.map_err(TierError::Rejected)).collect())
 }

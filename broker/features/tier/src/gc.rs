@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_bucket::ObjectInfo;
-use controller::command::TierCommand;
+use controller::command::ForgetDeletedTopic;
 use futures_util::future::join_all;
 use protocol_codec::Uuid;
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
@@ -126,9 +126,7 @@ async fn collect_topic(tier: &Tier, topic_id: Uuid) -> Result<usize, TierError> 
         .collect();
     check_deleted(&tier.image(), topic_id)?;
     if keys.is_empty() && tier.image().tier.deleted_topics.contains(&topic_id) {
-        let results =
-            tier.controller().submit_tier(TierCommand::ForgetTopics(vec![topic_id])).await?;
-        results.into_iter().collect::<Result<(), _>>().map_err(TierError::Rejected)?;
+        tier.controller().submit(ForgetDeletedTopic(topic_id)).await?;
     }
     delete(tier, None, &keys).await
 }

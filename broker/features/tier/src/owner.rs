@@ -18,7 +18,7 @@ use std::sync::Arc;
 use broker_bucket::{Bucket, BucketError, ObjectInfo};
 use bytes::Bytes;
 use controller::MetadataImage;
-use controller::command::TierCommand;
+use controller::command::{AnnounceBackup, SetBucketOwner};
 use controller::image::tier::{BackupPosition, BucketOwner};
 use protocol_codec::{BrokerId, Uuid};
 use tokio::time::sleep;
@@ -225,8 +225,7 @@ impl Tier {
     /// # Errors
     /// The controller is unavailable.
     pub async fn announce_backup(&self, position: BackupPosition) -> Result<(), TierError> {
-        let results = self.controller().submit_tier(TierCommand::AnnounceBackup(position)).await?;
-        results.into_iter().collect::<Result<(), _>>().map_err(TierError::Rejected)
+        Ok(self.controller().submit(AnnounceBackup(position)).await?)
     }
 
     /// Stores a state that was derived from `image`, unless the claim has changed since.
@@ -274,11 +273,10 @@ impl Tier {
                 (owner.unwrap_or(BucketOwner { generation: 1, id }), Some(self.node_id()))
             }
         };
-        let command = TierCommand::SetOwner { expected: image.tier.owner, owner, claimant };
-        let results = self.controller().submit_tier(command).await?;
+        let command = SetBucketOwner { expected: image.tier.owner, owner, claimant };
+        let result = self.controller().submit(command).await?;
         // A rejection means that another broker was faster, or that not all brokers have the URL yet.
-        let rejection = results.into_iter().find_map(Result::err);
-        Ok(rejection.map(|error| {
+        Ok(result.err().map(|error| {
             let reason = error.message.unwrap_or_default();
             OwnerState::Unverified(format!("the bucket cannot be claimed yet. {reason}"))
         }))

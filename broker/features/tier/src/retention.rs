@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::command::{StartAdvance, TierCommand};
+use controller::command::{AdvanceStartOffsets, StartAdvance, TIER_PARTITIONS_MAX};
 use controller::image::tier::ManifestPointer;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -143,9 +143,9 @@ impl Pass<'_> {
 
     /// Sends the new start offsets to the controller. The next pass repeats those that fail.
     async fn submit(&mut self) {
-        for advances in std::mem::take(&mut self.advances).chunks(TierCommand::PARTITIONS_MAX) {
+        for advances in std::mem::take(&mut self.advances).chunks(TIER_PARTITIONS_MAX) {
             let results =
-                match self.tier.controller().advance_start_offsets(advances.to_vec()).await {
+                match self.tier.controller().submit(AdvanceStartOffsets(advances.to_vec())).await {
                     Ok(results) => results,
                     Err(error) => return self.tier.record_error(None, &TierError::from(error)),
                 };

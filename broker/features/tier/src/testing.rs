@@ -9,8 +9,8 @@ use broker_bucket::testing::FaultyBackend;
 use broker_config::{BrokerConfig, LiveConfig, Sources};
 use bytes::Bytes;
 use controller::command::{
-    AlterConfigs, BrokerIntent, ConfigChange, ConfigOperation, ConfigOperations, CreateTopics,
-    NewTopic, RegisterBroker, TierCommand,
+    AlterConfigs, AnyCommand, AnyOutcome, Bootstrap, BrokerHeartbeat, BrokerIntent, CommitPointers,
+    ConfigChange, ConfigOperation, ConfigOperations, CreateTopics, NewTopic, RegisterBroker,
 };
 use controller::forward::ForwardResponse;
 use controller::image::configs::ConfigResource;
@@ -18,8 +18,8 @@ use controller::image::tier::ManifestPointer;
 use controller::manual::ManualPublisher;
 use controller::state::bucket_feature;
 use controller::{
-    BoxFuture, Command, CommandOutcome, ControllerHandle, DecisionContext, ForwardError,
-    LogPosition, LogReports, MetadataImage, MetadataRecord, Peers, apply, decide,
+    BoxFuture, ControllerHandle, DecisionContext, ForwardError, LogPosition, LogReports,
+    MetadataImage, MetadataRecord, Peers, apply,
 };
 use parking_lot::Mutex;
 use protocol_codec::messages::quorum_messages::RaftMessage;
@@ -69,7 +69,7 @@ impl fmt::Debug for TestController {
 }
 
 impl TestController {
-    pub(crate) fn submit(&self, command: &Command) -> CommandOutcome {
+    pub(crate) fn submit(&self, command: impl Into<AnyCommand>) -> AnyOutcome {
         let image = self.image.lock().clone();
         let index = image.last_applied.index + 1;
         let context = DecisionContext {
@@ -80,7 +80,7 @@ impl TestController {
             budget: Default::default(),
             log_reports: &LogReports::default(),
         };
-        let decision = decide(&image, command, &context);
+        let decision = command.into().decide(&image, &context).unwrap();
         if !decision.records.is_empty() {
             self.append(&decision.records);
         }
@@ -136,14 +136,14 @@ impl Peers for TestController {
         _node_id: BrokerId,
         command: Bytes,
     ) -> BoxFuture<Result<Bytes, ForwardError>> {
-        let command: Command = serde_json::from_slice(&command).unwrap();
+        let command: AnyCommand = serde_json::from_slice(&command).unwrap();
         let mut fault = None;
-        if let Command::Tier(TierCommand::Commit { commits, .. }) = &command {
+        if let AnyCommand::CommitPointers(CommitPointers { commits, .. }) = &command {
             self.commit_sizes.lock().push(commits.len());
             fault = self.faults.lock().pop_front();
         }
         let is_received = !matches!(fault, Some(CommitFault::LoseRequest));
-        let outcome = is_received.then(|| self.submit(&command)).filter(|_| fault.is_none());
+        let outcome = is_received.then(|| self.submit(command)).filter(|_| fault.is_none());
         let applied = self.image.lock().last_applied.index;
         let response = outcome.map(|outcome| ForwardResponse::new(applied, Ok(outcome)));
         let encoded = response.map(|response| Bytes::from(serde_json::to_vec(&response).unwrap()));
@@ -186,17 +186,16 @@ fn open_logs() -> Arc<LogManager> {
 }
 
 fn register(controller: &TestController) {
-    controller
-        .submit(&Command::Bootstrap { cluster_id: "cluster".into(), credentials: Vec::new() });
-    controller.submit(&Command::RegisterBroker(RegisterBroker {
+    controller.submit(Bootstrap { cluster_id: "cluster".into(), credentials: Vec::new() });
+    controller.submit(RegisterBroker {
         broker_id: NODE,
         incarnation_id: Uuid::ONE,
         features: vec![bucket_feature()],
         log_dirs: controller.logs.online_directory_ids(),
         ..RegisterBroker::default()
-    }));
+    });
     let image = controller.image.lock().clone();
-    controller.submit(&Command::BrokerHeartbeat {
+    controller.submit(BrokerHeartbeat {
         broker_id: NODE,
         broker_epoch: image.brokers.get(NODE).unwrap().epoch,
         applied: image.last_applied.index,
@@ -246,8 +245,7 @@ impl TestBroker {
             assignments: Vec::new(),
             configs: vec![("remote.storage.enable".into(), Some("true".into()))],
         }];
-        let created = controller
-            .submit(&Command::CreateTopics(CreateTopics { topics, ..CreateTopics::default() }));
+        let created = controller.submit(CreateTopics { topics, ..CreateTopics::default() });
         assert!(handle.image().is_tiered(TOPIC), "{created:?}");
         let (started, tier_config) = (Instant::now(), config.load().tier.clone().unwrap());
         let tier = Tier::new(TierParts {
@@ -293,8 +291,8 @@ impl TestBroker {
         };
         let operations = ConfigOperations::Incremental(configs.iter().map(set).collect());
         let changes = vec![ConfigChange { resource: ConfigResource::topic(TOPIC), operations }];
-        let command = Command::AlterConfigs(AlterConfigs { changes, validate_only: false });
-        let outcome = format!("{:?}", self.controller.submit(&command));
+        let command = AlterConfigs { changes, validate_only: false };
+        let outcome = format!("{:?}", self.controller.submit(command));
         assert!(!outcome.contains("Err("), "{outcome}");
     }
 

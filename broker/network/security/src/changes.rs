@@ -6,24 +6,32 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 
 use controller::command::{
-    AlterUserScramCredentials, ConfigChange, ConfigOperation, ConfigOperations, ElectionType,
-    PartitionResult, ScramUserResult, TokenChange,
+    AlterClientQuotas, AlterConfigs, AlterPartitionReassignments, AlterUserScramCredentials,
+    ChangeDelegationToken, Charged, Command, ConfigChange, ConfigOperation, ConfigOperations,
+    CreateAcls, CreateDelegationToken, CreatePartitions, CreateTopics, CreatedTopic, DeleteAcls,
+    DeleteTopics, ElectLeaders, ElectionType, PartitionResult, ScramUserResult, TokenChange,
+    UnregisterBroker, UnregisterController, UpdateFeatures,
 };
 use controller::image::MetadataImage;
 use controller::image::client_quotas::QuotaEntity;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::membership::VoterChange;
-use controller::{Command, CommandOutcome};
 use node_common::scram::ScramMechanism;
 
 use super::audit;
 use crate::context::RequestContext;
 
+/// A command whose successful changes are logged.
+pub trait Logged: Command {
+    /// Describes each change, as a phrase that follows the principal.
+    fn changes(&self, outcome: &Self::Outcome) -> Vec<String>;
+}
+
 /// Logs the changes that a request made.
-pub fn log_changes(request: &RequestContext, command: &Command, outcome: &CommandOutcome) {
+pub fn log_changes(request: &RequestContext, changes: &[String]) {
     let connection = &request.connection;
     let (principal, host) = (connection.principal(), connection.peer.ip());
-    for change in changes(command, outcome) {
+    for change in changes {
         tracing::info!("{principal} from {host} {change}");
     }
 }
@@ -56,149 +64,164 @@ pub fn log_revoked_tokens(
     }
 }
 
-/// Describes each change of a command, as a phrase that follows the principal.
-fn changes(command: &Command, outcome: &CommandOutcome) -> Vec<String> {
-    match (command, outcome) {
-        (Command::Charged(charged), outcome) => changes(&charged.command, outcome),
-        (command, CommandOutcome::Throttled { outcome, .. }) => changes(command, outcome),
-        (Command::CreateTopics(create), CommandOutcome::CreateTopics(results))
-            if !create.validate_only =>
-        {
-            let applied =
-                results.iter().filter_map(|topic| Some((&topic.name, topic.result.as_ref().ok()?)));
-            let applied = applied.map(|(name, topic)| {
-                let (partitions, replicas) = (topic.num_partitions, topic.replication_factor);
-                format!("created topic {name} with {partitions} partitions, replication factor {replicas}")
-            });
-            applied.collect()
-        }
-        (Command::DeleteTopics { .. }, CommandOutcome::DeleteTopics(results)) => {
-            let deleted = results.iter().filter(|topic| topic.result.is_ok());
-            let name = |name: &Option<_>| name.as_deref().unwrap_or("(unknown name)").to_owned();
-            deleted.map(|topic| format!("deleted topic {}", name(&topic.name))).collect()
-        }
-        (
-            Command::CreatePartitions { topics, validate_only: false },
-            CommandOutcome::CreatePartitions(results),
-        ) => {
-            let applied =
-                results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &entry.name);
-            let applied: HashSet<_> = applied.collect();
-            let grown = topics.iter().filter(|topic| applied.contains(&topic.name));
-            grown
-                .map(|topic| {
-                    format!("increased topic {} to {} partitions", topic.name, topic.count)
-                })
-                .collect()
-        }
-        (Command::AlterConfigs(alter), CommandOutcome::AlterConfigs(results))
-            if !alter.validate_only =>
-        {
-            let applied =
-                alter.changes.iter().zip(results).filter(|(_, entry)| entry.result.is_ok());
-            applied.map(|(change, _)| configs(change)).collect()
-        }
-        (
-            Command::AlterPartitionReassignments(alter),
-            CommandOutcome::AlterPartitionReassignments(results),
-        ) => {
-            let applied =
-                alter.reassignments.iter().zip(results).filter(|(_, entry)| entry.result.is_ok());
-            applied
-                .map(|(entry, result)| match &entry.replicas {
-                    Some(replicas) => {
-                        format!("started reassigning {} to brokers {replicas:?}", partition(result))
-                    }
-                    None => format!("cancelled the reassignment of {}", partition(result)),
-                })
-                .collect()
-        }
-        (Command::ElectLeaders { election, .. }, CommandOutcome::ElectLeaders(results)) => {
-            let election_type = match election {
-                ElectionType::Preferred => "preferred",
-                ElectionType::Unclean => "unclean",
-            };
-            let elected = results.iter().filter(|entry| entry.result.is_ok());
-            elected
-                .map(|entry| format!("elected a leader for {} ({election_type})", partition(entry)))
-                .collect()
-        }
-        _ => access_changes(command, outcome),
+impl<C: Logged> Logged for Charged<C> {
+    fn changes(&self, throttled: &Self::Outcome) -> Vec<String> {
+        self.command.changes(&throttled.outcome)
     }
 }
 
-/// Describes changes to ACLs, users, quotas, tokens, features and cluster membership.
-fn access_changes(command: &Command, outcome: &CommandOutcome) -> Vec<String> {
-    let if_done = |is_done: bool, action: String| is_done.then_some(action).into_iter().collect();
-    match (command, outcome) {
-        (Command::CreateAcls { acls }, CommandOutcome::CreateAcls(results)) => {
-            let applied = acls.iter().zip(results).filter(|(_, result)| result.is_ok());
-            applied.map(|(acl, _)| format!("added the ACL {}", audit::Acl(acl))).collect()
-        }
-        (Command::DeleteAcls { .. }, CommandOutcome::DeleteAcls(results)) => {
-            let deleted = results.iter().flatten().flatten();
-            deleted.map(|acl| format!("removed the ACL {}", audit::Acl(acl))).collect()
-        }
-        (
-            Command::AlterUserScramCredentials(alter),
-            CommandOutcome::AlterUserScramCredentials(results),
-        ) => {
-            let done =
-                results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &*entry.user);
-            credentials(alter, &done.collect())
-        }
-        (Command::AlterClientQuotas(alter), CommandOutcome::AlterClientQuotas(results))
-            if !alter.validate_only =>
-        {
-            let done =
-                results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &entry.entity);
-            let done: HashSet<_> = done.collect();
-            let done = alter.alterations.iter().filter(|entry| done.contains(&entry.entity));
-            done.map(|entry| {
-                let quotas = entry.ops.iter().map(|(key, value)| match value {
-                    Some(value) => format!("{key}={value}"),
-                    None => format!("{key} deleted"),
-                });
-                let quotas = quotas.collect::<Vec<_>>().join(", ");
-                format!("set the quotas of {}: {quotas}", entity(&entry.entity))
+impl Logged for CreateTopics {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let results = results.iter().filter(|_| !self.validate_only);
+        let created = results.filter_map(|topic| Some((&topic.name, topic.result.as_ref().ok()?)));
+        let created = created.map(|(name, topic)| {
+let CreatedTopic { num_partitions, replication_factor, .. } = topic;
+format!("created topic {name} with {num_partitions} partitions, replication factor {replication_factor}")
+});
+        created.collect()
+    }
+}
+
+impl Logged for DeleteTopics {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let deleted = results.iter().filter(|topic| topic.result.is_ok());
+        let name = |name: &Option<_>| name.as_deref().unwrap_or("(unknown name)").to_owned();
+        deleted.map(|topic| format!("deleted topic {}", name(&topic.name))).collect()
+    }
+}
+
+impl Logged for CreatePartitions {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let applied = results.iter().filter(|entry| entry.result.is_ok() && !self.validate_only);
+        let applied: HashSet<_> = applied.map(|entry| &entry.name).collect();
+        let grown = self.topics.iter().filter(|topic| applied.contains(&topic.name));
+        grown.map(|it| format!("increased topic {} to {} partitions", it.name, it.count)).collect()
+    }
+}
+
+impl Logged for AlterConfigs {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let both = self.changes.iter().zip(results);
+        let applied = both.filter(|(_, entry)| entry.result.is_ok() && !self.validate_only);
+        applied.map(|(change, _)| configs(change)).collect()
+    }
+}
+
+impl Logged for AlterPartitionReassignments {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let applied =
+            self.reassignments.iter().zip(results).filter(|(_, entry)| entry.result.is_ok());
+        applied
+            .map(|(entry, result)| match &entry.replicas {
+                Some(replicas) => {
+                    format!("started reassigning {} to brokers {replicas:?}", partition(result))
+                }
+                None => format!("cancelled the reassignment of {}", partition(result)),
             })
             .collect()
-        }
-        (Command::CreateDelegationToken(_), CommandOutcome::CreateDelegationToken(token)) => {
-            vec![format!("created the delegation token {} of {}", token.token_id, token.owner)]
-        }
-        (Command::ChangeDelegationToken(change), CommandOutcome::ChangeDelegationToken(result)) => {
-            let action = match change.change {
-                TokenChange::Renew { .. } => "renewed",
-                TokenChange::Expire { .. } => "changed the expiry of",
-                TokenChange::Remove => "removed",
-            };
-            if_done(result.is_ok(), format!("{action} the delegation token {}", change.token_id))
-        }
-        (Command::UpdateFeatures(update), CommandOutcome::UpdateFeatures(result))
-            if !update.validate_only =>
-        {
-            let levels =
-                update.updates.iter().map(|entry| format!("{}={}", entry.name, entry.level));
-            let levels = levels.collect::<Vec<_>>().join(", ");
-            if_done(result.is_ok(), format!("set features: {levels}"))
-        }
-        (Command::UnregisterBroker { broker_id }, CommandOutcome::UnregisterBroker(result)) => {
-            if_done(result.is_ok(), format!("unregistered broker {broker_id}"))
-        }
-        (
-            Command::UnregisterController { controller_id },
-            CommandOutcome::UnregisterController(result),
-        ) => if_done(result.is_ok(), format!("unregistered controller {controller_id}")),
-        (Command::ChangeVoters(VoterChange::Add(voter)), CommandOutcome::ChangeVoters(result)) => {
-            if_done(result.is_ok(), format!("added node {} to the voters", voter.node_id))
-        }
-        (
-            Command::ChangeVoters(VoterChange::Remove(voter)),
-            CommandOutcome::ChangeVoters(result),
-        ) => if_done(result.is_ok(), format!("removed node {} from the voters", voter.node_id)),
-        _ => Vec::new(),
     }
+}
+
+impl Logged for ElectLeaders {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let election = match self.election {
+            ElectionType::Preferred => "preferred",
+            ElectionType::Unclean => "unclean",
+        };
+        let elected = results.iter().filter(|entry| entry.result.is_ok());
+        elected.map(|it| format!("elected a leader for {} ({election})", partition(it))).collect()
+    }
+}
+
+impl Logged for CreateAcls {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let applied = self.acls.iter().zip(results).filter(|(_, result)| result.is_ok());
+        applied.map(|(acl, _)| format!("added the ACL {}", audit::Acl(acl))).collect()
+    }
+}
+
+impl Logged for DeleteAcls {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let deleted = results.iter().flatten().flatten();
+        deleted.map(|acl| format!("removed the ACL {}", audit::Acl(acl))).collect()
+    }
+}
+
+impl Logged for AlterUserScramCredentials {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let done = results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &*entry.user);
+        credentials(self, &done.collect())
+    }
+}
+
+impl Logged for AlterClientQuotas {
+    fn changes(&self, results: &Self::Outcome) -> Vec<String> {
+        let done = results.iter().filter(|entry| entry.result.is_ok() && !self.validate_only);
+        let done: HashSet<_> = done.map(|entry| &entry.entity).collect();
+        let done = self.alterations.iter().filter(|entry| done.contains(&entry.entity));
+        done.map(|entry| {
+            let quotas = entry.ops.iter().map(|(key, value)| match value {
+                Some(value) => format!("{key}={value}"),
+                None => format!("{key} deleted"),
+            });
+            let quotas = quotas.collect::<Vec<_>>().join(", ");
+            format!("set the quotas of {}: {quotas}", entity(&entry.entity))
+        })
+        .collect()
+    }
+}
+
+impl Logged for CreateDelegationToken {
+    fn changes(&self, result: &Self::Outcome) -> Vec<String> {
+        let Ok(token) = result else { return Vec::new() };
+        vec![format!("created the delegation token {} of {}", token.token_id, token.owner)]
+    }
+}
+
+impl Logged for ChangeDelegationToken {
+    fn changes(&self, result: &Self::Outcome) -> Vec<String> {
+        let action = match self.change {
+            TokenChange::Renew { .. } => "renewed",
+            TokenChange::Expire { .. } => "changed the expiry of",
+            TokenChange::Remove => "removed",
+        };
+        if_done(result.is_ok(), format!("{action} the delegation token {}", self.token_id))
+    }
+}
+
+impl Logged for UpdateFeatures {
+    fn changes(&self, result: &Self::Outcome) -> Vec<String> {
+        let levels = self.updates.iter().map(|entry| format!("{}={}", entry.name, entry.level));
+        let levels = levels.collect::<Vec<_>>().join(", ");
+        if_done(result.is_ok() && !self.validate_only, format!("set features: {levels}"))
+    }
+}
+
+impl Logged for UnregisterBroker {
+    fn changes(&self, result: &Self::Outcome) -> Vec<String> {
+        if_done(result.is_ok(), format!("unregistered broker {}", self.broker_id))
+    }
+}
+
+impl Logged for UnregisterController {
+    fn changes(&self, result: &Self::Outcome) -> Vec<String> {
+        if_done(result.is_ok(), format!("unregistered controller {}", self.controller_id))
+    }
+}
+
+impl Logged for VoterChange {
+    fn changes(&self, result: &Self::Outcome) -> Vec<String> {
+        let action = match self {
+            Self::Add(voter) => format!("added node {} to the voters", voter.node_id),
+            Self::Remove(voter) => format!("removed node {} from the voters", voter.node_id),
+            Self::Join { .. } => return Vec::new(),
+        };
+        if_done(result.is_ok(), action)
+    }
+}
+
+fn if_done(is_done: bool, action: String) -> Vec<String> {
+    is_done.then_some(action).into_iter().collect()
 }
 
 fn credentials(alter: &AlterUserScramCredentials, done: &HashSet<&str>) -> Vec<String> {

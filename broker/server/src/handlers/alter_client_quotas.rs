@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use controller::command::{AlterClientQuotas, QuotaAlteration, QuotaAlterationResult};
 use controller::image::client_quotas::{IP, QuotaEntity};
-use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::alter_client_quotas::{
     EntityData, Request, RequestEntryData, Response, ResponseEntryData,
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -35,12 +35,9 @@ pub(crate) async fn handle(
         }
     }
     let command = AlterClientQuotas { alterations, validate_only: request.validate_only };
-    let mut results =
-        match submit(broker, context, Command::AlterClientQuotas(command.clone())).await {
-            Ok(CommandOutcome::AlterClientQuotas(results)) => results,
-            Ok(other) => all(&command.alterations, &unexpected(&other)),
-            Err(error) => all(&command.alterations, &error),
-        };
+    let mut results = submit(broker, context, command.clone())
+        .await
+        .unwrap_or_else(|error| all(&command.alterations, &error));
     results.append(&mut rejected);
     response(results)
 }

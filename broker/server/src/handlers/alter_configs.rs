@@ -8,9 +8,9 @@ use broker_registry::service::topic::check_configs;
 use broker_replication::error_mapping::ToErrorCode as _;
 use broker_security::context::{ListenerKind, RequestContext};
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
-use controller::{ApiError, Command, CommandOutcome};
 use node_common::{blocking, java_text};
 use protocol_codec::messages::alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, Request, Response,
@@ -18,7 +18,7 @@ use protocol_codec::messages::alter_configs::{
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
+use crate::handlers::submit::{code_and_message, denied, submit};
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
@@ -244,12 +244,9 @@ pub(crate) async fn alter(
     validate_broker_changes(broker, context, &mut changes);
     let good: Vec<ConfigChange> = changes.iter().filter_map(|change| change.clone().ok()).collect();
     let count = good.len();
-    let command = Command::AlterConfigs(AlterConfigs { changes: good, validate_only });
+    let command = AlterConfigs { changes: good, validate_only };
     let decided = match submit(broker, context, command).await {
-        Ok(CommandOutcome::AlterConfigs(results)) => {
-            results.into_iter().map(|entry| entry.result).collect()
-        }
-        Ok(other) => vec![Err(unexpected(&other)); count],
+        Ok(results) => results.into_iter().map(|entry| entry.result).collect(),
         Err(error) => vec![Err(error); count],
     };
     let mut decided: std::vec::IntoIter<_> = decided.into_iter();

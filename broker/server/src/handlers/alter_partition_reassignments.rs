@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use controller::command::{
     AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment,
 };
-use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse, Request, Response,
 };
 use protocol_codec::{BrokerId, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
+use crate::handlers::submit::{code_and_message, denied, submit};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -35,17 +35,14 @@ pub(crate) async fn handle(
         return Response::default();
     }
     let allow_replication_factor_change = request.allow_replication_factor_change;
-    let command = Command::AlterPartitionReassignments(AlterPartitionReassignments {
+    let command = AlterPartitionReassignments {
         reassignments: request.topics.iter().flat_map(reassignments).collect(),
         allow_replication_factor_change,
-    });
+    };
     let response =
         Response { allow_replication_factor_change, error_message: None, ..Default::default() };
     match submit(broker, context, command).await {
-        Ok(CommandOutcome::AlterPartitionReassignments(results)) => {
-            Response { responses: by_topic(&request.topics, results), ..response }
-        }
-        Ok(other) => rejected(response, unexpected(&other)),
+        Ok(results) => Response { responses: by_topic(&request.topics, results), ..response },
         Err(error) => rejected(response, error),
     }
 }

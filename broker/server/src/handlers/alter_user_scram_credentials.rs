@@ -6,9 +6,9 @@ use std::sync::Arc;
 use broker_config::SaslIdentity;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, changes};
+use controller::ApiError;
 use controller::command::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 use controller::image::security::ScramCredential;
-use controller::{ApiError, Command, CommandOutcome};
 use node_common::scram::{ScramKeys, ScramMechanism};
 use protocol_codec::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, Request, Response, ScramCredentialUpsertion,
@@ -16,7 +16,7 @@ use protocol_codec::messages::alter_user_scram_credentials::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 const INTER_NODE_USER_MESSAGE: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
      the nodes with another user before deleting it";
@@ -87,18 +87,14 @@ async fn change(
         user: Arc::from(&*deletion.name),
         mechanism: deletion.mechanism,
     });
-    let command = Command::AlterUserScramCredentials(AlterUserScramCredentials {
+    let command = AlterUserScramCredentials {
         deletions: deletions.collect(),
         upsertions: request.upsertions.into_iter().map(credential).collect(),
-    });
+    };
     let before = broker.image();
-    match submit(broker, context, command).await? {
-        CommandOutcome::AlterUserScramCredentials(results) => {
-            changes::log_revoked_tokens(context, &results, &before, &broker.image());
-            Ok(results)
-        }
-        other => Err(unexpected(&other)),
-    }
+    let results = submit(broker, context, command).await?;
+    changes::log_revoked_tokens(context, &results, &before, &broker.image());
+    Ok(results)
 }
 
 /// Derives the keys from the client's salted password, so that the password is not forwarded. An unknown mechanism gets

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use broker_security::context::RequestContext;
 use broker_security::{CLUSTER_NAME, Operation, Resource, ResourceType};
+use controller::ApiError;
 use controller::acl::AclBinding;
-use controller::{ApiError, Command, CommandOutcome};
+use controller::command::CreateAcls;
 use protocol_codec::messages::create_acls::{AclCreation, AclCreationResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
+use crate::handlers::submit::{code_and_message, denied, submit};
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -23,11 +24,9 @@ pub(crate) async fn handle(
     }
     let checked: Vec<Result<AclBinding, ApiError>> = request.creations.iter().map(acl).collect();
     let valid: Vec<AclBinding> = checked.iter().filter_map(|acl| acl.clone().ok()).collect();
-    let outcomes = match submit(broker, context, Command::CreateAcls { acls: valid }).await {
-        Ok(CommandOutcome::CreateAcls(results)) => results,
-        Ok(other) => vec![Err(unexpected(&other)); count],
-        Err(error) => vec![Err(error); count],
-    };
+    let outcomes = submit(broker, context, CreateAcls { acls: valid })
+        .await
+        .unwrap_or_else(|error| vec![Err(error); count]);
     let mut outcomes = outcomes.into_iter();
     let missing = || Err(ApiError::bare(ErrorCode::UnknownServerError));
     let result = |acl: Result<AclBinding, ApiError>| {

@@ -6,9 +6,9 @@ use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::delegation_tokens::TokenSecret;
 use broker_security::sasl::Credential;
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use controller::command::{CreateDelegationToken, RequesterCredential};
 use controller::image::security::DelegationToken;
-use controller::{ApiError, Command, CommandOutcome};
 use node_common::logging::repeats;
 use node_common::logging::repeats::Client;
 use node_common::principal::Principal;
@@ -17,7 +17,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::delegation_tokens::{allows_token_requests, error_timestamp};
-use crate::handlers::submit::{submit, unexpected};
+use crate::handlers::submit::submit;
 
 /// The first version whose response includes the token requester.
 const VERSION_WITH_REQUESTER: i16 = 3;
@@ -105,22 +105,18 @@ async fn create(
     let requested = Some(request.max_lifetime_ms).filter(|requested| *requested > 0);
     let renewers = request.renewers.iter().map(|renewer| &renewer.principal_name);
     let renewers = renewers.map(|name| Arc::from(Principal::user(name).to_string()));
-    let command = Command::CreateDelegationToken(CreateDelegationToken {
+    let command = CreateDelegationToken {
         owner: owner_text.into(),
         requester: requester.to_string().into(),
         renewers: renewers.collect(),
         max_lifetime_ms: requested.unwrap_or(max_lifetime_ms).min(max_lifetime_ms),
         expiry_time_ms,
         requester_credential,
-    });
-    match submit(broker, context, command).await? {
-        CommandOutcome::CreateDelegationToken(token) => {
-            let hmac = secret.hmac(&token.token_id);
-            Ok((token, hmac))
-        }
-        CommandOutcome::DelegationTokenRejected(error) => Err(log_rejection(context, error)),
-        other => Err(unexpected(&other)),
-    }
+    };
+    let created = submit(broker, context, command).await?;
+    let token = created.map_err(|error| log_rejection(context, error))?;
+    let hmac = secret.hmac(&token.token_id);
+    Ok((token, hmac))
 }
 
 /// Returns how the client authenticated, or `None` if it may not create tokens.

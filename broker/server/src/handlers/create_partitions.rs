@@ -6,8 +6,8 @@ use std::sync::Arc;
 use broker_registry::service::topic::protect;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use controller::command::{CreatePartitionsResult, NewPartitions};
-use controller::{ApiError, Command, CommandOutcome};
+use controller::ApiError;
+use controller::command::{CreatePartitions, CreatePartitionsResult, NewPartitions};
 use protocol_codec::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsTopic, CreatePartitionsTopicResult, Request,
     Response,
@@ -15,7 +15,7 @@ use protocol_codec::messages::create_partitions::{
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit_charged, unexpected};
+use crate::handlers::submit::{code_and_message, submit_charged};
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 3;
@@ -41,15 +41,10 @@ pub(crate) async fn handle(
             result => protected.push(CreatePartitionsResult { name: topic.name, result }),
         }
     }
-    let command =
-        Command::CreatePartitions { topics: topics.clone(), validate_only: request.validate_only };
+    let command = CreatePartitions { topics: topics.clone(), validate_only: request.validate_only };
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, VERSION_STRICT_QUOTA, command).await;
-    let results = match outcome {
-        Ok(CommandOutcome::CreatePartitions(results)) => results,
-        Ok(other) => fail_all(topics, &unexpected(&other)),
-        Err(error) => fail_all(topics, &error),
-    };
+    let results = outcome.unwrap_or_else(|error| fail_all(topics, &error));
     let mut results: Vec<_> = results.into_iter().chain(protected).map(to_topic_result).collect();
     results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
         name: topic.name.clone(),

@@ -7,17 +7,17 @@ use broker_config::BrokerConfig;
 use broker_config::describe;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use controller::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use controller::state::schedule::DELIVER_TO;
 use controller::state::topic_name::CLUSTER_METADATA_TOPIC;
-use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, Request, Response,
 };
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{submit_charged, unexpected};
+use crate::handlers::submit::submit_charged;
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 6;
@@ -66,14 +66,9 @@ pub(super) async fn create(
         default_num_partitions: config.topics.num_partitions,
         default_replication_factor: config.topics.default_replication_factor,
     };
-    let command = Command::CreateTopics(command);
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, strict_quota_version, command).await;
-    let results = match outcome {
-        Ok(CommandOutcome::CreateTopics(results)) => results,
-        Ok(other) => fail_all(&unique, &unexpected(&other)),
-        Err(error) => fail_all(&unique, &error),
-    };
+    let results = outcome.unwrap_or_else(|error| fail_all(&unique, &error));
     let mut topics: Vec<_> =
         results.into_iter().map(|result| to_topic_result(&config, result)).collect();
     for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {

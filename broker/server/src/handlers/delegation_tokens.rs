@@ -6,12 +6,12 @@ use broker_config::SecurityProtocol;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::delegation_tokens::TokenSecret;
 use broker_security::{Operation, Resource};
+use controller::ApiError;
 use controller::command::{ChangeDelegationToken, TokenChange};
-use controller::{ApiError, Command, CommandOutcome};
 use node_common::principal::Principal;
 use protocol_codec::ErrorCode;
 
-use super::submit::{submit, unexpected};
+use super::submit::submit;
 use crate::broker::Broker;
 
 /// Returns whether this connection may send delegation token requests. The client must be authenticated, and not with a
@@ -66,13 +66,6 @@ pub(super) async fn change(
     {
         requester = token.owner.clone();
     }
-    let command = Command::ChangeDelegationToken(ChangeDelegationToken {
-        token_id: token.token_id.clone(),
-        requester,
-        change,
-    });
-    match submit(broker, context, command).await? {
-        CommandOutcome::ChangeDelegationToken(result) => result,
-        other => Err(unexpected(&other)),
-    }
+    let command = ChangeDelegationToken { token_id: token.token_id.clone(), requester, change };
+    submit(broker, context, command).await?
 }

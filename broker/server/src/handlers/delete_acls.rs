@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use broker_security::context::RequestContext;
+use controller::ApiError;
 use controller::acl::{AclBinding, AclBindingFilter};
-use controller::{ApiError, Command, CommandOutcome};
+use controller::command::DeleteAcls;
 use protocol_codec::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, Request, Response,
 };
@@ -12,7 +13,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::create_acls::check_alter_acls;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 type AclFilterResult = Result<Vec<AclBinding>, ApiError>;
 
@@ -26,11 +27,11 @@ pub(crate) async fn handle(
         return response(vec![Err(error); count]);
     }
     let filters = request.filters.iter().map(filter).collect();
-    response(match submit(broker, context, Command::DeleteAcls { filters }).await {
-        Ok(CommandOutcome::DeleteAcls(results)) => results,
-        Ok(other) => vec![Err(unexpected(&other)); count],
-        Err(error) => vec![Err(error); count],
-    })
+    response(
+        submit(broker, context, DeleteAcls { filters })
+            .await
+            .unwrap_or_else(|error| vec![Err(error); count]),
+    )
 }
 
 fn filter(filter: &DeleteAclsFilter) -> AclBindingFilter {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use broker_registry::service::topic::protect;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use controller::command::{DeleteTopicResult, TopicRef};
+use controller::ApiError;
+use controller::command::{DeleteTopicResult, DeleteTopics, TopicRef};
 use controller::state::{UNKNOWN_ID, UNKNOWN_NAME};
-use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::delete_topics::{DeletableTopicResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, denied, submit_charged, unexpected};
+use crate::handlers::submit::{code_and_message, denied, submit_charged};
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 5;
@@ -42,14 +42,10 @@ pub(crate) async fn handle(
         rejected.extend(fail_all(vec![topic.clone()], &error));
         false
     });
-    let command = Command::DeleteTopics { topics: topics.clone() };
+    let command = DeleteTopics { topics: topics.clone() };
     let (outcome, throttle_time_ms) =
         submit_charged(broker, context, VERSION_STRICT_QUOTA, command).await;
-    let mut results = match outcome {
-        Ok(CommandOutcome::DeleteTopics(results)) => results,
-        Ok(other) => fail_all(topics, &unexpected(&other)),
-        Err(error) => fail_all(topics, &error),
-    };
+    let mut results = outcome.unwrap_or_else(|error| fail_all(topics, &error));
     results.extend(rejected);
     Response { throttle_time_ms, ..response(results) }
 }

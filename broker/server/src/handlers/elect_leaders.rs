@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use controller::command::{ElectionType, PartitionRef, PartitionResult};
-use controller::{ApiError, Command, CommandOutcome, MetadataImage};
+use controller::command::{ElectLeaders, ElectionType, PartitionRef, PartitionResult};
+use controller::{ApiError, MetadataImage};
 use protocol_codec::messages::elect_leaders::{
     PartitionResult as PartitionResponse, ReplicaElectionResult, Request, Response, TopicPartitions,
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 /// The first version whose response has a top-level error code.
 const ERROR_CODE_SINCE: i16 = 1;
@@ -62,12 +62,7 @@ async fn elect(
         }
     };
     let partitions = topics.map(|topics| topics.iter().flat_map(partition_refs).collect());
-    let attempt = |partitions| async move {
-        match submit(broker, context, Command::ElectLeaders { election, partitions }).await? {
-            CommandOutcome::ElectLeaders(results) => Ok(results),
-            other => Err(unexpected(&other)),
-        }
-    };
+    let attempt = |partitions| submit(broker, context, ElectLeaders { election, partitions });
     let mut results = attempt(partitions).await?;
     for _ in 0..REPORT_RETRIES_MAX {
         let image = broker.image();

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use broker_replication::error_mapping::ToErrorCode;
+use broker_security::changes::Logged;
 use broker_security::context::RequestContext;
 use broker_security::{Resource, changes};
-use controller::command::MutatingClient;
+use controller::ApiError;
+use controller::command::{Charged, MutatingClient, Throttled};
 use controller::membership::VoterChange;
-use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
@@ -19,32 +20,31 @@ use crate::broker::Broker;
 ///
 /// # Errors
 /// The controller could not process the command.
-pub(crate) async fn submit(
+pub(crate) async fn submit<C: Logged>(
     broker: &Broker,
     context: &RequestContext,
-    command: Command,
-) -> Result<CommandOutcome, ApiError> {
+    command: C,
+) -> Result<C::Outcome, ApiError> {
     let outcome = broker.controller().submit(command.clone()).await;
     let outcome = outcome.map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
-    changes::log_changes(context, &command, &outcome);
+    changes::log_changes(context, &command.changes(&outcome));
     Ok(outcome)
 }
 
 /// Submits a command that counts against the client's mutation quota (KIP-599). From request version
 /// `strict_quota_version` on, an exhausted quota rejects it. Also returns the throttle time in milliseconds.
-pub(super) async fn submit_charged(
+pub(super) async fn submit_charged<C: Logged>(
     broker: &Broker,
     context: &RequestContext,
     strict_quota_version: i16,
-    command: Command,
-) -> (Result<CommandOutcome, ApiError>, i32) {
+    command: C,
+) -> (Result<C::Outcome, ApiError>, i32) {
     let client = mutating_client(context, context.api_version >= strict_quota_version);
-    let command = client.charge(command, &broker.image().client_quotas);
-    match submit(broker, context, command).await {
-        Ok(CommandOutcome::Throttled { outcome, throttle_ms }) => {
-            (Ok(*outcome), i32::try_from(throttle_ms).unwrap_or(i32::MAX))
+    match submit(broker, context, Charged { client: Some(client), command }).await {
+        Ok(Throttled { outcome, throttle_ms }) => {
+            (Ok(outcome), i32::try_from(throttle_ms).unwrap_or(i32::MAX))
         }
-        other => (other, 0),
+        Err(error) => (Err(error), 0),
     }
 }
 
@@ -71,16 +71,7 @@ pub(super) async fn change_voters(
     if cluster_id.is_some_and(|given| own.is_none_or(|own| **own != *given)) {
         return Err(ApiError::bare(ErrorCode::InconsistentClusterId));
     }
-    match submit(broker, context, Command::ChangeVoters(change)).await? {
-        CommandOutcome::ChangeVoters(result) => result,
-        other => Err(unexpected(&other)),
-    }
-}
-
-/// Logs an outcome that does not match its command, and returns an error. This is a bug, but no reason to panic.
-pub(crate) fn unexpected(outcome: &CommandOutcome) -> ApiError {
-    tracing::error!(?outcome, "The controller returned an outcome that does not match the command");
-    ApiError::bare(ErrorCode::UnknownServerError)
+    submit(broker, context, change).await?
 }
 
 /// Returns the authorization error for `resource`.

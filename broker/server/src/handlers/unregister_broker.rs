@@ -1,24 +1,20 @@
 //! UnregisterBroker: removes the registration of a decommissioned broker.
 
 use broker_security::context::RequestContext;
-use controller::{Command, CommandOutcome};
+use controller::command::UnregisterBroker;
 use protocol_codec::BrokerId;
 use protocol_codec::messages::unregister_broker::{Request, Response};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let command = Command::UnregisterBroker { broker_id: BrokerId(request.broker_id) };
-    let result = match submit(broker, context, command).await {
-        Ok(CommandOutcome::UnregisterBroker(result)) => result,
-        Ok(other) => Err(unexpected(&other)),
-        Err(error) => Err(error),
-    };
+    let command = UnregisterBroker { broker_id: BrokerId(request.broker_id) };
+    let result = submit(broker, context, command).await.flatten();
     let (error_code, error_message) = code_and_message(result);
     Response { error_code, error_message, ..Default::default() }
 }

@@ -1,24 +1,20 @@
 //! UnregisterController: removes the registration of a decommissioned controller.
 
 use broker_security::context::RequestContext;
-use controller::{Command, CommandOutcome};
+use controller::command::UnregisterController;
 use protocol_codec::BrokerId;
 use protocol_codec::messages::unregister_controller::{Request, Response};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let command = Command::UnregisterController { controller_id: BrokerId(request.controller_id) };
-    let result = match submit(broker, context, command).await {
-        Ok(CommandOutcome::UnregisterController(result)) => result,
-        Ok(other) => Err(unexpected(&other)),
-        Err(error) => Err(error),
-    };
+    let command = UnregisterController { controller_id: BrokerId(request.controller_id) };
+    let result = submit(broker, context, command).await.flatten();
     let (error_code, error_message) = code_and_message(result);
     Response { error_code, error_message, ..Default::default() }
 }

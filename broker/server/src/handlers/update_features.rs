@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use broker_security::context::RequestContext;
+use controller::ApiError;
 use controller::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
-use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::StrBytes;
 use protocol_codec::messages::update_features::{
     FeatureUpdateKey, Request, Response, UpdatableFeatureResult,
 };
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, submit, unexpected};
+use crate::handlers::submit::{code_and_message, submit};
 
 /// The last version whose response has per-feature results.
 const RESULTS_UNTIL: i16 = 1;
@@ -23,10 +23,9 @@ pub(crate) async fn handle(
 ) -> Response {
     let updates = request.feature_updates.iter().map(update).collect();
     let validate_only = request.validate_only;
-    let command = Command::UpdateFeatures(UpdateFeatures { updates, validate_only });
+    let command = UpdateFeatures { updates, validate_only };
     let updated = match submit(broker, context, command).await {
-        Ok(CommandOutcome::UpdateFeatures(result)) => result.map_err(top_level_error),
-        Ok(other) => Err(unexpected(&other)),
+        Ok(result) => result.map_err(top_level_error),
         Err(error) => Err(error),
     };
     let mut response = Response::default();

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use controller::command::{CommandOutcome, NewTopic};
+use controller::command::NewTopic;
 use controller::image::configs::DELIVER_TO;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
@@ -52,10 +52,7 @@ impl DevOptions {
 
 async fn create_topics(broker: &Broker, topics: Vec<NewTopic>) -> Result<(), StartError> {
     let command = create_command(topics, &broker.config());
-    let CommandOutcome::CreateTopics(results) = broker.controller().submit(command).await? else {
-        return Err(StartError::Failed("CreateTopics had an unexpected result".to_owned()));
-    };
-    for topic in results {
+    for topic in broker.controller().submit(command).await? {
         if let Err(error) = topic.result {
             let name = topic.name;
             return Err(StartError::Failed(format!("cannot create topic '{name}': {error}")));

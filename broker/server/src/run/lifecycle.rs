@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
-use controller::command::{BrokerIntent, HeartbeatState};
-use controller::command::{Command, CommandOutcome, RegisterBroker};
+use controller::command::{BrokerHeartbeat, BrokerIntent, Command, HeartbeatState, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::task::spawn;
@@ -189,25 +188,25 @@ impl Heartbeater {
             let current_epoch =
                 self.controller.image().brokers.get(registration.broker_id).map(|b| b.epoch);
             registration.replaces_epoch = Some(current_epoch.unwrap_or(-1));
-            match self.submit_with_retry(Command::RegisterBroker(registration.clone())).await? {
-                CommandOutcome::RegisterBroker(Ok(epoch)) => {
+            match self.submit_with_retry(registration.clone()).await? {
+                Ok(epoch) => {
                     self.epoch.set(epoch);
                     return Ok(Ok(()));
                 }
                 // This node's metadata was behind.
-                CommandOutcome::RegisterBroker(Err(error))
-                    if error.code == ErrorCode::StaleBrokerEpoch =>
-                {
+                Err(error) if error.code == ErrorCode::StaleBrokerEpoch => {
                     sleep(FAST_INTERVAL).await;
                 }
-                CommandOutcome::RegisterBroker(Err(error)) => return Ok(Err(error)),
-                other => return Err(unexpected(&other)),
+                Err(error) => return Ok(Err(error)),
             }
         }
     }
 
     /// Submits an idempotent command, and retries until an active controller has processed it.
-    async fn submit_with_retry(&self, command: Command) -> Result<CommandOutcome, ControllerError> {
+    async fn submit_with_retry<C: Command>(
+        &self,
+        command: C,
+    ) -> Result<C::Outcome, ControllerError> {
         loop {
             match self.controller.submit(command.clone()).await {
                 Err(ControllerError::NotController { .. } | ControllerError::OutcomeUnknown) => {
@@ -290,7 +289,7 @@ impl Heartbeater {
         target_state: BrokerIntent,
         applied: u64,
     ) -> Result<Result<HeartbeatState, ApiError>, ControllerError> {
-        let heartbeat = Command::BrokerHeartbeat {
+        let heartbeat = BrokerHeartbeat {
             broker_id: self.registration.broker_id,
             broker_epoch: self.epoch.get(),
             applied,
@@ -302,10 +301,7 @@ impl Heartbeater {
             is_cordoned: self.is_cordoned(),
             links: self.connectivity.report(),
         };
-        match self.controller.submit(heartbeat).await? {
-            CommandOutcome::BrokerHeartbeat(result) => Ok(result),
-            other => Err(unexpected(&other)),
-        }
+        self.controller.submit(heartbeat).await
     }
 
     /// Returns whether all online log directories are cordoned.
@@ -341,8 +337,4 @@ impl Heartbeater {
             Err(error) => tracing::warn!("Failed to register this broker: {error}"),
         }
     }
-}
-
-fn unexpected(outcome: &CommandOutcome) -> ControllerError {
-    ControllerError::Internal(format!("the outcome does not match the command: {outcome:?}"))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::coordinator::event::{Event, StateRequest};
 use broker_coordinator::share::key::ShareKey;
-use controller::command::{AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations};
+use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::ConfigResource;
 use node_common::internal_topics::SHARE_STATE_TOPIC;
 use protocol_codec::Uuid;
@@ -31,7 +31,7 @@ pub(crate) async fn enable(context: Arc<ShareContext>) {
             let resource = ConfigResource::topic(SHARE_STATE_TOPIC);
             let operations = ConfigOperations::Incremental(vec![set]);
             let changes = vec![ConfigChange { resource, operations }];
-            let command = Command::AlterConfigs(AlterConfigs { changes, validate_only: false });
+            let command = AlterConfigs { changes, validate_only: false };
             if let Err(error) = context.node.controller.submit(command).await {
                 tracing::warn!("{SHARE_STATE_TOPIC} is not compacted yet: {error}");
             }

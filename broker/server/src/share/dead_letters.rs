@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use broker_coordinator::share::partition::ArchivedRange;
 use broker_replication::inter_broker::{LocalProducer, produce_batch};
-use controller::command::{CommandOutcome, NewTopic};
+use controller::command::NewTopic;
 use controller::image::configs::ConfigResource;
 use node_common::backoff::Backoff;
 use node_common::{blocking, watchdog};
@@ -278,9 +278,8 @@ async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
     };
     let command = create_command(vec![new], &context.node.config());
     let outcome = context.node.controller.submit(command).await;
-    let outcome = outcome.map_err(|error| DlqError::NotCreated(error.to_string()))?;
-    if let CommandOutcome::CreateTopics(topics) = outcome
-        && let Some(error) = topics.into_iter().find_map(|topic| topic.result.err())
+    let topics = outcome.map_err(|error| DlqError::NotCreated(error.to_string()))?;
+    if let Some(error) = topics.into_iter().find_map(|topic| topic.result.err())
         && error.code != ErrorCode::TopicAlreadyExists
     {
         return Err(DlqError::NotCreated(error.message.unwrap_or_else(|| error.code.to_string())));

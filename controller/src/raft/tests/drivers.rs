@@ -11,7 +11,7 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::time::Instant;
 
 use super::member;
-use crate::command::{Command, CommandOutcome, CreateTopics};
+use crate::command::{AnyCommand, AnyOutcome, CreateTopics, DeleteTopics};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::handle::{ControllerHandle, ControllerNode};
@@ -141,8 +141,8 @@ impl Cluster {
 
 async fn create(node: &ControllerHandle, name: &str) {
     let create = CreateTopics { topics: vec![new_topic(name, 1, 1)], ..CreateTopics::default() };
-    let Ok(CommandOutcome::CreateTopics(created)) =
-        node.submit(Command::CreateTopics(create)).await
+    let Ok(AnyOutcome::CreateTopics(created)) =
+        node.submit_any(AnyCommand::CreateTopics(create)).await
     else {
         panic!("{name}: expected a CreateTopics outcome");
     };
@@ -176,8 +176,8 @@ fn oversized_command_is_not_forwarded() {
         let node = cluster.node(1);
         node.ready().await.unwrap();
         let topics = vec![new_topic(&"a".repeat(33 << 20), 1, 1)];
-        let create = Command::CreateTopics(CreateTopics { topics, ..CreateTopics::default() });
-        let rejected = node.submit(create).await;
+        let create = AnyCommand::CreateTopics(CreateTopics { topics, ..CreateTopics::default() });
+        let rejected = node.submit_any(create).await;
         assert!(matches!(rejected, Err(ControllerError::TooLarge { max, .. }) if max == 32 << 20));
     });
 }
@@ -242,11 +242,13 @@ fn observer_follows_and_forwards_commands() {
         cluster.network.running.lock().clear();
         // The observer may still consider one of them the leader.
         assert_eq!(observer.describe_quorum().await.leader, None, "all voters are stopped");
-        let delete = Command::DeleteTopics { topics: Vec::new() };
+        let delete = AnyCommand::DeleteTopics(DeleteTopics { topics: Vec::new() });
         let rejected = observer.submit_until(Instant::now(), delete).await.unwrap_err();
         assert_eq!(rejected.to_string(), "no active controller is available");
         observer.shutdown().await;
-        let rejected = observer.submit(Command::DeleteTopics { topics: Vec::new() }).await;
+        let rejected = observer
+            .submit_any(AnyCommand::DeleteTopics(DeleteTopics { topics: Vec::new() }))
+            .await;
         assert_eq!(rejected, Err(ControllerError::Stopped("it was shut down".into())));
     });
 }

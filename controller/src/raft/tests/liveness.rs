@@ -3,7 +3,7 @@
 use protocol_codec::BrokerId;
 
 use super::world::QuorumSimulation;
-use crate::command::{BrokerIntent, Command, LinkReport};
+use crate::command::{AnyCommand, BrokerHeartbeat, BrokerIntent, LinkReport};
 use crate::testing::broker_registration;
 
 /// Returns a cluster of three voters whose brokers are unfenced.
@@ -15,7 +15,7 @@ fn serving() -> QuorumSimulation {
     world.start(3, Vec::new());
     world.run_until("three voters", QuorumSimulation::has_converged);
     for broker_id in 1..=3 {
-        submit(&mut world, Command::RegisterBroker(broker_registration(broker_id)));
+        submit(&mut world, AnyCommand::RegisterBroker(broker_registration(broker_id)));
     }
     world.run_until("three brokers", |world| world.newest().brokers.iter().count() == 3);
     heartbeats(&mut world, &[1, 2, 3]);
@@ -23,7 +23,7 @@ fn serving() -> QuorumSimulation {
     world
 }
 
-fn submit(world: &mut QuorumSimulation, command: Command) {
+fn submit(world: &mut QuorumSimulation, command: AnyCommand) {
     world.run_until("a leader", |world| world.leader().is_some());
     let leader = world.leader().unwrap();
     world.node(leader).submit(0, 0, command, Box::new(|_| {}));
@@ -39,7 +39,7 @@ fn heartbeats(world: &mut QuorumSimulation, brokers: &[i32]) {
 fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
     let broker_id = BrokerId(broker_id);
     let broker_epoch = world.newest().brokers.get(broker_id).unwrap().epoch;
-    let heartbeat = Command::BrokerHeartbeat {
+    let heartbeat = AnyCommand::BrokerHeartbeat(BrokerHeartbeat {
         broker_id,
         broker_epoch,
         applied,
@@ -50,7 +50,7 @@ fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
         dir_stalls_ms: Vec::new(),
         is_cordoned: false,
         links: LinkReport::default(),
-    };
+    });
     submit(world, heartbeat);
 }
 

@@ -8,7 +8,7 @@ use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use raft::eraftpb::MessageType;
 
 use super::world::QuorumSimulation;
-use crate::command::{Command, CommandOutcome};
+use crate::command::{AnyCommand, AnyOutcome};
 use crate::image::voters::Voter;
 use crate::membership::VoterChange;
 use crate::raft::node::RaftNodeError;
@@ -109,7 +109,7 @@ fn removed_leader_transfers_leadership_first() {
     while outcome.lock().is_none() {
         let leader = ready_leader(&mut world);
         let reply = outcome.clone();
-        let remove = Command::ChangeVoters(VoterChange::Remove(voter));
+        let remove = AnyCommand::VoterChange(VoterChange::Remove(voter));
         let done = Arc::new(Mutex::new(false));
         let is_done = done.clone();
         world.node(leader).submit(
@@ -123,19 +123,19 @@ fn removed_leader_transfers_leadership_first() {
         );
         world.run_until("a reply", |_| *done.lock());
     }
-    assert_eq!(*outcome.lock(), Some(CommandOutcome::ChangeVoters(Ok(()))));
+    assert_eq!(*outcome.lock(), Some(AnyOutcome::VoterChange(Ok(()))));
     assert!(!world.newest().voters.is_member(&voter));
     assert_ne!(ready_leader(&mut world), old);
 }
 
-type OutcomeSlot = Arc<Mutex<Option<CommandOutcome>>>;
+type OutcomeSlot = Arc<Mutex<Option<AnyOutcome>>>;
 
 fn change(world: &mut QuorumSimulation, change: VoterChange) -> OutcomeSlot {
     let leader = ready_leader(world);
     let outcome = OutcomeSlot::default();
     let reply = outcome.clone();
     let reply = Box::new(move |result: Result<_, _>| *reply.lock() = result.ok());
-    world.node(leader).submit(0, 0, Command::ChangeVoters(change), reply);
+    world.node(leader).submit(0, 0, AnyCommand::VoterChange(change), reply);
     outcome
 }
 
@@ -150,7 +150,7 @@ fn concurrent_voter_changes_all_complete() {
         new.iter().map(|voter| change(&mut world, VoterChange::Add(*voter))).collect();
     world.run_until("all replies", |_| outcomes.iter().all(|outcome| outcome.lock().is_some()));
     for (outcome, voter) in outcomes.iter().zip(&new) {
-        assert_eq!(*outcome.lock(), Some(CommandOutcome::ChangeVoters(Ok(()))));
+        assert_eq!(*outcome.lock(), Some(AnyOutcome::VoterChange(Ok(()))));
         assert!(world.newest().voters.voters.contains(voter));
     }
 }
@@ -185,8 +185,8 @@ fn removal_is_rejected_during_a_pending_add() {
     world.step();
     world.blocked.clear();
     world.run_until("both replies", |_| added.lock().is_some() && removed.lock().is_some());
-    assert_eq!(*added.lock(), Some(CommandOutcome::ChangeVoters(Ok(()))));
-    let Some(CommandOutcome::ChangeVoters(Err(error))) = removed.lock().take() else { panic!() };
+    assert_eq!(*added.lock(), Some(AnyOutcome::VoterChange(Ok(()))));
+    let Some(AnyOutcome::VoterChange(Err(error))) = removed.lock().take() else { panic!() };
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
     world.run_until("four voters", QuorumSimulation::has_converged);
 }
@@ -204,7 +204,7 @@ fn removed_voter_stays_a_learner_until_added() {
     };
     let removed = change(&mut world, VoterChange::Remove(voter));
     world.run_until("the node is a learner", is_learner);
-    assert_eq!(*removed.lock(), Some(CommandOutcome::ChangeVoters(Ok(()))));
+    assert_eq!(*removed.lock(), Some(AnyOutcome::VoterChange(Ok(()))));
 
     world.kill(removed_id);
     world.start(removed_id, Vec::new());
@@ -226,7 +226,7 @@ fn adding_an_absent_voter_times_out() {
     let absent = Voter { node_id: BrokerId(9), directory_id: Uuid::from_bytes([99; 16]) };
     let outcome = change(&mut world, VoterChange::Add(absent));
     world.run_until("a reply", |_| outcome.lock().is_some());
-    let Some(CommandOutcome::ChangeVoters(Err(error))) = outcome.lock().take() else { panic!() };
+    let Some(AnyOutcome::VoterChange(Err(error))) = outcome.lock().take() else { panic!() };
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
     assert_eq!(world.newest().controllers.get(BrokerId(9)), None);
 }

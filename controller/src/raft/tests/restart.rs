@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use protocol_codec::{BrokerId, Uuid};
 
-use crate::command::{Command, CommandOutcome, CreateTopics};
+use crate::command::{AnyCommand, AnyOutcome, CreateTopics};
 use crate::config::ControllerConfig;
 use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
@@ -29,11 +29,11 @@ fn start(store: impl RaftStore + 'static, snapshot_bytes: u64) -> ControllerHand
 }
 
 fn create(handle: &ControllerHandle, name: &str, partitions: i32) {
-    let command = Command::CreateTopics(CreateTopics {
+    let command = AnyCommand::CreateTopics(CreateTopics {
         topics: vec![new_topic(name, partitions, 1)],
         ..CreateTopics::default()
     });
-    let CommandOutcome::CreateTopics(results) = block_on(handle.submit(command)).unwrap() else {
+    let AnyOutcome::CreateTopics(results) = block_on(handle.submit_any(command)).unwrap() else {
         panic!("expected a CreateTopics outcome")
     };
     assert!(results[0].result.is_ok(), "{results:?}");

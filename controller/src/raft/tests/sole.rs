@@ -9,8 +9,8 @@ use raft::eraftpb::Entry;
 
 use crate::acl::AclBinding;
 use crate::command::{
-    AlterConfigs, Command, CommandOutcome, ConfigChange, ConfigOperation, ConfigOperations,
-    CreateTopics, TopicRef,
+    AlterConfigs, AnyCommand, AnyOutcome, ConfigChange, ConfigOperation, ConfigOperations,
+    CreateAcls, CreateTopics, DeleteTopics, FenceBroker, TopicRef,
 };
 use crate::config::ControllerConfig;
 use crate::encoding::encode_entry;
@@ -30,8 +30,8 @@ fn start(store: impl RaftStore + 'static) -> ControllerHandle {
     start_without_peers(config, Box::new(store), Box::new(|_, _| {})).unwrap()
 }
 
-fn create(name: &str, partitions: i32) -> Command {
-    Command::CreateTopics(CreateTopics {
+fn create(name: &str, partitions: i32) -> AnyCommand {
+    AnyCommand::CreateTopics(CreateTopics {
         topics: vec![new_topic(name, partitions, 1)],
         default_num_partitions: 1,
         default_replication_factor: 1,
@@ -39,18 +39,18 @@ fn create(name: &str, partitions: i32) -> Command {
     })
 }
 
-fn configure(topic: &str, name: &str) -> Command {
+fn configure(topic: &str, name: &str) -> AnyCommand {
     let resource = ConfigResource { kind: ConfigResourceType::Topic, name: topic.into() };
     let set = ConfigOperation::Set(Some("1".into()));
     let operations = ConfigOperations::Incremental(vec![(name.into(), set)]);
-    Command::AlterConfigs(AlterConfigs {
+    AnyCommand::AlterConfigs(AlterConfigs {
         changes: vec![ConfigChange { resource, operations }],
         validate_only: false,
     })
 }
 
-fn created(outcome: &CommandOutcome) -> Result<(), ErrorCode> {
-    let CommandOutcome::CreateTopics(results) = outcome else {
+fn created(outcome: &AnyOutcome) -> Result<(), ErrorCode> {
+    let AnyOutcome::CreateTopics(results) = outcome else {
         panic!("expected a CreateTopics outcome: {outcome:?}")
     };
     results[0].result.clone().map(|_| ()).map_err(|error| error.code)
@@ -147,7 +147,7 @@ fn listener_runs_before_the_reply_and_the_image() {
     .unwrap();
     block_on(handle.ready()).unwrap();
     block_on(register_and_unfence(&handle, 1));
-    let outcome = block_on(handle.submit(create("orders", 3))).unwrap();
+    let outcome = block_on(handle.submit_any(create("orders", 3))).unwrap();
     assert_eq!(created(&outcome), Ok(()));
     let last = seen.lock().last().cloned().unwrap();
     assert_eq!(last.topics.by_name("orders").unwrap().partition_count(), 3);
@@ -172,7 +172,7 @@ fn blocked_listener_does_not_block_the_node() {
     block_on(register_and_unfence(&handle, 1));
     let before = handle.quorum_status().high_watermark;
     block_on(async {
-        let slow = handle.submit(create("slow", 1));
+        let slow = handle.submit_any(create("slow", 1));
         let next = async {
             while handle.quorum_status().high_watermark == before {
                 tokio::task::yield_now().await;
@@ -181,7 +181,7 @@ fn blocked_listener_does_not_block_the_node() {
                 handle.image().topics.is_empty(),
                 "the image is hidden until the listener returns"
             );
-            let next = handle.submit(create("next", 1));
+            let next = handle.submit_any(create("next", 1));
             drop(release);
             next.await
         };
@@ -198,7 +198,7 @@ fn concurrent_commands_see_each_other() {
     block_on(register_and_unfence(&handle, 1));
     let outcomes = block_on(async {
         let (first, second) =
-            tokio::join!(handle.submit(create("a", 1)), handle.submit(create("a", 1)));
+            tokio::join!(handle.submit_any(create("a", 1)), handle.submit_any(create("a", 1)));
         [first.unwrap(), second.unwrap()]
     });
     let mut results = outcomes.map(|outcome| created(&outcome));
@@ -214,7 +214,7 @@ fn queued_commands_share_writes() {
     block_on(register_and_unfence(&handle, 1));
     let before = store.appends();
     block_on(async {
-        let commands = (0..200).map(|n| handle.submit(create(&format!("t{n}"), 1)));
+        let commands = (0..200).map(|n| handle.submit_any(create(&format!("t{n}"), 1)));
         for outcome in crate::testing::join_all(commands).await {
             assert_eq!(created(&outcome.unwrap()), Ok(()));
         }
@@ -231,17 +231,17 @@ fn full_disk_rejects_changes_until_space_is_freed() {
     block_on(handle.ready()).unwrap();
     block_on(register_and_unfence(&handle, 1));
     store.set_full(true);
-    assert_eq!(block_on(handle.submit(create("a", 1))), Err(ControllerError::NoSpace));
+    assert_eq!(block_on(handle.submit_any(create("a", 1))), Err(ControllerError::NoSpace));
     store.set_full(false);
-    assert_eq!(created(&block_on(handle.submit(create("a", 1))).unwrap()), Ok(()));
+    assert_eq!(created(&block_on(handle.submit_any(create("a", 1))).unwrap()), Ok(()));
     store.set_full(true);
     // Only commands that free space or that consumers need are allowed.
-    let rejected = block_on(handle.submit(configure("a", "max.message.bytes")));
+    let rejected = block_on(handle.submit_any(configure("a", "max.message.bytes")));
     assert_eq!(rejected, Err(ControllerError::NoSpace));
     let delete = TopicRef { name: Some("a".into()), ..TopicRef::default() };
-    let delete = Command::DeleteTopics { topics: vec![delete] };
+    let delete = AnyCommand::DeleteTopics(DeleteTopics { topics: vec![delete] });
     for allowed in [create("__consumer_offsets", 1), configure("a", "retention.ms"), delete] {
-        block_on(handle.submit(allowed)).unwrap();
+        block_on(handle.submit_any(allowed)).unwrap();
     }
     assert!(handle.image().topics.by_name("a").is_none());
 }
@@ -253,10 +253,10 @@ fn broker_fencing_is_split_into_entries() {
     block_on(handle.ready()).unwrap();
     let broker_epoch = block_on(register_and_unfence(&handle, 1));
     let partitions = i32::try_from(RECORDS_PER_ENTRY_MAX).unwrap() + 1;
-    assert_eq!(created(&block_on(handle.submit(create("wide", partitions))).unwrap()), Ok(()));
+    assert_eq!(created(&block_on(handle.submit_any(create("wide", partitions))).unwrap()), Ok(()));
     let before = handle.image().last_applied.index;
-    let fence = Command::FenceBroker { broker_id: BrokerId(1), broker_epoch };
-    assert_eq!(block_on(handle.submit(fence)), Ok(CommandOutcome::FenceBroker(Ok(()))));
+    let fence = AnyCommand::FenceBroker(FenceBroker { broker_id: BrokerId(1), broker_epoch });
+    assert_eq!(block_on(handle.submit_any(fence)), Ok(AnyOutcome::FenceBroker(Ok(()))));
     let image = handle.image();
     assert_eq!(image.last_applied.index - before, 2);
     let topic = image.topics.by_name("wide").unwrap();
@@ -269,7 +269,7 @@ fn rejects_commands_after_shutdown() {
     let handle = start(MemStore::new());
     block_on(handle.ready()).unwrap();
     block_on(handle.shutdown());
-    let rejected = block_on(handle.submit(create("a", 1)));
+    let rejected = block_on(handle.submit_any(create("a", 1)));
     assert_eq!(rejected, Err(ControllerError::Stopped("it was shut down".into())));
 }
 
@@ -281,8 +281,8 @@ fn an_idle_node_writes_nothing() {
     block_on(register_and_unfence(&handle, 1));
     let (appends, applied) = (store.appends(), handle.image().last_applied);
     // A command that changes nothing wakes the node but causes no write.
-    let unknown = Command::DeleteTopics { topics: Vec::new() };
-    block_on(handle.submit(unknown)).unwrap();
+    let unknown = AnyCommand::DeleteTopics(DeleteTopics { topics: Vec::new() });
+    block_on(handle.submit_any(unknown)).unwrap();
     assert_eq!((store.appends(), handle.image().last_applied), (appends, applied));
 }
 
@@ -306,7 +306,7 @@ fn disk_store_restores_the_image() {
     println!("fresh: {:?}", started.elapsed());
     block_on(register_and_unfence(&first, 1));
     let started = Instant::now();
-    let outcome = block_on(first.submit(create("wide", 1000))).unwrap();
+    let outcome = block_on(first.submit_any(create("wide", 1000))).unwrap();
     println!("1,000 partitions: {:?}", started.elapsed());
     assert_eq!(created(&outcome), Ok(()));
     let before = first.image();
@@ -326,20 +326,20 @@ fn panicking_command_does_not_stop_the_controller() {
     let node = start(MemStore::new());
     block_on(node.ready()).unwrap();
     block_on(register_and_unfence(&node, 1));
-    block_on(node.submit(create("t", 1))).unwrap();
+    block_on(node.submit_any(create("t", 1))).unwrap();
     let set = ConfigOperation::Set(Some("no number".into()));
     let change = ConfigChange {
         resource: ConfigResource::topic("t"),
         operations: ConfigOperations::Incremental(vec![("min.insync.replicas".into(), set)]),
     };
     let alter = AlterConfigs { changes: vec![change], validate_only: false };
-    block_on(node.submit(Command::AlterConfigs(alter))).unwrap();
+    block_on(node.submit_any(AnyCommand::AlterConfigs(alter))).unwrap();
     let (broker_id, broker_epoch) =
         (BrokerId(1), node.image().brokers.get(BrokerId(1)).unwrap().epoch);
-    let fence = Command::FenceBroker { broker_id, broker_epoch };
-    let rejected = block_on(node.submit(fence));
+    let fence = AnyCommand::FenceBroker(FenceBroker { broker_id, broker_epoch });
+    let rejected = block_on(node.submit_any(fence));
     assert!(matches!(rejected, Err(ControllerError::Internal(_))), "{rejected:?}");
-    assert_eq!(created(&block_on(node.submit(create("u", 1))).unwrap()), Ok(()));
+    assert_eq!(created(&block_on(node.submit_any(create("u", 1))).unwrap()), Ok(()));
 }
 
 /// A larger entry would not reach the followers before their election timeout.
@@ -357,9 +357,9 @@ fn client_command_size_is_limited() {
             operation: 3,
             permission_type: 3,
         };
-        block_on(handle.submit(Command::CreateAcls { acls: vec![acl] }))
+        block_on(handle.submit_any(AnyCommand::CreateAcls(CreateAcls { acls: vec![acl] })))
     };
     assert!(matches!(create(8 << 20), Err(ControllerError::TooLarge { .. })));
     assert_eq!(handle.image().acls.iter().count(), 0);
-    assert_eq!(create(8_000_000), Ok(CommandOutcome::CreateAcls(vec![Ok(())])));
+    assert_eq!(create(8_000_000), Ok(AnyOutcome::CreateAcls(vec![Ok(())])));
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 
 use super::member;
-use crate::command::{Command, CommandOutcome, CreateTopics, RegisterBroker};
+use crate::command::{AnyCommand, AnyOutcome, CreateTopics, RegisterBroker, UnfenceBroker};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::image::MetadataImage;
@@ -22,7 +22,7 @@ const IDS: [i32; 3] = [1, 2, 3];
 /// The timeout of every wait, in ticks. An election takes about 20.
 const TICKS_MAX: usize = 2000;
 
-type ResultSlot = Arc<Mutex<Option<Result<CommandOutcome, ControllerError>>>>;
+type ResultSlot = Arc<Mutex<Option<Result<AnyOutcome, ControllerError>>>>;
 
 struct Cluster {
     nodes: Vec<Option<RaftNode>>,
@@ -153,7 +153,7 @@ impl Cluster {
         self.find_leader().unwrap()
     }
 
-    fn submit(&mut self, id: i32, command: Command) -> ResultSlot {
+    fn submit(&mut self, id: i32, command: AnyCommand) -> ResultSlot {
         self.seeds += 1;
         let seed = self.seeds;
         let slot = ResultSlot::default();
@@ -164,7 +164,7 @@ impl Cluster {
     }
 
     /// Submits a command to the leader and waits for the outcome.
-    fn run(&mut self, command: Command) -> CommandOutcome {
+    fn run(&mut self, command: AnyCommand) -> AnyOutcome {
         let leader = self.leader();
         let slot = self.submit(leader, command);
         self.tick_until("a reply", |_| slot.lock().is_some());
@@ -174,17 +174,18 @@ impl Cluster {
     fn with_broker() -> Self {
         let mut cluster = Cluster::new();
         let register = RegisterBroker { broker_id: BrokerId(1), ..broker_registration(1) };
-        let CommandOutcome::RegisterBroker(Ok(broker_epoch)) =
-            cluster.run(Command::RegisterBroker(register))
+        let AnyOutcome::RegisterBroker(Ok(broker_epoch)) =
+            cluster.run(AnyCommand::RegisterBroker(register))
         else {
             panic!("not registered");
         };
-        cluster.run(Command::UnfenceBroker { broker_id: BrokerId(1), broker_epoch });
+        cluster
+            .run(AnyCommand::UnfenceBroker(UnfenceBroker { broker_id: BrokerId(1), broker_epoch }));
         cluster
     }
 
     fn create(&mut self, name: &str) {
-        let CommandOutcome::CreateTopics(results) = self.run(create(name)) else {
+        let AnyOutcome::CreateTopics(results) = self.run(create(name)) else {
             panic!("expected a CreateTopics outcome")
         };
         assert!(results[0].result.is_ok(), "{results:?}");
@@ -208,8 +209,8 @@ impl Cluster {
     }
 }
 
-fn create(name: &str) -> Command {
-    Command::CreateTopics(CreateTopics {
+fn create(name: &str) -> AnyCommand {
+    AnyCommand::CreateTopics(CreateTopics {
         topics: vec![new_topic(name, 3, 1)],
         default_num_partitions: 1,
         default_replication_factor: 1,

@@ -11,7 +11,7 @@ use raft::StateRole;
 use raft::eraftpb::MessageType;
 use seeded_rng::SeededRng;
 
-use crate::command::{AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations};
+use crate::command::{AlterConfigs, AnyCommand, ConfigChange, ConfigOperation, ConfigOperations};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::image::configs::ConfigResource;
@@ -201,7 +201,7 @@ impl QuorumSimulation {
         self.commands += 1;
         let name = format!("k{}", self.commands);
         let set = ConfigOperation::Set(Some("v".into()));
-        let command = Command::AlterConfigs(AlterConfigs {
+        let command = AnyCommand::AlterConfigs(AlterConfigs {
             changes: vec![ConfigChange {
                 resource: ConfigResource::default_broker(),
                 operations: ConfigOperations::Incremental(vec![(name.as_str().into(), set)]),
@@ -318,7 +318,7 @@ impl QuorumSimulation {
             for other in self.running().into_iter().filter(|other| *other != node_id) {
                 if !self.blocked.contains(&(node_id, other)) {
                     let join =
-                        Command::ChangeVoters(VoterChange::Join { voter: local, endpoint: None });
+                        AnyCommand::VoterChange(VoterChange::Join { voter: local, endpoint: None });
                     self.node(other).submit(0, 0, join, Box::new(|_| {}));
                 }
             }

@@ -4,11 +4,10 @@
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
-use super::{Decision, conflict, raised};
-use crate::command::{
-    ConfigChange, ConfigOperations, MirrorChange, MirrorReport, MirrorTopicChange,
-    TruncatePartition, TruncateTopic,
+use super::commands::{
+    MirrorChange, MirrorReport, MirrorTopicChange, TruncatePartition, TruncateTopic,
 };
+use super::{ChangeDecision, conflict, raised};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -19,9 +18,10 @@ use crate::image::mirrors::{
 };
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
+use crate::state::alter_configs::{ConfigChange, ConfigOperations};
 use crate::state::{alter_configs, create_partitions, elections, tier};
 
-impl Decision<'_> {
+impl ChangeDecision<'_> {
     pub(super) fn change_topic(
         &mut self,
         topic_id: Uuid,

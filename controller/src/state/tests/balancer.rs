@@ -4,21 +4,21 @@ use std::fmt::Write as _;
 
 use protocol_codec::BrokerId;
 
-use crate::command::{BalancerChange, Command, MoveChange};
+use crate::command::{AnyCommand, Balance, BalancerChange, MoveChange};
 use crate::image::MetadataImage;
 use crate::image::balancer::{BrokerMark, DrainOptions, MoveReason, QueuedMove};
 
 /// `drain BROKER`, `queue t-0 TARGET [EXPECTED]`, `start t-0 REPLICAS`, or `revert|remove|cancel t-0`
-pub(super) fn command(words: &[&str], image: &MetadataImage) -> Command {
+pub(super) fn command(words: &[&str], image: &MetadataImage) -> AnyCommand {
     let ids =
         |text: &&str| text.split(',').map(|id| id.parse().unwrap()).collect::<Vec<BrokerId>>();
     let change = match words[0] {
         "drain" => {
             let mark = Some(BrokerMark::Draining(DrainOptions::default()));
-            return Command::Balance(vec![BalancerChange::Mark {
+            return AnyCommand::Balance(Balance(vec![BalancerChange::Mark {
                 broker_id: ids(&words[1])[0],
                 mark,
-            }]);
+            }]));
         }
         "queue" => MoveChange::Queue {
             queued: QueuedMove { target: ids(&words[2]), reason: MoveReason::Drain },
@@ -32,7 +32,7 @@ pub(super) fn command(words: &[&str], image: &MetadataImage) -> Command {
     };
     let (topic, index) = words[1].rsplit_once('-').unwrap();
     let partition = (image.topics.by_name(topic).unwrap().id, index.parse().unwrap());
-    Command::Balance(vec![BalancerChange::Move(partition, change)])
+    AnyCommand::Balance(Balance(vec![BalancerChange::Move(partition, change)]))
 }
 
 pub(super) fn show(image: &MetadataImage) -> String {

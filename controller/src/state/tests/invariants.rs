@@ -24,7 +24,7 @@ const PERMANENT_DISK: i32 = 49;
 #[derive(Clone, Debug)]
 enum ClusterAction {
     /// A scenario command.
-    Command(String),
+    AnyCommand(String),
     /// A follower has caught up, and the leader expands the ISR.
     CatchUp { partition: usize, broker: BrokerId },
     /// A follower lags, and the leader shrinks the ISR.
@@ -67,7 +67,7 @@ fn step() -> impl Strategy<Value = ClusterAction> {
         1 => (1..=3).prop_map(|min| format!("file min.insync.replicas={min}")),
     ];
     prop_oneof![
-        6 => command.prop_map(ClusterAction::Command),
+        6 => command.prop_map(ClusterAction::AnyCommand),
         4 => (partition.clone(), broker.clone())
             .prop_map(|(partition, broker)| ClusterAction::CatchUp { partition, broker }),
         2 => (partition.clone(), broker.clone())
@@ -120,7 +120,7 @@ impl ReplicationModel {
     fn apply(&mut self, step: &ClusterAction) {
         let before = self.cluster.image.clone();
         match step {
-            ClusterAction::Command(line) => self.command(line),
+            ClusterAction::AnyCommand(line) => self.command(line),
             ClusterAction::CatchUp { partition, broker } => {
                 self.catch_up(PARTITIONS[*partition], *broker)
             }

@@ -6,8 +6,8 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset, ProducerId, Uuid};
 
 use super::*;
 use crate::command::{
-    MirrorChange, MirrorReport, MirrorTopicChange as Change, NewMirrorTopic, TruncatePartition,
-    TruncateTopic,
+    ChangeMirrors, MirrorChange, MirrorReport, MirrorTopicChange as Change, NewMirrorTopic,
+    TruncatePartition, TruncateTopic,
 };
 use crate::delta::MetadataDelta;
 use crate::image::configs::{ConfigResource, DELIVER_TO};
@@ -74,8 +74,9 @@ impl ScenarioCluster {
 
     /// Decides a change twice, and checks that the repetition has the same result and no effect.
     fn mirror(&mut self, change: MirrorChange) -> ErrorCode {
-        let forwarded = serde_json::to_vec(&Command::Mirror(vec![change])).unwrap();
-        let command: Command = serde_json::from_slice(&forwarded).unwrap();
+        let forwarded =
+            serde_json::to_vec(&AnyCommand::ChangeMirrors(ChangeMirrors(vec![change]))).unwrap();
+        let command: AnyCommand = serde_json::from_slice(&forwarded).unwrap();
         let outcome = self.decide(&command);
         assert_eq!(self.decide(&command), outcome);
         assert!(self.log.last().unwrap().is_empty());
@@ -83,7 +84,7 @@ impl ScenarioCluster {
         self.image.to_records(|record| snapshot.push(record));
         let loaded = apply(&MetadataImage::default(), self.image.last_applied, &snapshot).unwrap();
         assert_eq!(loaded, self.image);
-        let CommandOutcome::Mirror(mut results) = outcome else { panic!("{outcome:?}") };
+        let AnyOutcome::ChangeMirrors(mut results) = outcome else { panic!("{outcome:?}") };
         results.pop().unwrap().map_or_else(|error| error.code, |()| OK)
     }
 

@@ -6,13 +6,16 @@ use crate::acl::{
     AclBinding, AclBindingFilter, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES,
 };
 use crate::command::{
-    AlterClientQuotas, AlterConfigs, AlterPartitionReassignments, AlterUserScramCredentials,
-    BrokenLink, BrokerIntent, BypassLinks, ChangeDelegationToken, Command, ConfigChange,
-    ConfigOperation, ConfigOperations, CreateDelegationToken, CreateTopics, ElectionType,
-    FeatureUpdate, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
-    NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
-    ReplicaDirectory, ReportLogs, RequesterCredential, ScramDeletion, TokenChange, TopicRef,
-    UpdateFeatures, UpgradeType,
+    AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterPartition,
+    AlterPartitionReassignments, AlterUserScramCredentials, AnyCommand, AssignReplicasToDirs,
+    Bootstrap, BrokenLink, BrokerHeartbeat, BrokerIntent, BypassLinks, ChangeDelegationToken,
+    ConfigChange, ConfigOperation, ConfigOperations, CreateAcls, CreateDelegationToken,
+    CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, ElectionType,
+    FeatureUpdate, FenceBroker, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
+    MaintainPartitions, NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment,
+    RegisterBroker, RemoveExpiredTokens, ReplicaDirectory, ReportLogs, RequesterCredential,
+    ScramDeletion, TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures,
+    UpgradeType,
 };
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
@@ -20,17 +23,19 @@ use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::security::ScramCredential;
 
-pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
+pub(super) fn command(line: &str, image: &MetadataImage) -> AnyCommand {
     let mut words = line.split(' ');
     let verb = words.next().unwrap();
     let words: Vec<&str> = words.collect();
     match verb {
-        "bootstrap" => Command::Bootstrap {
+        "bootstrap" => AnyCommand::Bootstrap(Bootstrap {
             cluster_id: words[0].into(),
             credentials: words[1..].iter().map(|word| credential(word)).collect(),
-        },
-        "register" => Command::RegisterBroker(register(&words, image)),
-        "unregister" => Command::UnregisterBroker { broker_id: number(words[0]) },
+        }),
+        "register" => AnyCommand::RegisterBroker(register(&words, image)),
+        "unregister" => {
+            AnyCommand::UnregisterBroker(UnregisterBroker { broker_id: number(words[0]) })
+        }
         "fence" | "unfence" | "heartbeat" | "isr" | "report" | "allocate" => {
             broker_command(verb, &words, image)
         }
@@ -38,21 +43,23 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         "reassign" => reassign(&words),
         "balance" => super::balancer::command(&words, image),
         "bypass" => bypass(&words),
-        "maintain" => Command::MaintainPartitions { prefer: words == ["prefer"] },
+        "maintain" => {
+            AnyCommand::MaintainPartitions(MaintainPartitions { prefer: words == ["prefer"] })
+        }
         "assign-dir" => assign_directory(&words, image),
-        "create" => Command::CreateTopics(create(&words)),
-        "delete" => Command::DeleteTopics {
+        "create" => AnyCommand::CreateTopics(create(&words)),
+        "delete" => AnyCommand::DeleteTopics(DeleteTopics {
             topics: words.iter().map(|word| topic_ref(word, image)).collect(),
-        },
-        "partitions" => Command::CreatePartitions {
+        }),
+        "partitions" => AnyCommand::CreatePartitions(CreatePartitions {
             topics: words.split(|word| *word == "|").map(new_partitions).collect(),
             validate_only: false,
-        },
-        "alter" => Command::AlterConfigs(AlterConfigs {
+        }),
+        "alter" => AnyCommand::AlterConfigs(AlterConfigs {
             changes: words.split(|word| *word == "|").map(incremental).collect(),
             validate_only: false,
         }),
-        "replace" => Command::AlterConfigs(AlterConfigs {
+        "replace" => AnyCommand::AlterConfigs(AlterConfigs {
             changes: vec![ConfigChange {
                 resource: resource(words[0]),
                 operations: ConfigOperations::Replace(
@@ -61,22 +68,26 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
             }],
             validate_only: false,
         }),
-        "features" => Command::UpdateFeatures(features(&words)),
+        "features" => AnyCommand::UpdateFeatures(features(&words)),
         "allow" | "deny" => {
             let permission = &verb.to_uppercase();
             let acls = words.split(|word| *word == "|").map(|words| acl(permission, words));
-            Command::CreateAcls { acls: acls.collect() }
+            AnyCommand::CreateAcls(CreateAcls { acls: acls.collect() })
         }
-        "take-back" => Command::DeleteAcls {
+        "take-back" => AnyCommand::DeleteAcls(DeleteAcls {
             filters: words.split(|word| *word == "|").map(acl_filter).collect(),
-        },
-        "token" => Command::CreateDelegationToken(token(&words)),
-        "scram-token" => Command::CreateDelegationToken(scram_token(&words)),
-        "change-token" => Command::ChangeDelegationToken(change_token(&words, image)),
-        "expire-tokens" => Command::RemoveExpiredTokens { now_ms: i64::MAX },
-        "expire-tokens-with-earlier-time" => Command::RemoveExpiredTokens { now_ms: i64::MIN },
-        "scram" => Command::AlterUserScramCredentials(scram(&words)),
-        "quotas" => Command::AlterClientQuotas(AlterClientQuotas {
+        }),
+        "token" => AnyCommand::CreateDelegationToken(token(&words)),
+        "scram-token" => AnyCommand::CreateDelegationToken(scram_token(&words)),
+        "change-token" => AnyCommand::ChangeDelegationToken(change_token(&words, image)),
+        "expire-tokens" => {
+            AnyCommand::RemoveExpiredTokens(RemoveExpiredTokens { now_ms: i64::MAX })
+        }
+        "expire-tokens-with-earlier-time" => {
+            AnyCommand::RemoveExpiredTokens(RemoveExpiredTokens { now_ms: i64::MIN })
+        }
+        "scram" => AnyCommand::AlterUserScramCredentials(scram(&words)),
+        "quotas" => AnyCommand::AlterClientQuotas(AlterClientQuotas {
             alterations: words.split(|word| *word == "|").map(quotas).collect(),
             validate_only: false,
         }),
@@ -85,7 +96,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
 }
 
 /// `BROKER TOPIC-PARTITION DIRECTORY...`
-fn assign_directory(words: &[&str], image: &MetadataImage) -> Command {
+fn assign_directory(words: &[&str], image: &MetadataImage) -> AnyCommand {
     let broker_id = number(words[0]);
     let (topic, partition_id) = words[1].rsplit_once('-').unwrap();
     let replica = |word: &&str| ReplicaDirectory {
@@ -95,7 +106,7 @@ fn assign_directory(words: &[&str], image: &MetadataImage) -> Command {
     };
     let broker_epoch = epoch(broker_id, image);
     let replicas = words[2..].iter().map(replica).collect();
-    Command::AssignReplicasToDirs { broker_id, broker_epoch, replicas }
+    AnyCommand::AssignReplicasToDirs(AssignReplicasToDirs { broker_id, broker_epoch, replicas })
 }
 
 /// `REQUESTER ...`: like [`token`], for a requester that authenticated with SCRAM-SHA-256.
@@ -229,25 +240,28 @@ fn quotas(words: &[&str]) -> QuotaAlteration {
 }
 
 /// `elect preferred|unclean [t-0 ...]`
-fn elect(words: &[&str]) -> Command {
+fn elect(words: &[&str]) -> AnyCommand {
     let election = match words[0] {
         "preferred" => ElectionType::Preferred,
         "unclean" => ElectionType::Unclean,
         other => panic!("unknown election {other}"),
     };
     let partitions: Vec<_> = words[1..].iter().map(|word| partition(word)).collect();
-    Command::ElectLeaders { election, partitions: (!partitions.is_empty()).then_some(partitions) }
+    AnyCommand::ElectLeaders(ElectLeaders {
+        election,
+        partitions: (!partitions.is_empty()).then_some(partitions),
+    })
 }
 
 /// `reassign [same-factor] t-0=1,2 t-1=cancel`
-fn reassign(words: &[&str]) -> Command {
+fn reassign(words: &[&str]) -> AnyCommand {
     let same_factor = words[0] == "same-factor";
     let reassignment = |word: &&str| {
         let (named, replicas) = word.split_once('=').unwrap();
         let replicas = (replicas != "cancel").then(|| ids(replicas));
         Reassignment { partition: partition(named), replicas }
     };
-    Command::AlterPartitionReassignments(AlterPartitionReassignments {
+    AnyCommand::AlterPartitionReassignments(AlterPartitionReassignments {
         reassignments: words[usize::from(same_factor)..].iter().map(reassignment).collect(),
         allow_replication_factor_change: !same_factor,
     })
@@ -260,23 +274,25 @@ fn partition(word: &str) -> PartitionRef {
 }
 
 /// `VERB BROKER [stale] ...`
-fn broker_command(verb: &str, words: &[&str], image: &MetadataImage) -> Command {
+fn broker_command(verb: &str, words: &[&str], image: &MetadataImage) -> AnyCommand {
     let broker_id = number(words[0]);
     let broker_epoch = epoch(broker_id, image) - i64::from(words.contains(&"stale"));
     match verb {
-        "fence" => Command::FenceBroker { broker_id, broker_epoch },
-        "unfence" => Command::UnfenceBroker { broker_id, broker_epoch },
+        "fence" => AnyCommand::FenceBroker(FenceBroker { broker_id, broker_epoch }),
+        "unfence" => AnyCommand::UnfenceBroker(UnfenceBroker { broker_id, broker_epoch }),
         "heartbeat" => heartbeat(broker_id, broker_epoch, &words[1..]),
         "isr" => {
             let partitions =
                 words[1..].split(|word| *word == "|").map(|words| isr(words, image)).collect();
-            Command::AlterPartition { broker_id, broker_epoch, partitions }
+            AnyCommand::AlterPartition(AlterPartition { broker_id, broker_epoch, partitions })
         }
         "report" => {
             let logs = vec![log_report(&words[1..], image)];
-            Command::ReportLogs(ReportLogs { broker_id, broker_epoch, logs })
+            AnyCommand::ReportLogs(ReportLogs { broker_id, broker_epoch, logs })
         }
-        "allocate" => Command::AllocateProducerIds { broker_id, broker_epoch },
+        "allocate" => {
+            AnyCommand::AllocateProducerIds(AllocateProducerIds { broker_id, broker_epoch })
+        }
         other => panic!("unknown command {other}"),
     }
 }
@@ -349,7 +365,7 @@ fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
 }
 
 /// `bypass FROM>TO... [demoted=BROKER] [waiting=BROKER]`
-fn bypass(words: &[&str]) -> Command {
+fn bypass(words: &[&str]) -> AnyCommand {
     let mut bypass = BypassLinks::default();
     for word in words {
         match word.split_once(['=', '>']).unwrap() {
@@ -358,12 +374,12 @@ fn bypass(words: &[&str]) -> Command {
             (from, to) => bypass.links.push(BrokenLink { from: number(from), to: number(to) }),
         }
     }
-    Command::BypassLinks(bypass)
+    AnyCommand::BypassLinks(bypass)
 }
 
 /// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14] [stall=14:MS] [cordoned]`.
 /// Without `applied`, the broker has applied all metadata.
-fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command {
+fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> AnyCommand {
     let (mut applied, mut intent) = (u64::MAX, BrokerIntent::Serve);
     let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
     let mut dir_stalls_ms = Vec::new();
@@ -384,7 +400,7 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command 
             _ => panic!("unknown {word}"),
         }
     }
-    Command::BrokerHeartbeat {
+    AnyCommand::BrokerHeartbeat(BrokerHeartbeat {
         broker_id,
         broker_epoch,
         applied,
@@ -395,7 +411,7 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command 
         dir_stalls_ms,
         is_cordoned: words.contains(&"cordoned"),
         links: LinkReport::default(),
-    }
+    })
 }
 
 /// `TOPIC-PARTITION BROKER[@EPOCH],... [flushed] [take-over] [resign] [leader-epoch=+N] [partition-epoch=-N]`, the

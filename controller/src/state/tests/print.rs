@@ -8,7 +8,7 @@ use protocol_codec::BrokerId;
 use crate::acl::{
     AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, code_name,
 };
-use crate::command::{CommandOutcome, HeartbeatState};
+use crate::command::{AnyOutcome, HeartbeatState};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::client_quotas::QuotaEntity;
@@ -16,59 +16,61 @@ use crate::image::record::MetadataRecord;
 use crate::image::topics::LEADER_RECOVERING;
 
 #[expect(clippy::too_many_lines, reason = "a table with a row for each outcome")]
-pub(super) fn outcome(outcome: &CommandOutcome) -> String {
+pub(super) fn outcome(outcome: &AnyOutcome) -> String {
     let mut out = String::new();
     match outcome {
-        CommandOutcome::Bootstrap
-        | CommandOutcome::DescribeQuorum(_)
-        | CommandOutcome::CallBalancer(_)
-        | CommandOutcome::Mirror(_)
-        | CommandOutcome::Restore(_)
-        | CommandOutcome::Tier(_) => {}
-        CommandOutcome::Balance(results) => {
+        AnyOutcome::Bootstrap(())
+        | AnyOutcome::AdvanceStartOffsets(_)
+        | AnyOutcome::AnnounceBackup(())
+        | AnyOutcome::Barrier(())
+        | AnyOutcome::CallBalancer(_)
+        | AnyOutcome::ChangeMirrors(_)
+        | AnyOutcome::CommitPointers(_)
+        | AnyOutcome::DescribeQuorum(_)
+        | AnyOutcome::ForgetDeletedTopic(())
+        | AnyOutcome::Restore(_)
+        | AnyOutcome::SetBucketOwner(_) => {}
+        AnyOutcome::Balance(results) => {
             results.iter().for_each(|result| line(&mut out, "balancer", result, |()| ok()));
         }
-        CommandOutcome::RegisterBroker(result) => {
+        AnyOutcome::RegisterBroker(result) => {
             line(&mut out, "broker", result, |e| format!("epoch {e}"))
         }
-        CommandOutcome::UnregisterBroker(result)
-        | CommandOutcome::FenceBroker(result)
-        | CommandOutcome::UnfenceBroker(result)
-        | CommandOutcome::ReportLogs(result)
-        | CommandOutcome::ChangeVoters(result)
-        | CommandOutcome::UnregisterController(result)
-        | CommandOutcome::AssignReplicasToDirs(result) => {
-            line(&mut out, "broker", result, |()| ok())
-        }
-        CommandOutcome::BrokerHeartbeat(result) => line(&mut out, "broker", result, heartbeat),
-        CommandOutcome::UpdateFeatures(result) => line(&mut out, "features", result, |()| ok()),
-        CommandOutcome::AlterPartition(Ok(results)) => {
+        AnyOutcome::UnregisterBroker(result)
+        | AnyOutcome::FenceBroker(result)
+        | AnyOutcome::UnfenceBroker(result)
+        | AnyOutcome::ReportLogs(result)
+        | AnyOutcome::VoterChange(result)
+        | AnyOutcome::UnregisterController(result)
+        | AnyOutcome::AssignReplicasToDirs(result) => line(&mut out, "broker", result, |()| ok()),
+        AnyOutcome::BrokerHeartbeat(result) => line(&mut out, "broker", result, heartbeat),
+        AnyOutcome::UpdateFeatures(result) => line(&mut out, "features", result, |()| ok()),
+        AnyOutcome::AlterPartition(Ok(results)) => {
             for changed in results {
                 let name = format!("partition {}", changed.partition_id);
                 line(&mut out, &name, &changed.result, |()| ok());
             }
         }
-        CommandOutcome::AlterPartition(error) => line(&mut out, "broker", error, |_| ok()),
-        CommandOutcome::ElectLeaders(results)
-        | CommandOutcome::AlterPartitionReassignments(results) => {
+        AnyOutcome::AlterPartition(error) => line(&mut out, "broker", error, |_| ok()),
+        AnyOutcome::ElectLeaders(results) | AnyOutcome::AlterPartitionReassignments(results) => {
             for changed in results {
                 let name =
                     format!("{}-{}", changed.partition.topic, changed.partition.partition_id);
                 line(&mut out, &name, &changed.result, |()| ok());
             }
         }
-        CommandOutcome::CreateAcls(results) => {
+        AnyOutcome::CreateAcls(results) => {
             results.iter().for_each(|result| line(&mut out, "acl", result, |()| ok()));
         }
-        CommandOutcome::DeleteAcls(results) => {
+        AnyOutcome::DeleteAcls(results) => {
             let removed =
                 |acls: &Vec<AclBinding>| acls.iter().map(acl).collect::<Vec<_>>().join("; ");
             results.iter().for_each(|result| line(&mut out, "filter", result, removed));
         }
-        CommandOutcome::MaintainPartitions(count) | CommandOutcome::BypassLinks(count) => {
+        AnyOutcome::MaintainPartitions(count) | AnyOutcome::BypassLinks(count) => {
             writeln!(out, "partitions: {count}").unwrap()
         }
-        CommandOutcome::CreateTopics(results) => {
+        AnyOutcome::CreateTopics(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |created| {
                     let mut text = format!(
@@ -82,47 +84,47 @@ pub(super) fn outcome(outcome: &CommandOutcome) -> String {
                 });
             }
         }
-        CommandOutcome::DeleteTopics(results) => {
+        AnyOutcome::DeleteTopics(results) => {
             for topic in results {
                 let name = topic.name.as_deref().unwrap_or("(no name)");
                 line(&mut out, name, &topic.result, |()| ok());
             }
         }
-        CommandOutcome::CreatePartitions(results) => {
+        AnyOutcome::CreatePartitions(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |()| ok());
             }
         }
-        CommandOutcome::AlterConfigs(results) => {
+        AnyOutcome::AlterConfigs(results) => {
             for altered in results {
                 let resource = &altered.resource;
                 let name = format!("{:?} '{}'", resource.kind, resource.name);
                 line(&mut out, &name, &altered.result, |()| ok());
             }
         }
-        CommandOutcome::CreateDelegationToken(token) => {
+        AnyOutcome::CreateDelegationToken(Ok(token)) => {
             let (expires, max) = (token.expiration_timestamp_ms, token.max_timestamp_ms);
             writeln!(out, "token of {}: until {expires}, at most {max}", token.owner).unwrap();
         }
-        CommandOutcome::DelegationTokenRejected(error) => {
+        AnyOutcome::CreateDelegationToken(Err(error)) => {
             line(&mut out, "token", &Err::<(), _>(error.clone()), |()| ok());
         }
-        CommandOutcome::ChangeDelegationToken(result) => {
+        AnyOutcome::ChangeDelegationToken(result) => {
             line(&mut out, "token", result, |expires| format!("until {expires}"));
         }
-        CommandOutcome::RemoveExpiredTokens(count) => writeln!(out, "tokens: {count}").unwrap(),
-        CommandOutcome::AlterUserScramCredentials(results) => {
+        AnyOutcome::RemoveExpiredTokens(count) => writeln!(out, "tokens: {count}").unwrap(),
+        AnyOutcome::AlterUserScramCredentials(results) => {
             for changed in results {
                 line(&mut out, &changed.user, &changed.result, |()| ok());
             }
         }
-        CommandOutcome::Throttled { outcome, .. } => return self::outcome(outcome),
-        CommandOutcome::AlterClientQuotas(results) => {
+        AnyOutcome::Charged(throttled) => return self::outcome(&throttled.outcome),
+        AnyOutcome::AlterClientQuotas(results) => {
             for altered in results {
                 line(&mut out, &entity(&altered.entity), &altered.result, |()| ok());
             }
         }
-        CommandOutcome::AllocateProducerIds(result) => {
+        AnyOutcome::AllocateProducerIds(result) => {
             line(&mut out, "block", result, |block| format!("{} from {}", block.len, block.first));
         }
     }

@@ -9,8 +9,8 @@ use crate::state::schedule::DELIVER_TO;
 
 fn restore(cluster: &mut ScenarioCluster, step: RestoreStep) -> Result<(), ErrorCode> {
     let owner = BucketOwner { generation: 1, id: Uuid::ONE };
-    let outcome = cluster.decide(&Command::Restore(Restore { owner, step }));
-    let CommandOutcome::Restore(result) = outcome else { panic!("{outcome:?}") };
+    let outcome = cluster.decide(&AnyCommand::Restore(Restore { owner, step }));
+    let AnyOutcome::Restore(result) = outcome else { panic!("{outcome:?}") };
     result.map_err(|error| error.code)
 }
 

@@ -6,7 +6,10 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use storage_types::object_key::ObjectId;
 
 use super::*;
-use crate::command::{PointerCommit, StartAdvance, TierCommand};
+use crate::command::{
+    AdvanceStartOffsets, AnnounceBackup, CommitPointers, ForgetDeletedTopic, PointerCommit,
+    SetBucketOwner, StartAdvance,
+};
 use crate::delta::MetadataDelta;
 use crate::image::tier::{BucketOwner, ManifestPointer, PartitionId};
 
@@ -29,32 +32,35 @@ impl ScenarioCluster {
     }
 
     /// Returns the error code of the last element.
-    fn tier(&mut self, command: TierCommand) -> ErrorCode {
-        let forwarded = serde_json::to_vec(&Command::Tier(command)).unwrap();
+    fn tier(&mut self, command: impl Into<AnyCommand>) -> ErrorCode {
+        let forwarded = serde_json::to_vec(&command.into()).unwrap();
         let outcome = self.decide(&serde_json::from_slice(&forwarded).unwrap());
         let mut snapshot = Vec::new();
         self.image.to_records(|record| snapshot.push(record));
         let loaded = apply(&MetadataImage::default(), self.image.last_applied, &snapshot).unwrap();
         assert_eq!(loaded, self.image);
-        let CommandOutcome::Tier(mut results) = outcome else { panic!("{outcome:?}") };
-        results.pop().unwrap().map_or_else(|error| error.code, |()| ErrorCode::None)
+        let result = match outcome {
+            AnyOutcome::CommitPointers(mut all) | AnyOutcome::AdvanceStartOffsets(mut all) => {
+                all.pop().unwrap()
+            }
+            AnyOutcome::SetBucketOwner(result) => result,
+            AnyOutcome::ForgetDeletedTopic(()) | AnyOutcome::AnnounceBackup(()) => Ok(()),
+            other => panic!("{other:?}"),
+        };
+        result.map_or_else(|error| error.code, |()| ErrorCode::None)
     }
 
     fn claim(&mut self, expected: Option<BucketOwner>, owner: BucketOwner, by: i32) -> ErrorCode {
-        self.tier(TierCommand::SetOwner { expected, owner, claimant: BrokerId::from_wire(by) })
+        self.tier(SetBucketOwner { expected, owner, claimant: BrokerId::from_wire(by) })
     }
 
     fn commit(&mut self, commit: PointerCommit) -> ErrorCode {
-        self.tier(TierCommand::Commit { owner: OWNER, commits: vec![commit] })
+        self.tier(CommitPointers { owner: OWNER, commits: vec![commit] })
     }
 
     fn advance(&mut self, partition: PartitionId, epoch: i32, start: i64) -> ErrorCode {
         let (leader_epoch, start_offset) = (LeaderEpoch(epoch), Offset(start));
-        self.tier(TierCommand::AdvanceStart(vec![StartAdvance {
-            partition,
-            leader_epoch,
-            start_offset,
-        }]))
+        self.tier(AdvanceStartOffsets(vec![StartAdvance { partition, leader_epoch, start_offset }]))
     }
 
     /// Returns the version, the start offset and the end offset.
@@ -123,7 +129,7 @@ fn the_start_offset_advances_without_a_version_and_never_decreases() {
     assert_eq!(cluster.commit(upload(partition, 2, 20, 0)), ErrorCode::None, "an expired upload");
     assert_eq!(cluster.range(partition), (2, 25, 25));
     assert_eq!(cluster.image.tier.pointer(partition).last_epoch, None);
-    let twice = TierCommand::Commit { owner: OWNER, commits: vec![upload(partition, 3, 30, 0); 2] };
+    let twice = CommitPointers { owner: OWNER, commits: vec![upload(partition, 3, 30, 0); 2] };
     assert_eq!(cluster.tier(twice), ErrorCode::InvalidRequest);
 }
 
@@ -142,10 +148,10 @@ fn disabling_empties_the_pointer_and_deleting_remembers_the_topic() {
     cluster.run("create untiered");
     cluster.run("delete t");
     cluster.run("delete untiered");
-    assert_eq!(cluster.tier(TierCommand::ForgetTopics(vec![Uuid::ONE])), ErrorCode::None);
+    assert_eq!(cluster.tier(ForgetDeletedTopic(Uuid::ONE)), ErrorCode::None);
     assert!(cluster.image.tier.pointers.is_empty());
     assert!(cluster.image.tier.deleted_topics.iter().eq([&partition.0]));
-    cluster.tier(TierCommand::ForgetTopics(vec![partition.0]));
+    cluster.tier(ForgetDeletedTopic(partition.0));
     assert!(cluster.image.tier.deleted_topics.is_empty());
 }
 
@@ -184,9 +190,9 @@ fn the_announced_backup_never_decreases_and_needs_no_further_backup() {
     let (mut cluster, _) = ScenarioCluster::tiered();
     cluster.claim(None, OWNER, -1);
     let position = cluster.image.backup_position();
-    cluster.tier(TierCommand::AnnounceBackup(position));
+    cluster.tier(AnnounceBackup(position));
     assert_eq!(cluster.image.backup_position(), position);
-    cluster.tier(TierCommand::AnnounceBackup(Default::default()));
+    cluster.tier(AnnounceBackup(Default::default()));
     assert_eq!(cluster.image.tier.announced_backup, position);
     assert_eq!(cluster.image.last_applied.index, position.index + 2);
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use controller::command::{Command, CommandOutcome, ProducerIdsBlock};
+use controller::command::{AllocateProducerIds, ProducerIdsBlock};
 use controller::{ApiError, ControllerError, ControllerHandle};
 use node_common::broker_epoch::BrokerEpoch;
 use protocol_codec::{BrokerId, ProducerId};
@@ -91,13 +91,7 @@ impl ProducerIdManager {
 
     async fn allocate(&self) -> Result<ProducerIdsBlock, ProducerIdError> {
         let (broker_id, broker_epoch) = (self.broker_id, self.epoch.get());
-        let command = Command::AllocateProducerIds { broker_id, broker_epoch };
-        match self.controller.submit(command).await? {
-            CommandOutcome::AllocateProducerIds(block) => block.map_err(ProducerIdError::Rejected),
-            other => {
-                let reason = format!("the outcome does not match the command: {other:?}");
-                Err(ControllerError::Internal(reason).into())
-            }
-        }
+        let command = AllocateProducerIds { broker_id, broker_epoch };
+        self.controller.submit(command).await?.map_err(ProducerIdError::Rejected)
     }
 }

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use controller::command::{Command, CommandOutcome, InSyncReplica, IsrChange};
+use controller::ApiError;
+use controller::command::{AlterPartition, InSyncReplica, IsrChange, IsrChangeResult};
 use controller::{ControllerError, ControllerHandle, MetadataImage};
 use node_common::broker_epoch::BrokerEpoch;
 use parking_lot::Mutex;
@@ -50,7 +51,7 @@ impl IsrChangeQueue {
             let broker_epoch = epoch.get();
             let image = controller.image();
             let partitions = proposed.iter().map(|entry| entry.change(&image)).collect();
-            let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
+            let command = AlterPartition { broker_id, broker_epoch, partitions };
             let outcome = controller.submit(command).await;
             let stopped = matches!(outcome, Err(ControllerError::Stopped(_)));
             let results = partition_results(outcome);
@@ -107,17 +108,17 @@ impl QueuedProposal {
 
 /// Returns one result per change, in order, or `None` if the outcome is unknown.
 fn partition_results(
-    outcome: Result<CommandOutcome, ControllerError>,
+    outcome: Result<Result<Vec<IsrChangeResult>, ApiError>, ControllerError>,
 ) -> Option<Vec<ProposalResult>> {
     match outcome {
-        Ok(CommandOutcome::AlterPartition(Ok(results))) => {
+        Ok(Ok(results)) => {
             let convert = |result: Result<(), _>| {
                 result.map_or_else(classify_error, |()| ProposalResult::Accepted)
             };
             Some(results.into_iter().map(|entry| convert(entry.result)).collect())
         }
-        Ok(outcome) => {
-            tracing::warn!(?outcome, "The controller rejected this broker's ISR changes");
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "The controller rejected this broker's ISR changes");
             None
         }
         Err(error) => {
@@ -127,7 +128,7 @@ fn partition_results(
     }
 }
 
-fn classify_error(error: controller::ApiError) -> ProposalResult {
+fn classify_error(error: ApiError) -> ProposalResult {
     match error.code {
         ErrorCode::IneligibleReplica | ErrorCode::InvalidRequest => ProposalResult::Rejected,
         ErrorCode::NotController => ProposalResult::Lost,

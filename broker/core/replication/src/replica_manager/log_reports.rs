@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::command::{Command, LogEnd, LogReport, LogState, ReportLogs};
+use controller::command::{LogEnd, LogReport, LogState, ReportLogs};
 use controller::{ControllerError, ControllerHandle};
 use node_common::broker_epoch::BrokerEpoch;
 use protocol_codec::{BrokerId, Offset};
@@ -58,8 +58,7 @@ impl LogReporter {
             for logs in reports.chunks(LOGS_PER_REQUEST_MAX).map(<[_]>::to_vec) {
                 let request = ReportLogs { broker_id, broker_epoch: epoch.get(), logs };
                 // The heartbeat task logs an unreachable controller, and the next round is the retry.
-                let response =
-                    timeout(INTERVAL_MAX, controller.submit(Command::ReportLogs(request)));
+                let response = timeout(INTERVAL_MAX, controller.submit(request));
                 if let Ok(Err(ControllerError::Stopped(_))) = response.await {
                     return;
                 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use controller::ControllerHandle;
-use controller::command::{Command, IsrChange};
+use controller::command::{AlterPartition, IsrChange};
 use controller::image::tier::PartitionId;
 use tokio::time::{Instant, sleep};
 
@@ -60,7 +60,7 @@ impl StartChecks {
             let context = replicas.context();
             for partitions in takeovers.chunks(TAKEOVERS_PER_COMMAND_MAX).map(<[_]>::to_vec) {
                 let (broker_id, broker_epoch) = (context.node_id, context.epoch.get());
-                let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
+                let command = AlterPartition { broker_id, broker_epoch, partitions };
                 // The next check repeats a request that had no effect.
                 if let Err(error) = controller.submit(command).await {
                     tracing::warn!(

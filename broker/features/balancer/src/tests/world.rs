@@ -8,16 +8,16 @@ use broker_client::json_api::balancer::{
 };
 use broker_config::BalancerConfig;
 use controller::command::{
-    AlterPartitionReassignments, CreateTopics, InSyncReplica, IsrChange, NewTopic, PartitionRef,
-    Reassignment, RegisterBroker,
+    AlterPartition, AlterPartitionReassignments, Balance, CreateTopics, FenceBroker, InSyncReplica,
+    IsrChange, NewTopic, PartitionRef, Reassignment, RegisterBroker, UnfenceBroker,
 };
 use controller::config_rules::{ConfigMap, ElectionConfig, LeaderBalance, MetadataLimits};
 use controller::image::balancer::PartitionId;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use controller::image::topics::PartitionRegistration;
+use controller::state::Decide;
 use controller::{
-    ApiError, Command, CommandOutcome, ConfigRules, DecisionContext, LogPosition, LogReports,
-    MetadataImage, apply, decide,
+    ApiError, ConfigRules, DecisionContext, LogPosition, LogReports, MetadataImage, apply, decide,
 };
 use protocol_codec::{BrokerId, Uuid};
 
@@ -119,7 +119,7 @@ impl World {
         Now { ms: self.now_ms, wall_ms: 1_700_000_000_000 + self.now_ms }
     }
 
-    pub(super) fn command(&mut self, command: &Command) -> CommandOutcome {
+    pub(super) fn command<C: Decide>(&mut self, command: &C) -> C::Outcome {
         let index = self.image.last_applied.index + 1;
         let context = DecisionContext {
             rules: &Rules,
@@ -145,18 +145,18 @@ impl World {
         self.disks.entry(id).or_insert(Space { total: 100_000 * GIB, used: 0 });
         let rack = (!rack.is_empty()).then(|| rack.into());
         let request = RegisterBroker { broker_id: BrokerId(id), rack, ..Default::default() };
-        self.command(&Command::RegisterBroker(request));
+        self.command(&request).unwrap();
         self.start(id);
     }
 
     pub(super) fn start(&mut self, id: i32) {
         let (broker_id, broker_epoch) = (BrokerId(id), self.epoch(BrokerId(id)));
-        self.command(&Command::UnfenceBroker { broker_id, broker_epoch });
+        self.command(&UnfenceBroker { broker_id, broker_epoch }).unwrap();
     }
 
     pub(super) fn stop(&mut self, id: i32) {
         let (broker_id, broker_epoch) = (BrokerId(id), self.epoch(BrokerId(id)));
-        self.command(&Command::FenceBroker { broker_id, broker_epoch });
+        self.command(&FenceBroker { broker_id, broker_epoch }).unwrap();
     }
 
     /// Replaces the balancer, as a failover of the active controller does.
@@ -189,10 +189,7 @@ impl World {
 
     fn create_topic(&mut self, topic: NewTopic, sizes: &[u64]) {
         let request = CreateTopics { topics: vec![topic], ..Default::default() };
-        let CommandOutcome::CreateTopics(results) = self.command(&Command::CreateTopics(request))
-        else {
-            panic!()
-        };
+        let results = self.command(&request);
         let topic_id = results[0].result.as_ref().unwrap().topic_id;
         self.sizes.extend((0..).zip(sizes).map(|(index, size)| ((topic_id, index), *size)));
     }
@@ -201,10 +198,10 @@ impl World {
     pub(super) fn reassign(&mut self, topic: &str, replicas: &[i32]) {
         let partition = PartitionRef { topic: topic.into(), partition_id: 0 };
         let replicas = Some(replicas.iter().copied().map(BrokerId).collect());
-        self.command(&Command::AlterPartitionReassignments(AlterPartitionReassignments {
+        self.command(&AlterPartitionReassignments {
             reassignments: vec![Reassignment { partition, replicas }],
             allow_replication_factor_change: true,
-        }));
+        });
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = (PartitionId, &PartitionRegistration)> {
@@ -292,11 +289,8 @@ impl World {
         };
         let broker_id = state.leader.unwrap();
         let broker_epoch = self.epoch(broker_id);
-        self.command(&Command::AlterPartition {
-            broker_id,
-            broker_epoch,
-            partitions: vec![change],
-        });
+        self.command(&AlterPartition { broker_id, broker_epoch, partitions: vec![change] })
+            .unwrap();
     }
 
     fn catch_up(&mut self) {
@@ -326,9 +320,7 @@ impl World {
         self.balancer.observe(&self.image, &self.config, self.now());
         self.report();
         let changes = self.balancer.step();
-        let CommandOutcome::Balance(results) = self.command(&Command::Balance(changes)) else {
-            panic!()
-        };
+        let results = self.command(&Balance(changes));
         assert!(results.iter().all(Result::is_ok), "{results:?}");
         for (id, state) in
             self.partitions().filter(|(id, _)| self.image.balancer.moves.contains_key(id))
@@ -364,7 +356,7 @@ impl World {
             match self.balancer.handle(request, ticket)? {
                 Handled::Pending(pending) => ticket = Some(pending),
                 Handled::Done(response, changes) => {
-                    self.command(&Command::Balance(changes));
+                    self.command(&Balance(changes));
                     return Ok(response);
                 }
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::command::StartAdvance;
+use controller::command::{AdvanceStartOffsets, StartAdvance};
 use node_common::blocking;
 use node_common::task::spawn;
 use storage::LogManager;
@@ -39,7 +39,7 @@ pub(super) async fn run(
             current.values().filter_map(|it| advance_start(it, &checkpoint)).collect();
         if !advances.is_empty() {
             // The next round repeats those that have failed.
-            let results = shared.node.controller.advance_start_offsets(advances).await;
+            let results = shared.node.controller.submit(AdvanceStartOffsets(advances)).await;
             tracing::debug!(mirror = %shared.name, ?results, "Requested new start offsets for tiered logs");
         }
         if warned_at.elapsed() >= WARNING_INTERVAL {

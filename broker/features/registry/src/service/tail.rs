@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_client::json_api::registry::{PeerRequest, Position};
-use controller::Command;
+use controller::command::Barrier;
 use node_common::blocking;
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use node_common::prometheus::exposition::Exposition;
@@ -98,8 +98,7 @@ impl Registry {
         let mut updated = self.tail.updated.lock().await;
         if *updated <= earlier {
             let number = self.tail.updates.fetch_add(1, Ordering::SeqCst) + 1;
-            let barrier = Command::CreatePartitions { topics: Vec::new(), validate_only: false };
-            self.host.node.controller.submit(barrier).await?;
+            self.host.node.controller.submit(Barrier).await?;
             *updated = number;
         }
         Ok(())

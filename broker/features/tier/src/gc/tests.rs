@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use broker_bucket::testing::{Fault, Operation, Request};
 use bytes::Bytes;
-use controller::Command;
-use controller::command::TopicRef;
+use controller::command::{AnnounceBackup, DeleteTopics, TopicRef};
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::schedule::SWEEP_ROUNDS;
@@ -27,7 +26,7 @@ fn id(version: u64, leader_epoch: i32) -> ObjectId {
 fn back_up(broker: &TestBroker, generation: u64) {
     let position = broker.tier.image().backup_position();
     if broker.tier.image().tier.announced_backup < position {
-        broker.controller.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
+        broker.controller.submit(AnnounceBackup(position));
     }
     let key = MetadataKey { generation, term: position.term, index: position.index, time_ms: 0 };
     broker.store.insert(&key.to_string(), Bytes::new());
@@ -214,7 +213,7 @@ async fn disabling_and_deleting_a_topic_empty_its_prefix() {
     broker.configure(&[("remote.storage.enable", "true")]);
     broker.wait_until_uploaded(0).await;
     let topics = vec![TopicRef { name: None, id: topic_id }];
-    broker.controller.submit(&Command::DeleteTopics { topics });
+    broker.controller.submit(DeleteTopics { topics });
     let is_listed = || broker.tier.image().tier.deleted_topics.contains(&topic_id);
     sleep(GRACE * 5).await;
     assert!(is_listed() && !objects(&broker).is_empty(), "the backup still has the topic");

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
+use controller::command::AnnounceBackup;
 use controller::image::brokers::BrokerRegistration;
 use controller::image::tier::TierRecord;
-use controller::{Command, LogPosition, MetadataRecord, apply};
+use controller::{LogPosition, MetadataRecord, apply};
 
 use super::*;
 use crate::testing::TestBroker;
@@ -134,7 +135,7 @@ async fn a_broker_that_lags_behind_the_announcement_of_a_backup_is_not_suspended
     let broker = TestBroker::start(1, &[]).await;
     let (owner, stale) = (broker.tier.check_owner().unwrap(), broker.tier.image());
     let position = stale.backup_position();
-    broker.controller.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
+    broker.controller.submit(AnnounceBackup(position));
     broker.store.insert(&format!("metadata/1-1-{}-0", position.index), Bytes::new());
     broker.controller.publisher.get().unwrap().publish(stale);
     assert_eq!(broker.tier.image().tier.announced_backup, BackupPosition::default());

@@ -2,8 +2,7 @@
 
 use controller::ApiError;
 use controller::command::{
-    AlterClientQuotas, AlterConfigs, AlterConfigsResult, QuotaAlteration, QuotaAlterationResult,
-    ScramDeletion, ScramUserResult,
+    AlterConfigsResult, QuotaAlteration, QuotaAlterationResult, ScramDeletion,
 };
 use controller::image::security::ScramCredential;
 use protocol_codec::ErrorCode;
@@ -41,10 +40,7 @@ fn redacts_possibly_sensitive_values() {
     let results =
         vec![result(&broker, Ok(())), result(&topic, Ok(())), result(&rejected, failed())];
     let alter = AlterConfigs { changes: vec![broker, topic, rejected], validate_only: false };
-    let lines = changes(
-        &Command::AlterConfigs(alter.clone()),
-        &CommandOutcome::AlterConfigs(results.clone()),
-    );
+    let lines = alter.changes(&results);
     assert_eq!(
         lines,
         [
@@ -53,8 +49,8 @@ fn redacts_possibly_sensitive_values() {
             "changed configs of topic letters: retention.ms=1",
         ]
     );
-    let validate_only = Command::AlterConfigs(AlterConfigs { validate_only: true, ..alter });
-    assert!(changes(&validate_only, &CommandOutcome::AlterConfigs(results)).is_empty());
+    let validate_only = AlterConfigs { validate_only: true, ..alter };
+    assert!(validate_only.changes(&results).is_empty());
 }
 
 #[test]
@@ -73,9 +69,9 @@ fn logs_only_successful_user_and_quota_changes() {
     };
     let user = |user: &str, result| ScramUserResult { user: user.into(), result };
     let results = vec![user("alice", Ok(())), user("bob", Ok(())), user("carol", failed())];
-    let outcome = CommandOutcome::AlterUserScramCredentials(results);
+    let outcome = results;
     assert_eq!(
-        changes(&Command::AlterUserScramCredentials(alter), &outcome),
+        alter.changes(&outcome),
         [
             "set the password of user alice for SCRAM-SHA-512",
             "removed the password of user bob for SCRAM-SHA-256",
@@ -86,10 +82,9 @@ fn logs_only_successful_user_and_quota_changes() {
         vec![("producer_byte_rate".into(), Some(1024.0)), ("request_percentage".into(), None)];
     let alterations = vec![QuotaAlteration { entity: entity.clone(), ops }];
     let alter = AlterClientQuotas { alterations, validate_only: false };
-    let outcome =
-        CommandOutcome::AlterClientQuotas(vec![QuotaAlterationResult { entity, result: Ok(()) }]);
+    let outcome = vec![QuotaAlterationResult { entity, result: Ok(()) }];
     assert_eq!(
-        changes(&Command::AlterClientQuotas(alter), &outcome),
+        alter.changes(&outcome),
         ["set the quotas of default client-id, user alice: producer_byte_rate=1024, \
              request_percentage deleted"]
     );

@@ -15,8 +15,7 @@ use broker_replication::partition::isr_checks::IsrChecks;
 use broker_replication::partition::start_checks::StartChecks;
 use broker_replication::partition::{IsrCounters, ReplicaContext};
 use broker_security::tls::NodeTls;
-use controller::Command;
-use controller::command::ReplicaDirectory;
+use controller::command::{RemoveExpiredTokens, ReplicaDirectory};
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
 use node_common::internal_topics::OFFSETS_TOPIC;
@@ -143,8 +142,7 @@ pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
         tokio::time::sleep(interval).await;
         let now_ms = broker.clock().earliest_ms();
         if broker.image().delegation_tokens.iter().any(|token| token.is_expired(now_ms))
-            && let Err(error) =
-                broker.controller().submit(Command::RemoveExpiredTokens { now_ms }).await
+            && let Err(error) = broker.controller().submit(RemoveExpiredTokens { now_ms }).await
         {
             tracing::warn!("Failed to remove expired delegation tokens: {error}");
         }

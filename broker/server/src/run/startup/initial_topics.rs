@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_quorum::discovery::WAIT_LOG_INTERVAL;
 use broker_restore::RestorePending;
 use controller::ControllerError;
-use controller::command::{CommandOutcome, NewTopic};
+use controller::command::NewTopic;
 use node_common::task::spawn;
 use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
@@ -108,12 +108,11 @@ enum Attempt {
 async fn create(broker: &Broker, topic: &NewTopic) -> Result<Attempt, StartError> {
     let command = create_command(vec![topic.clone()], &broker.config());
     let result = match broker.controller().submit(command).await {
-        Ok(CommandOutcome::CreateTopics(mut results)) => results.pop().map(|topic| topic.result),
+        Ok(mut results) => results.pop().map(|topic| topic.result),
         Err(error @ (ControllerError::NotController { .. } | ControllerError::OutcomeUnknown)) => {
             return Ok(Attempt::Retry(error.to_string()));
         }
         Err(error) => return Err(error.into()),
-        Ok(_) => None,
     };
     let failed = |reason: &dyn std::fmt::Display| {
         let name = &topic.name;

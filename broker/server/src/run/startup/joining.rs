@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_config::BrokerConfig;
 use controller::membership::VoterChange;
-use controller::{Command, ControllerError, ControllerHandle, Voter};
+use controller::{ControllerError, ControllerHandle, Voter};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::StartError;
@@ -44,7 +44,7 @@ pub(super) async fn join_voters(controller: ControllerHandle) {
     let has_local_id = |voter: &Voter| voter.node_id == local.node_id;
     while !controller.image().voters.voters.iter().any(has_local_id) {
         tracing::info!("Requesting that the active controller add this node to the voters");
-        let result = controller.submit(Command::ChangeVoters(VoterChange::Add(local))).await;
+        let result = controller.submit(VoterChange::Add(local)).await;
         if matches!(result, Err(ControllerError::Stopped(_))) {
             return;
         }

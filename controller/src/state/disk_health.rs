@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use protocol_codec::{BrokerId, Uuid};
 
-use crate::command::Command;
+use super::heartbeat::BrokerHeartbeat;
 use crate::image::MetadataImage;
 use crate::image::topics::{PartitionRegistration, UNASSIGNED_DIRECTORY};
 
@@ -25,13 +25,10 @@ struct BrokerDisks {
 }
 
 impl DiskHealth {
-    /// Stores the report of a heartbeat from a registered broker, and ignores any other command.
-    pub(crate) fn record(&mut self, image: &MetadataImage, command: &Command) {
-        if let Command::BrokerHeartbeat {
-            broker_id, broker_epoch, hung_dirs, dir_stalls_ms, ..
-        } = command
-            && image.brokers.get(*broker_id).is_some_and(|broker| broker.epoch == *broker_epoch)
-        {
+    /// Stores the report in a heartbeat, if it comes from a registered broker.
+    pub(crate) fn record(&mut self, image: &MetadataImage, heartbeat: &BrokerHeartbeat) {
+        let BrokerHeartbeat { broker_id, broker_epoch, hung_dirs, dir_stalls_ms, .. } = heartbeat;
+        if image.brokers.get(*broker_id).is_some_and(|broker| broker.epoch == *broker_epoch) {
             let disks = BrokerDisks { hung: hung_dirs.clone(), stalls_ms: dir_stalls_ms.clone() };
             self.0.insert(*broker_id, disks);
         }

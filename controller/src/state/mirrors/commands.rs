@@ -9,6 +9,10 @@ use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
 use crate::image::mirrors::{Cutover, CutoverPoint, Mirror, PartitionId};
 
+/// Changes the metadata of cluster mirroring.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChangeMirrors(pub Vec<MirrorChange>);
+
 /// A change to the metadata of cluster mirroring. The changes of one command are decided in order and fail
 /// independently. Repeating a change has no effect and succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

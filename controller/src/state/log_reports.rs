@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
-use crate::command::{LogState, ReportLogs};
-use crate::disk_health::DiskHealth;
+use super::disk_health::DiskHealth;
+use super::unclean_recovery::{LogState, ReportLogs};
 use crate::image::MetadataImage;
 
 /// The latest valid report of each replica. It holds at most one entry per replica of a leaderless partition.
@@ -37,7 +37,7 @@ struct Report {
 }
 
 impl LogReports {
-    /// Stores the reports that are valid for `image`. Call this before [`crate::decide`] gets the command.
+    /// Stores the reports that are valid for `image`. Call this before the command is decided.
     pub fn record(&mut self, image: &MetadataImage, request: &ReportLogs) {
         let ReportLogs { broker_id, broker_epoch, .. } = *request;
         for log in &request.logs {
