@@ -16,6 +16,7 @@ pub mod config_rules;
 pub mod delta;
 pub mod encoding;
 pub mod error;
+pub mod features;
 pub mod forward;
 pub mod handle;
 pub mod image;

@@ -32,6 +32,7 @@ pub(crate) mod delegation_tokens;
 pub(crate) mod delete_topics;
 mod disk_health;
 pub(crate) mod elections;
+mod feature;
 pub mod features;
 pub(crate) mod heartbeat;
 mod internal_topics;
@@ -55,6 +56,7 @@ pub(crate) mod unclean_recovery;
 pub use alter_configs::{ResolvedChange, resolve_change};
 pub use brokers::unset_min_isr_feature;
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
+pub use feature::{Decided, Feature, Proposal};
 pub use internal_topics::{registered_replication_factor, replication_factor_feature};
 pub use log_reports::LogReports;
 pub use schema_losses::possible_schema_losses;
@@ -69,6 +71,7 @@ pub const RECORDS_PER_USER_OP_MAX: usize = 10_000;
 /// The inputs of a decision other than the image and the command.
 pub struct DecisionContext<'a> {
     pub rules: &'a dyn ConfigRules,
+    pub features: &'a [&'a dyn Feature],
     /// Milliseconds since the epoch.
     pub now_ms: i64,
     /// Fresh randomness for this command, used for topic IDs and replica placement.
@@ -159,20 +162,6 @@ impl<Outcome> CommandDecision<Outcome> {
     }
 }
 
-/// A command of any type, with its outcome.
-#[derive(Clone, Copy, Debug)]
-pub struct Decided<'a> {
-    command: &'a dyn Any,
-    outcome: &'a dyn Any,
-}
-
-impl<'a> Decided<'a> {
-    /// Returns the command and its outcome if the command is a `C`.
-    pub fn get<C: Decide>(self) -> Option<(&'a C, &'a C::Outcome)> {
-        self.command.downcast_ref().zip(self.outcome.downcast_ref())
-    }
-}
-
 /// Computes the records and the outcome of a command. The outcome may be sent once the records are committed.
 pub fn decide<C: Decide>(
     image: &MetadataImage,
@@ -183,7 +172,10 @@ pub fn decide<C: Decide>(
     let mut budget = context.budget;
     let outcome =
         command.decide(Decision { image, context, out: &mut records, budget: &mut budget });
-    balancer::observe(image, Decided { command, outcome: &outcome }, context.now_ms, &mut records);
+    let decided = Decided { command, outcome: &outcome, now_ms: context.now_ms };
+    for feature in context.features {
+        feature.observe(image, decided, &mut records);
+    }
     schema_losses::count_recovery(image, &mut records);
     CommandDecision { records, outcome, budget }
 }

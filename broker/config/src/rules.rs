@@ -402,6 +402,7 @@ mod tests {
         let rules = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
         let context = DecisionContext {
             rules: &rules,
+            features: controller::features::ALL,
             now_ms: 0,
             seed: 1,
             node_id: protocol_codec::BrokerId(1),

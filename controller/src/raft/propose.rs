@@ -10,6 +10,7 @@ use super::node::{Proposal, RaftNode};
 use crate::command::{AnyCommand, AnyOutcome, Throttled};
 use crate::encoding;
 use crate::error::ControllerError;
+use crate::features;
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::publisher::{Reply, panic_message};
@@ -45,8 +46,15 @@ impl RaftNode {
             _ => {}
         }
         let log_reports = &self.log_reports;
-        let context =
-            DecisionContext { rules: &*self.rules, now_ms, seed, node_id, budget, log_reports };
+        let context = DecisionContext {
+            rules: &*self.rules,
+            features: features::ALL,
+            now_ms,
+            seed,
+            node_id,
+            budget,
+            log_reports,
+        };
         let CommandDecision { records, outcome, budget } =
             match try_decide(speculative, command, &context) {
                 Ok(decision) => decision,

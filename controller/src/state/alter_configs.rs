@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::MetadataUsage;
 use super::{
-    Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX, elections, mirrors,
-    schedule, tier, topic_name,
+    Decide, Decision, DecisionContext, Flags, Proposal, RECORDS_PER_USER_OP_MAX, elections,
+    schedule, topic_name,
 };
 use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
@@ -143,7 +143,7 @@ impl Decide for AlterConfigs {
                     .and_then(|proposed| {
                         check_policies(image, &change.resource, &proposed, context)
                     })
-                    .and_then(|()| mirrors::check_config_records(image, &out[before..]))
+                    .and_then(|()| context.check(image, Proposal::AlteredConfigs(&out[before..])))
                     .and_then(|()| usage.try_add(&out[before..]))
                     .inspect_err(|_| out.truncate(before))
             } else {
@@ -155,7 +155,6 @@ impl Decide for AlterConfigs {
             out.clear();
         }
         elections::apply_min_isr_change(image, context, out);
-        tier::apply_disabling(image, out);
         results
     }
 }
@@ -238,7 +237,8 @@ pub(super) fn alter(
     }
     context.rules.validate(resource, &proposed, &existing)?;
     if resource.kind == ConfigResourceType::Topic {
-        tier::check_topic_configs(image, &proposed, &existing)?;
+        context
+            .check(image, Proposal::TopicConfigs { proposed: &proposed, existing: &existing })?;
     }
     check_exists(image, resource)?;
     if out.len() + changes.len() > RECORDS_PER_USER_OP_MAX {

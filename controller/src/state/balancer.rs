@@ -14,7 +14,7 @@ use super::create_partitions::CreatePartitions;
 use super::create_topics::CreateTopics;
 use super::elections::PartitionRef;
 use super::reassignments::AlterPartitionReassignments;
-use super::{Decide, Decided, Decision, DecisionContext, Flags, reassignments};
+use super::{Decide, Decided, Decision, DecisionContext, Feature, Flags, reassignments};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::balancer::{BalancerRecord, BrokerMark, MoveReason, PartitionId, QueuedMove};
@@ -171,55 +171,57 @@ fn is_destination(image: &MetadataImage, id: BrokerId) -> bool {
     image.brokers.is_active(id) && image.brokers.accepts_replicas(id)
 }
 
-/// Appends the balancer's records for a command whose own records are already in `out`.
-pub(super) fn observe(
-    image: &MetadataImage,
-    decided: Decided<'_>,
-    now_ms: i64,
-    out: &mut Vec<MetadataRecord>,
-) {
-    let mut records = Vec::new();
-    if let Some((request, Ok(_))) = decided.get::<RegisterBroker>()
-        && is_new(image, request.broker_id)
-    {
-        let mark = Some(BrokerMark::New);
-        records.push(BalancerRecord::Broker { broker_id: request.broker_id, mark });
-    }
-    if let Some((request, results)) = decided.get::<CreateTopics>()
-        && !request.validate_only
-    {
-        let assigned = request.topics.iter().filter(|topic| !topic.assignments.is_empty());
-        let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
-        let results = results.iter().filter(|topic| assigned.contains(&topic.name));
-        let created = results.filter_map(|topic| topic.result.as_ref().ok());
-        records.extend(created.map(|topic| manual(topic.topic_id, 0)));
-    }
-    if let Some((request, results)) = decided.get::<CreatePartitions>()
-        && !request.validate_only
-    {
-        let assigned = request.topics.iter().filter(|topic| topic.assignments.is_some());
-        let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
-        let extended =
-            results.iter().filter(|topic| topic.result.is_ok() && assigned.contains(&topic.name));
-        let ids = extended.filter_map(|topic| Some(image.topics.by_name(&topic.name)?.id));
-        let ids = ids.filter(|id| !image.balancer.manual_topics.contains_key(id));
-        records.extend(ids.map(|id| manual(id, 0)));
-    }
-    if let Some((request, results)) = decided.get::<AlterPartitionReassignments>() {
-        let mut reassigned = BTreeSet::new();
-        let both = request.reassignments.iter().zip(results);
-        for (requested, _) in both.filter(|(_, result)| result.result.is_ok()) {
-            let Some(topic) = image.topics.by_name(&requested.partition.topic) else { continue };
-            // The other tool takes the partition over from the balancer.
-            let partition = (topic.id, requested.partition.partition_id);
-            if image.balancer.moves.contains_key(&partition) {
-                records.push(BalancerRecord::Move { partition, queued: None });
-            }
-            reassigned.extend(requested.replicas.as_ref().map(|_| topic.id));
+/// Marks new brokers, and the topics whose replicas an operator has chosen.
+pub(crate) struct Balancing;
+
+impl Feature for Balancing {
+    fn observe(&self, image: &MetadataImage, decided: Decided<'_>, out: &mut Vec<MetadataRecord>) {
+        let mut records = Vec::new();
+        if let Some((request, Ok(_))) = decided.get::<RegisterBroker>()
+            && is_new(image, request.broker_id)
+        {
+            let mark = Some(BrokerMark::New);
+            records.push(BalancerRecord::Broker { broker_id: request.broker_id, mark });
         }
-        records.extend(reassigned.into_iter().map(|id| manual(id, now_ms)));
+        if let Some((request, results)) = decided.get::<CreateTopics>()
+            && !request.validate_only
+        {
+            let assigned = request.topics.iter().filter(|topic| !topic.assignments.is_empty());
+            let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
+            let results = results.iter().filter(|topic| assigned.contains(&topic.name));
+            let created = results.filter_map(|topic| topic.result.as_ref().ok());
+            records.extend(created.map(|topic| manual(topic.topic_id, 0)));
+        }
+        if let Some((request, results)) = decided.get::<CreatePartitions>()
+            && !request.validate_only
+        {
+            let assigned = request.topics.iter().filter(|topic| topic.assignments.is_some());
+            let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
+            let extended = results
+                .iter()
+                .filter(|topic| topic.result.is_ok() && assigned.contains(&topic.name));
+            let ids = extended.filter_map(|topic| Some(image.topics.by_name(&topic.name)?.id));
+            let ids = ids.filter(|id| !image.balancer.manual_topics.contains_key(id));
+            records.extend(ids.map(|id| manual(id, 0)));
+        }
+        if let Some((request, results)) = decided.get::<AlterPartitionReassignments>() {
+            let mut reassigned = BTreeSet::new();
+            let both = request.reassignments.iter().zip(results);
+            for (requested, _) in both.filter(|(_, result)| result.result.is_ok()) {
+                let Some(topic) = image.topics.by_name(&requested.partition.topic) else {
+                    continue;
+                };
+                // The other tool takes the partition over from the balancer.
+                let partition = (topic.id, requested.partition.partition_id);
+                if image.balancer.moves.contains_key(&partition) {
+                    records.push(BalancerRecord::Move { partition, queued: None });
+                }
+                reassigned.extend(requested.replicas.as_ref().map(|_| topic.id));
+            }
+            records.extend(reassigned.into_iter().map(|id| manual(id, decided.now_ms)));
+        }
+        out.extend(records.into_iter().map(MetadataRecord::Balancer));
     }
-    out.extend(records.into_iter().map(MetadataRecord::Balancer));
 }
 
 fn manual(topic_id: Uuid, reassigned_ms: i64) -> BalancerRecord {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
-use super::{Decide, Decision, DecisionContext, Flags, checked_broker, internal_topics};
+use super::{Decide, Decision, DecisionContext, Flags, Proposal, checked_broker, internal_topics};
 use crate::error::ApiError;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::configs::{ConfigResource, ConfigsImage};
@@ -77,7 +77,7 @@ impl Decide for RegisterBroker {
     /// Registers a broker as fenced and returns its new epoch. Its leaderships move to other replicas where possible.
     fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
         check_registration(image, self)?;
-        super::tier::check_registration(image, self)?;
+        context.check(image, Proposal::Registration(self))?;
         if let Some(current) = image.brokers.get(self.broker_id)
             && let Some(replaces) = self.replaces_epoch.filter(|epoch| *epoch != current.epoch)
         {

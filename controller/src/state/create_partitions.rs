@@ -10,7 +10,8 @@ use super::create_topics::{assigned_partition, new_partition};
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
 use super::{
-    Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX, mirrors, placement, schedule,
+    Decide, Decision, DecisionContext, Flags, Proposal, RECORDS_PER_USER_OP_MAX, placement,
+    schedule,
 };
 use crate::config_rules::{ConfigRules, TopicChange};
 use crate::error::ApiError;
@@ -128,7 +129,7 @@ fn add_partitions(
              coordinator of each group or transactional ID.",
         ));
     }
-    mirrors::check_new_partitions(image, topic)?;
+    context.check(image, Proposal::AddedPartitions(topic))?;
     schedule::check_partition_count(image, &topic.name, request.count)?;
     let change = TopicChange::Partitions(topic.partitions().len() + additional);
     context.rules.check_policies(&image.configs, &topic.name, change)?;

@@ -10,8 +10,8 @@ use super::alter_configs::check_value_length;
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
 use super::{
-    Decide, Decision, DecisionContext, Flags, RECORDS_PER_USER_OP_MAX, placement, schedule,
-    topic_name,
+    Decide, Decision, DecisionContext, Flags, Proposal, RECORDS_PER_USER_OP_MAX, placement,
+    schedule, topic_name,
 };
 use crate::config_rules::{ConfigMap, ConfigRules, TopicChange};
 use crate::error::ApiError;
@@ -256,7 +256,10 @@ pub(super) fn check_configs(
     if !configs.is_empty() {
         let resource = ConfigResource::topic(name.clone());
         context.rules.validate(&resource, configs, &ConfigMap::new())?;
-        super::tier::check_topic_configs(image, configs, &ConfigMap::new())?;
+        context.check(
+            image,
+            Proposal::TopicConfigs { proposed: configs, existing: &ConfigMap::new() },
+        )?;
     }
     Ok(())
 }

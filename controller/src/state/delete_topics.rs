@@ -99,7 +99,6 @@ impl Decide for DeleteTopics {
             };
             results.push(DeleteTopicResult { name, topic_id, result });
         }
-        super::mirrors::exclude_deleted(image, out);
         results
     }
 }

@@ -12,7 +12,10 @@ use super::limits::MetadataUsage;
 use super::random::{RESERVED_IDS, SeededRandom};
 use super::restore::{RestoredPartition, RestoredTopic};
 use super::schedule::DELIVER_TO;
-use super::{Decide, Decision, DecisionContext, Flags, producer_ids, restore, topic_name};
+use super::{
+    Decide, Decided, Decision, DecisionContext, Feature, Flags, Proposal, producer_ids, restore,
+    topic_name,
+};
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
@@ -315,9 +318,26 @@ fn conflict(subject: std::fmt::Arguments<'_>) -> ApiError {
     ApiError::new(ErrorCode::InvalidUpdateVersion, message)
 }
 
+/// The rules that mirroring adds to other commands.
+pub(crate) struct Mirroring;
+
+impl Feature for Mirroring {
+    fn check(&self, image: &MetadataImage, proposal: Proposal<'_>) -> Result<(), ApiError> {
+        match proposal {
+            Proposal::AlteredConfigs(records) => check_config_records(image, records),
+            Proposal::AddedPartitions(topic) => check_new_partitions(image, topic),
+            _ => Ok(()),
+        }
+    }
+
+    fn observe(&self, image: &MetadataImage, _: Decided<'_>, out: &mut Vec<MetadataRecord>) {
+        exclude_deleted(image, out);
+    }
+}
+
 /// Excludes the stopped topics that `out` deletes from their mirrors, which would otherwise create them again. A
 /// mirror that loses its last topic is paused, because it would sync topics and ACLs like a new one.
-pub(super) fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
+fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
     let mut changed: BTreeMap<&Arc<str>, (Arc<Mirror>, usize)> = BTreeMap::new();
     for record in out.iter() {
         if let MetadataRecord::RemoveTopic { topic_id } = record
@@ -338,10 +358,7 @@ pub(super) fn exclude_deleted(image: &MetadataImage, out: &mut Vec<MetadataRecor
 }
 
 /// Rejects a client's request to add partitions to a mirror topic.
-pub(super) fn check_new_partitions(
-    image: &MetadataImage,
-    topic: &TopicImage,
-) -> Result<(), ApiError> {
+fn check_new_partitions(image: &MetadataImage, topic: &TopicImage) -> Result<(), ApiError> {
     let Some(state) = image.mirrors.read_only(&topic.id) else { return Ok(()) };
     let message = format!(
         "Topic {} belongs to mirror {}. Add the partitions on the source cluster.",
@@ -352,10 +369,7 @@ pub(super) fn check_new_partitions(
 
 /// Rejects the config records of a client if a mirror would revert them. The topics of a paused mirror can be changed,
 /// so that an operator can free disk space without the source.
-pub(super) fn check_config_records(
-    image: &MetadataImage,
-    records: &[MetadataRecord],
-) -> Result<(), ApiError> {
+fn check_config_records(image: &MetadataImage, records: &[MetadataRecord]) -> Result<(), ApiError> {
     for record in records {
         if let MetadataRecord::Config { resource, name, .. } = record
             && resource.kind == ConfigResourceType::Topic

@@ -155,8 +155,15 @@ impl ScenarioCluster {
         }
         let (rules, log_reports, budget) =
             (&self.rules, &self.log_reports, MutationBudget::default());
-        let context =
-            DecisionContext { rules, now_ms: 0, seed, node_id: BrokerId(1), budget, log_reports };
+        let context = DecisionContext {
+            rules,
+            features: crate::features::ALL,
+            now_ms: 0,
+            seed,
+            node_id: BrokerId(1),
+            budget,
+            log_reports,
+        };
         let decision = command.decide(&self.image, &context).unwrap();
         assert_eq!(
             decision,

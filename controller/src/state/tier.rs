@@ -9,7 +9,7 @@ use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::brokers::RegisterBroker;
-use super::{Decide, Decision, Flags};
+use super::{Decide, Decided, Decision, Feature, Flags, Proposal};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -274,8 +274,27 @@ fn set_owner(
     Ok(Some(TierRecord::Owner { owner, claimant }))
 }
 
+/// The rules that tiered storage adds to other commands.
+pub(crate) struct Tiering;
+
+impl Feature for Tiering {
+    fn check(&self, image: &MetadataImage, proposal: Proposal<'_>) -> Result<(), ApiError> {
+        match proposal {
+            Proposal::Registration(request) => check_registration(image, request),
+            Proposal::TopicConfigs { proposed, existing } => {
+                check_topic_configs(image, proposed, existing)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn observe(&self, image: &MetadataImage, _: Decided<'_>, out: &mut Vec<MetadataRecord>) {
+        apply_disabling(image, out);
+    }
+}
+
 /// Rejects enabling tiering for a topic unless every broker has a bucket.
-pub(super) fn check_topic_configs(
+fn check_topic_configs(
     image: &MetadataImage,
     proposed: &ConfigMap,
     existing: &ConfigMap,
@@ -294,7 +313,7 @@ pub(super) fn check_topic_configs(
 
 /// Empties the pointers of the topics whose tiering the config records in `out` disable. The new version makes all
 /// their objects garbage, including those of uploads in progress.
-pub(super) fn apply_disabling(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
+fn apply_disabling(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
     let disabled = out.iter().filter_map(|record| match record {
         MetadataRecord::Config { resource, name, value }
             if resource.kind == ConfigResourceType::Topic
@@ -317,10 +336,7 @@ pub(super) fn apply_disabling(image: &MetadataImage, out: &mut Vec<MetadataRecor
 }
 
 /// Rejects a broker without a bucket while a topic is tiered. As a leader, it could not serve the remote records.
-pub(super) fn check_registration(
-    image: &MetadataImage,
-    request: &RegisterBroker,
-) -> Result<(), ApiError> {
+fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result<(), ApiError> {
     if has_bucket(&request.features) {
         return Ok(());
     }

@@ -74,6 +74,7 @@ impl TestController {
         let index = image.last_applied.index + 1;
         let context = DecisionContext {
             rules: &*self.config,
+            features: controller::features::ALL,
             now_ms: START_MS,
             seed: u128::from(index),
             node_id: NODE,

@@ -19,7 +19,7 @@ use crate::image::mirrors::{
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 use crate::state::alter_configs::{ConfigChange, ConfigOperations};
-use crate::state::{alter_configs, create_partitions, elections, tier};
+use crate::state::{alter_configs, create_partitions, elections};
 
 impl ChangeDecision<'_> {
     pub(super) fn change_topic(
@@ -144,7 +144,6 @@ impl ChangeDecision<'_> {
         let change = ConfigChange { resource, operations };
         alter_configs::alter(image, &change, self.context, &mut self.out)?;
         elections::apply_min_isr_change(image, self.context, &mut self.out);
-        tier::apply_disabling(image, &mut self.out);
         self.check_limits()
     }
 

@@ -123,6 +123,7 @@ impl World {
         let index = self.image.last_applied.index + 1;
         let context = DecisionContext {
             rules: &Rules,
+            features: controller::features::ALL,
             now_ms: self.now().wall_ms,
             seed: u128::from(index),
             node_id: BrokerId(0),
