@@ -11,6 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::config_rules::ConfigRules;
 use crate::error::{ApiError, ControllerError};
+pub use crate::features::balancer::{Balance, BalancerChange, MoveChange};
+pub use crate::features::mirror::commands::{
+    ChangeMirrors, MirrorChange, MirrorReport, MirrorTopicChange, NewMirrorTopic,
+    TruncatePartition, TruncateTopic,
+};
+pub use crate::features::restore::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
+pub use crate::features::tier::{
+    AdvanceStartOffsets, AnnounceBackup, CommitPointers, ForgetDeletedTopic, PointerCommit,
+    SetBucketOwner, StartAdvance, TIER_PARTITIONS_MAX,
+};
 use crate::image::MetadataImage;
 pub use crate::membership::VoterChange;
 pub use crate::mutation_quota::MutatingClient;
@@ -21,7 +31,6 @@ pub use crate::state::alter_configs::{
 pub use crate::state::alter_partition::{
     AlterPartition, InSyncReplica, IsrChange, IsrChangeResult,
 };
-pub use crate::state::balancer::{Balance, BalancerChange, MoveChange};
 pub use crate::state::barrier::Barrier;
 pub use crate::state::brokers::{
     AssignReplicasToDirs, FenceBroker, RegisterBroker, ReplicaDirectory, UnfenceBroker,
@@ -44,18 +53,9 @@ pub use crate::state::elections::{
 };
 pub use crate::state::features::{Bootstrap, FeatureUpdate, UpdateFeatures, UpgradeType};
 pub use crate::state::heartbeat::{BrokerHeartbeat, BrokerIntent, HeartbeatState, LinkReport};
-pub use crate::state::mirrors::commands::{
-    ChangeMirrors, MirrorChange, MirrorReport, MirrorTopicChange, NewMirrorTopic,
-    TruncatePartition, TruncateTopic,
-};
 pub use crate::state::producer_ids::{AllocateProducerIds, ProducerIdsBlock};
 pub use crate::state::reassignments::{AlterPartitionReassignments, Reassignment};
-pub use crate::state::restore::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
 pub use crate::state::scram::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
-pub use crate::state::tier::{
-    AdvanceStartOffsets, AnnounceBackup, CommitPointers, ForgetDeletedTopic, PointerCommit,
-    SetBucketOwner, StartAdvance, TIER_PARTITIONS_MAX,
-};
 pub use crate::state::unclean_recovery::{LogEnd, LogReport, LogState, ReportLogs};
 use crate::state::{CommandDecision, Decide, DecisionContext, Flags, decide};
 use crate::status::QuorumStatus;
@@ -185,7 +185,7 @@ commands! {
         VoterChange => Result<(), ApiError>, Flags::INTERNAL;
 }
 
-/// A call that the active controller passes to its balancer. See [`crate::balancer_link`].
+/// A call that the active controller passes to its balancer. See [`crate::features::balancer::link`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CallBalancer(pub String);
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use imbl::ordmap::DiffItem;
 use protocol_codec::{BrokerId, Uuid};
 
+use crate::features::tier::image::PartitionId;
 use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ResourceConfigs};
-use crate::image::tier::PartitionId;
 use crate::image::topics::TopicImage;
 
 /// The difference between a previous image and a new one.

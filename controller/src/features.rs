@@ -4,11 +4,12 @@
 //! Its submodule `image` has the feature's records and its part of the [`MetadataImage`](crate::MetadataImage). The core
 //! may read that submodule, but reaches the decisions only through [`ALL`].
 
+pub mod balancer;
+pub mod mirror;
+pub(crate) mod restore;
+pub mod tier;
+
 use crate::state::Feature;
 
 /// All features, in the order in which they check a change and append their records.
-pub const ALL: &[&dyn Feature] = &[
-    &crate::state::tier::Tiering,
-    &crate::state::mirrors::Mirroring,
-    &crate::state::balancer::Balancing,
-];
+pub const ALL: &[&dyn Feature] = &[&tier::Tiering, &mirror::Mirroring, &balancer::Balancing];

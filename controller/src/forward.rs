@@ -12,10 +12,10 @@ use protocol_codec::BrokerId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::balancer_link::UsageRequest;
 use crate::command::{AnyCommand, AnyOutcome, Command, DescribeQuorum, outcome_of};
 use crate::config_rules::AclExceptions;
 use crate::error::ControllerError;
+use crate::features::balancer::link::UsageRequest;
 use crate::handle::ControllerHandle;
 use crate::image::controllers::{ControllerEndpoint, VoterOverride};
 use crate::membership::VoterChange;

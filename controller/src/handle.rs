@@ -1,6 +1,5 @@
 //! The broker's interface to the controller: starts it, submits commands and reads the image.
 
-mod mirrors;
 pub mod observers;
 
 use std::collections::BTreeSet;
@@ -15,10 +14,10 @@ use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use crate::balancer_link::BalancerLink;
 use crate::command::{AnyCommand, AnyOutcome, CallBalancer, Command, outcome_of};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
+use crate::features::balancer::link::BalancerLink;
 use crate::image::MetadataImage;
 use crate::image::voters::Voter;
 use crate::metrics::RaftMetrics;

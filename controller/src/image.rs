@@ -10,16 +10,13 @@ use protocol_codec::{BrokerId, Uuid};
 
 use self::record::MetadataRecord;
 
-pub mod balancer;
 pub mod brokers;
 pub mod client_quotas;
 pub mod configs;
 pub mod controllers;
 pub mod features;
-pub mod mirrors;
 pub mod producer_ids;
 pub mod security;
-pub mod tier;
 pub mod topics;
 pub mod voters;
 
@@ -27,18 +24,18 @@ pub mod record;
 #[cfg(test)]
 mod tests;
 
-use self::balancer::BalancerImage;
 use self::brokers::BrokersImage;
 use self::client_quotas::ClientQuotasImage;
 use self::configs::{ConfigResource, ConfigsImage};
 use self::controllers::ControllersImage;
 use self::features::FeaturesImage;
-use self::mirrors::MirrorsImage;
 use self::producer_ids::ProducerIdsImage;
 use self::security::{AclsImage, DelegationTokensImage, ScramImage};
-use self::tier::{BackupPosition, TierImage};
 use self::topics::TopicsImage;
 use self::voters::VoterSet;
+use crate::features::balancer::image::BalancerImage;
+use crate::features::mirror::image::MirrorsImage;
+use crate::features::tier::image::{BackupPosition, REMOTE_STORAGE_ENABLE, TierImage, is_true};
 
 /// The committed cluster metadata up to [`MetadataImage::last_applied`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -145,8 +142,8 @@ impl MetadataImage {
 
     /// Returns whether a topic has `remote.storage.enable=true`.
     pub fn is_tiered(&self, topic: &str) -> bool {
-        let value = self.configs.value(&ConfigResource::topic(topic), tier::REMOTE_STORAGE_ENABLE);
-        value.is_some_and(|value| tier::is_true(value))
+        let value = self.configs.value(&ConfigResource::topic(topic), REMOTE_STORAGE_ENABLE);
+        value.is_some_and(|value| is_true(value))
     }
 
     /// Returns whether a topic is a schedule topic.

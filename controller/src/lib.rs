@@ -7,7 +7,6 @@
 //! hold an immutable [`MetadataImage`] and learn about changes from a [`MetadataDelta`].
 
 pub mod acl;
-pub mod balancer_link;
 pub mod bootstrap;
 pub mod broken_links;
 pub mod command;

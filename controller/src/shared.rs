@@ -12,8 +12,8 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::watch;
 
 use self::observers::Observers;
-use crate::balancer_link::BalancerLink;
 use crate::config_rules::AclExceptions;
+use crate::features::balancer::link::BalancerLink;
 use crate::image::MetadataImage;
 use crate::metrics::RaftMetricsRecorder;
 use crate::status::{ControllerState, QuorumStatus};

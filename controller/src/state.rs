@@ -20,7 +20,6 @@ use crate::mutation_quota::MutationBudget;
 pub(crate) mod acls;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition;
-pub(crate) mod balancer;
 pub(crate) mod barrier;
 pub(crate) mod brokers;
 pub(crate) mod bypass_links;
@@ -37,19 +36,16 @@ pub mod features;
 pub(crate) mod heartbeat;
 mod internal_topics;
 mod leadership;
-mod limits;
+pub(crate) mod limits;
 mod log_reports;
-pub(crate) mod mirrors;
 mod partition_update;
-mod placement;
+pub(crate) mod placement;
 pub(crate) mod producer_ids;
-mod random;
+pub(crate) mod random;
 pub(crate) mod reassignments;
-pub(crate) mod restore;
 pub mod schedule;
 mod schema_losses;
 pub(crate) mod scram;
-pub(crate) mod tier;
 pub mod topic_name;
 pub(crate) mod unclean_recovery;
 
@@ -60,7 +56,6 @@ pub use feature::{Decided, Feature, Proposal};
 pub use internal_topics::{registered_replication_factor, replication_factor_feature};
 pub use log_reports::LogReports;
 pub use schema_losses::possible_schema_losses;
-pub use tier::{TIERING_DISABLED, bucket_feature};
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use controller::state::TIERING_DISABLED;
+use controller::features::tier::TIERING_DISABLED;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use storage_types::LogConfig;
 

@@ -7,7 +7,7 @@ use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::ApplyError;
-use super::balancer::{BrokerMark, BrokerMarks, DrainOptions};
+use crate::features::balancer::image::{BrokerMark, BrokerMarks, DrainOptions};
 use crate::image::record::BrokerRegistrationChange;
 
 /// All brokers that are registered, fenced or not.

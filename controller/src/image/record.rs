@@ -16,15 +16,15 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, ProducerId, Uuid};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::image::balancer::BalancerRecord;
+use crate::features::balancer::image::BalancerRecord;
+use crate::features::mirror::image::MirrorRecord;
+use crate::features::tier::image::TierRecord;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::ConfigResource;
 use crate::image::controllers::ControllerRegistration;
 use crate::image::is_default;
-use crate::image::mirrors::MirrorRecord;
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
-use crate::image::tier::TierRecord;
 use crate::image::topics::PartitionRegistration;
 use crate::image::voters::VoterSet;
 

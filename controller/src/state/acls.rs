@@ -50,7 +50,7 @@ impl Decide for CreateAcls {
 }
 
 /// Creates ACLs and returns the results in request order.
-pub(super) fn create(
+pub(crate) fn create(
     image: &MetadataImage,
     acls: &[AclBinding],
     context: &DecisionContext<'_>,

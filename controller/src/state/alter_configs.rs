@@ -223,7 +223,7 @@ pub fn resolve_change(
 }
 
 /// Appends the records of a valid change, and returns the resulting configs. It does not check topic policies.
-pub(super) fn alter(
+pub(crate) fn alter(
     image: &MetadataImage,
     change: &ConfigChange,
     context: &DecisionContext<'_>,

@@ -175,7 +175,7 @@ fn additional_partitions(request: &NewPartitions, topic: &TopicImage) -> Result<
     }
 }
 
-pub(super) fn auto_assigned_partitions(
+pub(crate) fn auto_assigned_partitions(
     image: &MetadataImage,
     count: usize,
     replicas: usize,

@@ -205,7 +205,7 @@ fn create(
     Ok(created)
 }
 
-pub(super) fn check_name(image: &MetadataImage, name: &Arc<str>) -> Result<(), ApiError> {
+pub(crate) fn check_name(image: &MetadataImage, name: &Arc<str>) -> Result<(), ApiError> {
     if image.topics.by_name(name).is_some() {
         return Err(ApiError::new(
             ErrorCode::TopicAlreadyExists,
@@ -246,7 +246,7 @@ fn checked_configs(
 }
 
 /// Validates the configs of a new topic.
-pub(super) fn check_configs(
+pub(crate) fn check_configs(
     image: &MetadataImage,
     name: &Arc<str>,
     configs: &ConfigMap,
@@ -421,7 +421,7 @@ pub(super) fn check_uncordoned(
 
 /// Creates a partition with the active replicas as its ISR and the first of them as its leader. Returns `None` if no
 /// replica is active.
-pub(super) fn new_partition(
+pub(crate) fn new_partition(
     image: &MetadataImage,
     replicas: Vec<BrokerId>,
 ) -> Option<PartitionRegistration> {
@@ -446,7 +446,7 @@ fn default_dir(image: &MetadataImage, broker_id: BrokerId) -> Uuid {
     }
 }
 
-pub(super) fn unused_topic_id(image: &MetadataImage, random: &mut SeededRandom) -> Uuid {
+pub(crate) fn unused_topic_id(image: &MetadataImage, random: &mut SeededRandom) -> Uuid {
     loop {
         let id = random.topic_id();
         if image.topics.by_id(&id).is_none() {

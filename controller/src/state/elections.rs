@@ -119,7 +119,7 @@ impl Decide for MaintainPartitions {
 
 /// Updates the partitions that have an ELR after a change of `min.insync.replicas`. With a lower value, records are
 /// committed without the ELR members, which then stop being eligible.
-pub(super) fn apply_min_isr_change(
+pub(crate) fn apply_min_isr_change(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,

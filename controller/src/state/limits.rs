@@ -13,7 +13,7 @@ use crate::image::configs::ConfigResourceType;
 use crate::image::record::MetadataRecord;
 
 /// The size of the metadata, including the changes of one command that were accepted so far.
-pub(super) struct MetadataUsage<'a> {
+pub(crate) struct MetadataUsage<'a> {
     image: &'a MetadataImage,
     limits: MetadataLimits,
     totals: UsageTotals,
@@ -27,7 +27,7 @@ struct UsageTotals {
 }
 
 impl<'a> MetadataUsage<'a> {
-    pub(super) fn new(image: &'a MetadataImage, context: &DecisionContext<'_>) -> Self {
+    pub(crate) fn new(image: &'a MetadataImage, context: &DecisionContext<'_>) -> Self {
         let totals = UsageTotals {
             partitions: image.topics.partition_count(),
             topic_config_bytes: image.configs.topic_bytes(),
@@ -40,7 +40,7 @@ impl<'a> MetadataUsage<'a> {
     ///
     /// # Errors
     /// Returns `POLICY_VIOLATION` and adds nothing if the records increase a total beyond its limit.
-    pub(super) fn try_add(&mut self, records: &[MetadataRecord]) -> Result<(), ApiError> {
+    pub(crate) fn try_add(&mut self, records: &[MetadataRecord]) -> Result<(), ApiError> {
         let (old, new) = (self.totals, self.totals_with(records));
         let brokers = self.image.brokers.len();
         let limit = self.limits.partitions_per_broker.saturating_mul(brokers);

@@ -15,7 +15,7 @@ use crate::image::brokers::BrokersImage;
 
 /// The reason that replicas cannot be assigned. The messages are Kafka's, except that Kafka has no drains.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum PlacementError {
+pub(crate) enum PlacementError {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),
     #[error("All brokers are currently fenced, or have all their log directories cordoned.")]
@@ -33,7 +33,7 @@ pub(super) enum PlacementError {
 }
 
 /// Returns the replicas of `partitions` new partitions, each with the preferred leader first.
-pub(super) fn assign_replicas(
+pub(crate) fn assign_replicas(
     brokers: &BrokersImage,
     partitions: usize,
     replication_factor: i16,

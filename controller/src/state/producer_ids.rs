@@ -18,7 +18,7 @@ pub(super) const PRODUCER_IDS_PER_BLOCK: i32 = 1000;
 
 /// The IDs at which a cluster can start. A cluster that starts at 0 never reaches them, and JSON parsers that use
 /// floating-point numbers read them exactly.
-pub(super) const RANDOM_IDS: Range<i64> = (1 << 40)..(1 << 52);
+pub(crate) const RANDOM_IDS: Range<i64> = (1 << 40)..(1 << 52);
 
 /// Producer ids `first..first + len`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct ProducerIdsBlock {
 }
 
 /// Returns a random multiple of 2^32 in [`RANDOM_IDS`]. Brokers discard their cached blocks after a jump of this size.
-pub(super) fn random_start(random: &mut SeededRandom) -> ProducerId {
+pub(crate) fn random_start(random: &mut SeededRandom) -> ProducerId {
     let choices = (RANDOM_IDS.end - RANDOM_IDS.start) >> 32;
     ProducerId(RANDOM_IDS.start + ((random.below(choices as usize) as i64) << 32))
 }

@@ -4,16 +4,16 @@ use protocol_codec::Uuid;
 use seeded_rng::SeededRng;
 
 /// Kafka reserves the first 100 IDs for the metadata topic and special directories.
-pub(super) const RESERVED_IDS: u128 = 100;
+pub(crate) const RESERVED_IDS: u128 = 100;
 
 /// A generator in two 64-bit lanes, seeded by 128 bits.
 #[derive(Clone, Debug)]
-pub(super) struct SeededRandom {
+pub(crate) struct SeededRandom {
     lanes: [SeededRng; 2],
 }
 
 impl SeededRandom {
-    pub(super) fn new(seed: u128) -> Self {
+    pub(crate) fn new(seed: u128) -> Self {
         SeededRandom { lanes: [seed as u64, (seed >> 64) as u64].map(SeededRng::new) }
     }
 
@@ -28,7 +28,7 @@ impl SeededRandom {
 
     /// Returns a random version 4 UUID. Its text never starts with a dash, which command-line tools would parse as an
     /// option.
-    pub(super) fn topic_id(&mut self) -> Uuid {
+    pub(crate) fn topic_id(&mut self) -> Uuid {
         loop {
             let (high, low) = (self.lanes[0].next_u64(), self.lanes[1].next_u64());
             let high = high & 0xFFFF_FFFF_FFFF_0FFF | 0x4000;

@@ -106,7 +106,7 @@ fn check_replication_factor(
 }
 
 /// Checks a requested number of replicas against the topic policies, unless the partition already has it.
-pub(super) fn check_policies(
+pub(crate) fn check_policies(
     image: &MetadataImage,
     topic: &TopicImage,
     partition: &PartitionRegistration,
@@ -124,7 +124,7 @@ pub(super) fn check_policies(
 }
 
 /// Returns the change that starts a reassignment to `target`, or `None` if nothing changes.
-pub(super) fn reassign(
+pub(crate) fn reassign(
     image: &MetadataImage,
     topic: &TopicImage,
     partition_id: i32,
@@ -149,7 +149,7 @@ pub(super) fn reassign(
 
 /// Cancels a reassignment: drops the replicas being added and keeps those being removed. If an added replica holds the
 /// second copy of the newest records, a reassignment to the original replicas removes it safely.
-pub(super) fn cancel(
+pub(crate) fn cancel(
     image: &MetadataImage,
     topic: &TopicImage,
     requested: &PartitionRef,

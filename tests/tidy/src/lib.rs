@@ -21,10 +21,11 @@ use std::sync::LazyLock;
 const FILE_LINES_MAX: usize = 600;
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
-const PURE: [&str; 14] = [
+const PURE: [&str; 15] = [
     "protocol-codec/src",
     "controller/src/state",
     "controller/src/image",
+    "controller/src/features",
     "broker/features/balancer/src/machine",
     "broker/features/balancer/src/planner",
     "broker/core/coordinator/src/group/classic",

@@ -90,11 +90,11 @@ impl Crate {
                 other => absolute.push(other),
             }
         }
-        let Some(target) = absolute.first().map(|target| (*target).to_owned()) else { return };
+        let Some(target) = layer_of(&absolute) else { return };
         let hides_target = target == "*" || (module.is_empty() && name == "*");
         assert!(!hides_target, "{location}: a glob import at the crate root hides dependencies");
-        if let Some(user) = module.first() {
-            self.uses.entry((user.clone(), target)).or_insert(location);
+        if let Some(user) = layer_of(module) {
+            self.uses.entry((user, target)).or_insert(location);
         } else {
             self.reexports.insert(name.to_owned(), target);
         }
@@ -130,6 +130,15 @@ impl Crate {
         let edges = self.edges();
         let upward = edges.iter().filter(|e| layer(e.0).is_some() && layer(e.0) < layer(e.1));
         upward.map(describe).collect()
+    }
+}
+
+/// Returns the top-level module that a path belongs to. In the controller, `features::NAME::image` is a part of `image`.
+fn layer_of(path: &[impl AsRef<str>]) -> Option<String> {
+    let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
+    match path[..] {
+        ["features", _, "image", ..] => Some("image".to_owned()),
+        _ => path.first().map(|first| (*first).to_owned()),
     }
 }
 

@@ -19,9 +19,9 @@ use std::sync::Arc;
 use broker_client::json_api::balancer::Status;
 use broker_config::BalancerConfig;
 use controller::MetadataImage;
-use controller::balancer_link::UsageRequest;
 use controller::command::BalancerChange;
-use controller::image::balancer::{BrokerMark, MoveReason, PartitionId};
+use controller::features::balancer::image::{BrokerMark, MoveReason, PartitionId};
+use controller::features::balancer::link::UsageRequest;
 use protocol_codec::BrokerId;
 
 use self::collector::Collector;

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use broker_client::json_api::balancer::Blocked;
-use controller::image::balancer::{DrainOptions, MoveReason};
+use controller::features::balancer::image::{DrainOptions, MoveReason};
 
 pub(crate) use self::disks::Disks;
 use self::level::{Load, Role};

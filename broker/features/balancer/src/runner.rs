@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use broker_client::json_api::balancer::Alert;
 use broker_config::LiveConfig;
-use controller::balancer_link::BalancerCall;
 use controller::command::{Balance, BalancerChange, MoveChange};
+use controller::features::balancer::link::BalancerCall;
 use controller::{ApiError, ControllerError, ControllerHandle, ControllerState};
 use node_common::blocking;
 use node_common::clock::Clock;

@@ -3,7 +3,7 @@
 use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
-/// One broker's response to a [`controller::balancer_link::UsageRequest`].
+/// One broker's response to a [`controller::features::balancer::link::UsageRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsageReport {
     pub broker_id: BrokerId,

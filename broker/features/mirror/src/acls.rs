@@ -8,7 +8,7 @@ use broker_client::json_api::mirror::groups::AclsStatus;
 use controller::MetadataImage;
 use controller::acl::{ALLOW, ANY, AclBinding};
 use controller::command::MirrorChange;
-use controller::image::mirrors::Mirror;
+use controller::features::mirror::image::Mirror;
 use controller::image::security::AccessControlEntry;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{describe_acls, describe_user_scram_credentials};

@@ -15,7 +15,7 @@ use broker_client::json_api::mirror::check::FindingKind::{
 };
 use broker_config::BrokerConfig;
 use controller::config_rules::ConfigMap;
-use controller::image::mirrors::Mirror;
+use controller::features::mirror::image::Mirror;
 use controller::{ApiError, MetadataImage};
 use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;

@@ -20,7 +20,7 @@ use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use bytes::Bytes;
 use controller::command::{Barrier, MirrorChange, MirrorTopicChange};
-use controller::image::mirrors::MirrorTopic;
+use controller::features::mirror::image::MirrorTopic;
 use controller::image::topics::TopicImage;
 use controller::{ApiError, BoxFuture, MetadataImage};
 use futures_util::future::join_all;
@@ -29,6 +29,7 @@ use protocol_codec::{BrokerId, ErrorCode};
 use serde::de::DeserializeOwned;
 
 use crate::source::Sources;
+use crate::submit::submit_changes;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -129,7 +130,7 @@ impl Context {
         &self,
         changes: Vec<MirrorChange>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-        let results = self.node.controller.submit_mirror(changes).await;
+        let results = submit_changes(&self.node.controller, changes).await;
         results.map_err(|error| ApiError::new(error.error_code(), error.to_string()))
     }
 

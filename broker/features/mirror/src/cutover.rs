@@ -9,8 +9,8 @@ use broker_client::json_api::mirror::{
     MirrorRequest, PartitionCutover, PeerRequest, Selection, StartedTopic, TopicCutover, Truncation,
 };
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
+use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState};
 use controller::image::configs::{ConfigResource, DELIVER_TO};
-use controller::image::mirrors::{CutoverPoint, Mirror, MirrorState};
 use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};

@@ -3,7 +3,7 @@
 use broker_client::json_api::mirror::{Selection, Settings};
 use broker_config::BrokerConfig;
 use broker_config::alter::Configs;
-use controller::image::mirrors::{Mirror, NameFilter};
+use controller::features::mirror::image::{Mirror, NameFilter};
 use controller::{ApiError, MetadataImage};
 use protocol_codec::ErrorCode;
 

@@ -28,7 +28,7 @@ use std::sync::{Arc, Weak};
 
 use broker_client::json_api::mirror::TopicProgress;
 use broker_component::Component;
-use controller::image::mirrors::Mirror;
+use controller::features::mirror::image::Mirror;
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
 use node_common::prometheus::exposition::Exposition;
 use node_common::task::{TaskSet, spawn};

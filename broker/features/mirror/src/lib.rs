@@ -33,6 +33,7 @@ mod rewind;
 mod selection;
 mod service;
 mod source;
+mod submit;
 mod sync;
 mod topics;
 

@@ -17,7 +17,7 @@ use broker_replication::ReplicaManager;
 use broker_replication::node::NodeContext;
 use bytes::Bytes;
 use controller::command::MirrorChange;
-use controller::image::mirrors::{Mirror, MirrorState};
+use controller::features::mirror::image::{Mirror, MirrorState};
 use controller::{ApiError, BoxFuture, MetadataDelta, MetadataImage};
 use node_common::prometheus::exposition::Exposition;
 use node_common::task::TaskSet;

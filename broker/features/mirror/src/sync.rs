@@ -11,7 +11,7 @@ use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::SyncStatus;
 use controller::MetadataImage;
 use controller::command::MirrorTopicChange;
-use controller::image::mirrors::{Mirror, MirrorState};
+use controller::features::mirror::image::{Mirror, MirrorState};
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
 use protocol_codec::{BrokerId, Uuid};

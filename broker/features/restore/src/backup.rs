@@ -22,7 +22,7 @@ use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
 use broker_tier::owner::OwnerState;
 use bytes::Bytes;
-use controller::image::tier::{BackupPosition, BucketOwner};
+use controller::features::tier::image::{BackupPosition, BucketOwner};
 use futures_util::future::join_all;
 
 use self::relay::Peers;

@@ -10,9 +10,9 @@ use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
+use controller::features::mirror::image::{MirrorState, MirrorTopic};
+use controller::features::tier::image::{ManifestPointer, PartitionId};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
-use controller::image::mirrors::{MirrorState, MirrorTopic};
-use controller::image::tier::{ManifestPointer, PartitionId};
 use controller::image::topics::TopicImage;
 use node_common::internal_topics::{
     OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,

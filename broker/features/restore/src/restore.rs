@@ -17,8 +17,8 @@ use broker_tier::Tier;
 use broker_tier::owner::{is_owner_running, read_markers, take_over};
 use controller::MetadataImage;
 use controller::command::{Restore, RestoreStep, RestoredTopic};
+use controller::features::tier::image::BucketOwner;
 use controller::image::configs::ConfigResource;
-use controller::image::tier::BucketOwner;
 
 use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};

@@ -8,7 +8,7 @@ use broker_bucket::Bucket;
 use broker_client::json_api::tier::GroupOffsets;
 use broker_tier::backup::{MetadataKey, Series, list_metadata, list_offsets};
 use controller::MetadataImage;
-use controller::image::tier::{ManifestPointer, PartitionId};
+use controller::features::tier::image::{ManifestPointer, PartitionId};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use storage::remote::{Manifest, ObjectId};
 

@@ -7,7 +7,7 @@ use broker_bucket::Bucket;
 use broker_tier::read::{SegmentLocation, read_open_transactions};
 use controller::MetadataImage;
 use controller::command::RestoredTopic;
-use controller::image::tier::{IncompleteTransaction, ManifestPointer, PartitionId};
+use controller::features::tier::image::{IncompleteTransaction, ManifestPointer, PartitionId};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use storage::remote::Manifest;
 

@@ -13,7 +13,7 @@ pub mod schedule;
 use std::fmt;
 
 use broker_bucket::{Bucket, BucketError};
-use controller::image::tier::BackupPosition;
+use controller::features::tier::image::BackupPosition;
 
 const METADATA_PREFIX: &str = "metadata/";
 const OFFSETS_PREFIX: &str = "offsets/";

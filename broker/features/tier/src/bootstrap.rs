@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::producer_state::snapshot;

@@ -9,8 +9,8 @@ use std::time::Duration;
 use broker_bucket::BucketError;
 use bytes::Bytes;
 use controller::MetadataImage;
-use controller::image::tier::{BackupPosition, BucketOwner};
-use controller::state::bucket_feature;
+use controller::features::tier::bucket_feature;
+use controller::features::tier::image::{BackupPosition, BucketOwner};
 use protocol_codec::BrokerId;
 use tokio::time::Instant;
 

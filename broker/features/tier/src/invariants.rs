@@ -1,6 +1,6 @@
 //! The checks that precede every change that makes remote records unreachable. See docs/internals/invariants.md.
 
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use protocol_codec::Offset;
 use storage::remote::Manifest;
 use storage::{TopicPartition, Violation, ensure_invariant};

@@ -19,7 +19,7 @@ use broker_bucket::{Bucket, BucketError, ObjectInfo};
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::{AnnounceBackup, SetBucketOwner};
-use controller::image::tier::{BackupPosition, BucketOwner};
+use controller::features::tier::image::{BackupPosition, BucketOwner};
 use protocol_codec::{BrokerId, Uuid};
 use tokio::time::sleep;
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::command::{AdvanceStartOffsets, StartAdvance, TIER_PARTITIONS_MAX};
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use protocol_codec::{ErrorCode, Offset};

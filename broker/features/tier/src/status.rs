@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use controller::MetadataImage;
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{Offset, Uuid};
 use storage::TopicPartition;
 

@@ -12,11 +12,11 @@ use controller::command::{
     AlterConfigs, AnyCommand, AnyOutcome, Bootstrap, BrokerHeartbeat, BrokerIntent, CommitPointers,
     ConfigChange, ConfigOperation, ConfigOperations, CreateTopics, NewTopic, RegisterBroker,
 };
+use controller::features::tier::bucket_feature;
+use controller::features::tier::image::ManifestPointer;
 use controller::forward::ForwardResponse;
 use controller::image::configs::ConfigResource;
-use controller::image::tier::ManifestPointer;
 use controller::manual::ManualPublisher;
-use controller::state::bucket_feature;
 use controller::{
     BoxFuture, ControllerHandle, DecisionContext, ForwardError, LogPosition, LogReports,
     MetadataImage, MetadataRecord, Peers, apply,

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use controller::command::PointerCommit;
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage::Violation;

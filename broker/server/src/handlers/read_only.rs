@@ -1,7 +1,7 @@
 //! The reason for which a read-only topic rejects a write.
 
 use controller::MetadataImage;
-use controller::image::mirrors::MirrorState;
+use controller::features::mirror::image::MirrorState;
 use protocol_codec::Uuid;
 
 /// Describes why a topic is read-only.

@@ -491,7 +491,7 @@ fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
         min_supported: feature.min,
         max_supported: feature.max,
     };
-    let own = has_bucket.then(controller::state::bucket_feature);
+    let own = has_bucket.then(controller::features::tier::bucket_feature);
     let factor = |topic: &str| {
         config
             .internal_replication_factor(topic)

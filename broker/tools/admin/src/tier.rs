@@ -9,7 +9,7 @@ use broker_client::json_api::call;
 use broker_client::json_api::tier::TierRequest;
 
 pub use broker_client::json_api::tier::{RestoreMode, RestoreReport, TopicReport};
-pub use controller::image::tier::{REMOTE_STORAGE_ENABLE, is_true};
+pub use controller::features::tier::image::{REMOTE_STORAGE_ENABLE, is_true};
 
 /// Restores a new cluster from its bucket, whose URL must be `url`. A dry run changes nothing.
 ///

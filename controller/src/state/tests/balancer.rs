@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use protocol_codec::BrokerId;
 
 use crate::command::{AnyCommand, Balance, BalancerChange, MoveChange};
+use crate::features::balancer::image::{BrokerMark, DrainOptions, MoveReason, QueuedMove};
 use crate::image::MetadataImage;
-use crate::image::balancer::{BrokerMark, DrainOptions, MoveReason, QueuedMove};
 
 /// `drain BROKER`, `queue t-0 TARGET [EXPECTED]`, `start t-0 REPLICAS`, or `revert|remove|cancel t-0`
 pub(super) fn command(words: &[&str], image: &MetadataImage) -> AnyCommand {

@@ -10,9 +10,9 @@ use crate::command::{
     TruncatePartition, TruncateTopic,
 };
 use crate::delta::MetadataDelta;
+use crate::features::mirror::image::{Cutover, CutoverPoint, Mirror};
+use crate::features::tier::image::{ManifestPointer, TierRecord};
 use crate::image::configs::{ConfigResource, DELIVER_TO};
-use crate::image::mirrors::{Cutover, CutoverPoint, Mirror};
-use crate::image::tier::{ManifestPointer, TierRecord};
 
 const ID: Uuid = Uuid::from_bytes([7; 16]);
 const OK: ErrorCode = ErrorCode::None;

@@ -4,7 +4,7 @@ use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
 
 use super::*;
 use crate::command::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
-use crate::image::tier::BucketOwner;
+use crate::features::tier::image::BucketOwner;
 use crate::state::schedule::DELIVER_TO;
 
 fn restore(cluster: &mut ScenarioCluster, step: RestoreStep) -> Result<(), ErrorCode> {

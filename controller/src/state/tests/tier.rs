@@ -11,7 +11,7 @@ use crate::command::{
     SetBucketOwner, StartAdvance,
 };
 use crate::delta::MetadataDelta;
-use crate::image::tier::{BucketOwner, ManifestPointer, PartitionId};
+use crate::features::tier::image::{BucketOwner, ManifestPointer, PartitionId};
 
 const OWNER: BucketOwner = BucketOwner { generation: 1, id: Uuid::ONE };
 const OTHER: BucketOwner = BucketOwner { generation: 2, ..OWNER };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_client::json_api::tier::{BrokerStatus, TierRequest};
 use broker_client::json_api::{decode_response, encode_request};
 use controller::MetadataImage;
-use controller::image::tier::{ManifestPointer, TierImage};
+use controller::features::tier::image::{ManifestPointer, TierImage};
 use protocol_codec::Uuid;
 use storage::remote::ObjectKey;
 use tokio::time::sleep;

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::StartAdvance;
-use controller::image::mirrors::{CutoverPoint, MirrorState, PartitionId};
+use controller::features::mirror::image::{CutoverPoint, MirrorState, PartitionId};
 use node_common::blocking;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use controller::image::tier::PartitionId;
+use controller::features::tier::image::PartitionId;
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
 use tokio::sync::Notify;

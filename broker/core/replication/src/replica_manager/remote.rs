@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::image::tier::PartitionId;
+use controller::features::tier::image::PartitionId;
 use controller::image::topics::PartitionRegistration;
 use controller::{MetadataDelta, MetadataImage};
 use node_common::blocking;

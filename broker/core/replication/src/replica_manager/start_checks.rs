@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use controller::ControllerHandle;
 use controller::command::{AlterPartition, IsrChange};
-use controller::image::tier::PartitionId;
+use controller::features::tier::image::PartitionId;
 use tokio::time::{Instant, sleep};
 
 use crate::leader::FollowerStart;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use controller::MetadataImage;
-use controller::balancer_link::UsageRequest;
+use controller::features::balancer::link::UsageRequest;
 use protocol_codec::BrokerId;
 
 use crate::usage::{Space, UsageReport};

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_config::BalancerConfig;
-use controller::image::balancer::PartitionId;
+use controller::features::balancer::image::PartitionId;
 use controller::image::topics::PartitionRegistration;
 use controller::{MetadataDelta, MetadataImage};
 use protocol_codec::BrokerId;

@@ -4,7 +4,7 @@ use broker_client::json_api::balancer::{
     BlockedPartition, BrokerEffect, Plan, PlanGoal, PlanRequest, PlannedMove,
 };
 use controller::ApiError;
-use controller::image::balancer::MoveReason;
+use controller::features::balancer::image::MoveReason;
 use protocol_codec::BrokerId;
 
 use super::Balancer;

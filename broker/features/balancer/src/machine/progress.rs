@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use broker_client::json_api::balancer::{Blocked, MoveStatus, Status};
-use controller::image::balancer::{MoveReason, PartitionId};
+use controller::features::balancer::image::{MoveReason, PartitionId};
 use protocol_codec::BrokerId;
 
 use crate::planner::model::{Model, Partition, Presence};

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use broker_client::json_api::balancer::{Assignment, BalancerRequest, PartitionName};
 use controller::ApiError;
 use controller::command::{BalancerChange, MoveChange};
-use controller::image::balancer::{BrokerMark, DrainOptions, MoveReason, PartitionId, QueuedMove};
+use controller::features::balancer::image::{
+    BrokerMark, DrainOptions, MoveReason, PartitionId, QueuedMove,
+};
 use protocol_codec::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 

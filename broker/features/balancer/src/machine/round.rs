@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller::command::{BalancerChange, MoveChange};
-use controller::image::balancer::{BrokerMark, MoveReason, PartitionId, QueuedMove};
+use controller::features::balancer::image::{BrokerMark, MoveReason, PartitionId, QueuedMove};
 use protocol_codec::BrokerId;
 
 use super::progress::{self, Entry};

@@ -5,7 +5,7 @@
 
 use broker_client::json_api::balancer::Blocked;
 use controller::command::MoveChange;
-use controller::image::balancer::MoveReason;
+use controller::features::balancer::image::MoveReason;
 
 use crate::planner::Disks;
 use crate::planner::model::{Model, Partition, Presence, Replicas, Slot};

@@ -1,7 +1,7 @@
 //! Builds the status: the moves of the last round, with the drains, alerts and upcoming actions as of now.
 
 use broker_client::json_api::balancer::{Alert, AlertCode, DrainStatus, Status};
-use controller::image::balancer::MoveReason;
+use controller::features::balancer::image::MoveReason;
 use protocol_codec::BrokerId;
 
 use super::{Balancer, FillHold};

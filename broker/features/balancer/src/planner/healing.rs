@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use broker_client::json_api::balancer::Blocked;
-use controller::image::balancer::{DrainOptions, MoveReason};
+use controller::features::balancer::image::{DrainOptions, MoveReason};
 
 use super::Planner;
 use super::level::Role;

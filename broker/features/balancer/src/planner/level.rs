@@ -4,7 +4,7 @@
 //! receives without need. It takes the smallest suitable partition, which copies the fewest bytes.
 
 use broker_client::json_api::balancer::Blocked;
-use controller::image::balancer::MoveReason;
+use controller::features::balancer::image::MoveReason;
 
 use super::Planner;
 use super::model::{Model, Slot};

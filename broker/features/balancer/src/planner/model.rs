@@ -6,7 +6,7 @@ use std::ops::Range;
 use broker_client::json_api::balancer::Blocked;
 use broker_config::BalancerConfig;
 use controller::MetadataImage;
-use controller::image::balancer::{DrainOptions, PartitionId, QueuedMove};
+use controller::features::balancer::image::{DrainOptions, PartitionId, QueuedMove};
 use controller::image::topics::{PartitionRegistration, TopicImage};
 use protocol_codec::{BrokerId, Uuid};
 use smallvec::SmallVec;

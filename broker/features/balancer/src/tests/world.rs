@@ -12,7 +12,7 @@ use controller::command::{
     IsrChange, NewTopic, PartitionRef, Reassignment, RegisterBroker, UnfenceBroker,
 };
 use controller::config_rules::{ConfigMap, ElectionConfig, LeaderBalance, MetadataLimits};
-use controller::image::balancer::PartitionId;
+use controller::features::balancer::image::PartitionId;
 use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use controller::image::topics::PartitionRegistration;
 use controller::state::Decide;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_replication::partition::copying::{CopyEnd, CopyError};
 use controller::command::MirrorReport;
-use controller::image::mirrors::{AbortedTransaction, Cutover, CutoverPoint};
+use controller::features::mirror::image::{AbortedTransaction, Cutover, CutoverPoint};
 use node_common::backoff::Backoff;
 use node_common::task::spawn;
 use protocol_codec::LeaderEpoch;

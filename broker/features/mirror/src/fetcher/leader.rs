@@ -11,7 +11,9 @@ use std::time::Duration;
 use broker_replication::Partition;
 use broker_replication::node::NodeContext;
 use controller::command::{MirrorChange, MirrorReport};
-use controller::image::mirrors::{Mirror, MirrorPartition, MirrorState, MirrorTopic, PartitionId};
+use controller::features::mirror::image::{
+    Mirror, MirrorPartition, MirrorState, MirrorTopic, PartitionId,
+};
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::Log;

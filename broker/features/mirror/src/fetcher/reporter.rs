@@ -69,7 +69,7 @@ async fn submit_changes(shared: &Shared, leaders: &Leaders) {
         return;
     }
     let errors: Vec<Option<String>> =
-        match shared.node.controller.submit_mirror(changes.clone()).await {
+        match submit_changes(&shared.node.controller, changes.clone()).await {
             Ok(results) => results.into_iter().map(|it| Some(it.err()?.to_string())).collect(),
             Err(error) => vec![Some(error.to_string()); changes.len()],
         };

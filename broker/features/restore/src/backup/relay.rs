@@ -11,7 +11,7 @@ use broker_client::json_api::tier::{RelayedBackup, TierRequest};
 use broker_client::json_api::{decode_response, encode_request};
 use broker_tier::backup::OffsetsKey;
 use broker_tier::{Tier, brokers_with_bucket};
-use controller::image::tier::BucketOwner;
+use controller::features::tier::image::BucketOwner;
 use protocol_codec::BrokerId;
 
 use super::{Snapshot, Uploaded, upload_all};

@@ -1,8 +1,8 @@
 //! The decisions of a plan that the end-to-end tests cannot reach.
 
 use broker_tier::backup::MetadataKey;
-use controller::image::mirrors::MirrorRecord;
-use controller::image::tier::TierRecord;
+use controller::features::mirror::image::MirrorRecord;
+use controller::features::tier::image::TierRecord;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
 use protocol_codec::{Offset, Uuid};

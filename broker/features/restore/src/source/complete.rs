@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 
 use broker_bucket::{Bucket, ObjectInfo};
-use controller::image::tier::{ManifestPointer, PartitionId};
+use controller::features::tier::image::{ManifestPointer, PartitionId};
 use protocol_codec::LeaderEpoch;
 use storage::remote::{
     Manifest, ObjectId, ObjectKey, ObjectKind, RemoteSegment, part_ranges, partition_prefix,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend};
 use bytes::Bytes;
+use controller::features::tier::image::TierRecord;
 use controller::image::configs::ConfigResource;
-use controller::image::tier::TierRecord;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};

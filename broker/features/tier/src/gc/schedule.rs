@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use controller::MetadataImage;
-use controller::image::tier::{BackupPosition, BucketOwner};
+use controller::features::tier::image::{BackupPosition, BucketOwner};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::remote::ObjectId;
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 //! Decides from the metadata and the markers in a bucket whether the cluster owns it, or how to continue its claim.
 
 use controller::MetadataImage;
-use controller::image::tier::BucketOwner;
+use controller::features::tier::image::BucketOwner;
 use protocol_codec::BrokerId;
 
 use super::{OwnerState, marker_key};

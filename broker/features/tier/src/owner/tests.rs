@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use controller::command::AnnounceBackup;
+use controller::features::tier::image::TierRecord;
 use controller::image::brokers::BrokerRegistration;
-use controller::image::tier::TierRecord;
 use controller::{LogPosition, MetadataRecord, apply};
 
 use super::*;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use broker_bucket::{BucketError, ErrorKind};
 use controller::MetadataImage;
-use controller::image::tier::BackupPosition;
+use controller::features::tier::image::BackupPosition;
 use futures_util::future::join_all;
 use storage::remote::{Manifest, part_ranges};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
 
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use protocol_codec::Offset;
 use storage::remote::{Block, RemoteSegment};
 use storage::{AbortedTxn, FileRegion, LogSlices};

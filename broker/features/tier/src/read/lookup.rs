@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use node_common::blocking;
 use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;

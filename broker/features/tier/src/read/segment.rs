@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use broker_bucket::Bucket;
 use bytes::Bytes;
-use controller::image::tier::IncompleteTransaction;
+use controller::features::tier::image::IncompleteTransaction;
 use futures_util::future::try_join_all;
 use node_common::blocking;
 use protocol_codec::Uuid;

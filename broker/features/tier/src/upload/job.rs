@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::remote::Manifest;
 use storage::{Export, Log};

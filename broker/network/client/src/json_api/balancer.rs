@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::Bytes;
-pub use controller::image::balancer::{DrainOptions, MoveReason};
+pub use controller::features::balancer::image::{DrainOptions, MoveReason};
 use protocol_codec::TopicPartition;
 use protocol_codec::messages::balancer;
 use serde::{Deserialize, Serialize};

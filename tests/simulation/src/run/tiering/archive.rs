@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use controller::image::tier::{ManifestPointer, PartitionId as PartitionKey, TierImage};
+use controller::features::tier::image::{ManifestPointer, PartitionId as PartitionKey, TierImage};
 use protocol_codec::messages::fetch;
 use protocol_codec::records::split_batches;
 use storage::AbortedTxn;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_bucket::Bucket;
 use broker_bucket::testing::{Fault, FaultyBackend};
 use bytes::Bytes;
-use controller::image::tier::ManifestPointer;
+use controller::features::tier::image::ManifestPointer;
 use protocol_codec::records::{BatchBuilder, split_batches};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::remote::{FooterBuilder, Manifest, ObjectId, PART_BYTES};

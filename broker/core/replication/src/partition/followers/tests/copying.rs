@@ -1,6 +1,6 @@
 //! Tests of the changes between a writable partition and a copying one.
 
-use controller::image::mirrors::CutoverPoint;
+use controller::features::mirror::image::CutoverPoint;
 use protocol_codec::ProducerId;
 
 use super::*;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use storage_types::AbortedTxn;
 use storage_types::object_key::ObjectId;
 
-pub use super::balancer::PartitionId;
+pub use crate::features::balancer::image::PartitionId;
 
 /// The topic config that enables tiering.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
@@ -201,7 +201,7 @@ impl TierImage {
         self.pointers.values().any(|pointer| pointer.manifest.is_some())
     }
 
-    pub(super) fn replay(&mut self, record: &TierRecord) {
+    pub(crate) fn replay(&mut self, record: &TierRecord) {
         match *record {
             TierRecord::Pointer { partition, pointer } => {
                 self.pointers.insert(partition, pointer);
@@ -223,7 +223,7 @@ impl TierImage {
         }
     }
 
-    pub(super) fn remove_topic(&mut self, topic_id: Uuid, has_objects: bool) {
+    pub(crate) fn remove_topic(&mut self, topic_id: Uuid, has_objects: bool) {
         let pointers = self.pointers.range((topic_id, 0)..=(topic_id, i32::MAX));
         let partitions: Vec<_> = pointers.map(|(partition, _)| *partition).collect();
         // A tiered topic without a pointer can have objects from uploads that were never committed.
@@ -237,7 +237,7 @@ impl TierImage {
     }
 
     /// Returns the records that rebuild this state.
-    pub(super) fn records(&self) -> impl Iterator<Item = TierRecord> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
         let owner = self.owner.map(|owner| TierRecord::Owner { owner, claimant: self.claimant });
         let pointers = self.pointers.iter().map(|(partition, pointer)| TierRecord::Pointer {
             partition: *partition,
@@ -267,14 +267,14 @@ mod optional_object_id {
     use super::{LeaderEpoch, ObjectId};
 
     #[allow(clippy::ref_option, reason = "serde passes a reference to the field")]
-    pub(super) fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         id: &Option<ObjectId>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
         id.map(|id| (id.version, id.leader_epoch, id.random)).serialize(to)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<Option<ObjectId>, D::Error> {
         let fields = Option::<(u64, LeaderEpoch, u64)>::deserialize(from)?;

@@ -10,12 +10,12 @@ use super::commands::{
 use super::{ChangeDecision, conflict, raised};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
-use crate::image::MetadataImage;
-use crate::image::configs::ConfigResource;
-use crate::image::mirrors::{
+use crate::features::mirror::image::{
     Cutover, CutoverPoint, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId,
     is_local_config,
 };
+use crate::image::MetadataImage;
+use crate::image::configs::ConfigResource;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
 use crate::state::alter_configs::{ConfigChange, ConfigOperations};

@@ -8,13 +8,13 @@ use imbl::OrdMap;
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
 
-pub use super::balancer::PartitionId;
+pub use crate::features::balancer::image::PartitionId;
 
 /// Returns whether a topic config concerns only this cluster's copy of the topic. Clients may change such a config
 /// on a mirror topic, and a mirror never removes it.
 pub fn is_local_config(name: &str) -> bool {
     ["remote.", "local.retention.", "barnabas.tier."].iter().any(|it| name.starts_with(it))
-        || name == super::configs::DELETION_PROTECTION
+        || name == crate::image::configs::DELETION_PROTECTION
         || name.ends_with(".throttled.replicas")
         || matches!(name, "min.insync.replicas" | "unclean.leader.election.enable")
 }
@@ -259,7 +259,7 @@ impl MirrorsImage {
         end.into_iter().chain(mirrors).chain(topics).chain(partitions)
     }
 
-    pub(super) fn replay(&mut self, record: &MirrorRecord) {
+    pub(crate) fn replay(&mut self, record: &MirrorRecord) {
         match record {
             MirrorRecord::Mirror(mirror) => {
                 self.by_name.insert(mirror.name.clone(), mirror.clone());
@@ -284,7 +284,7 @@ impl MirrorsImage {
         }
     }
 
-    pub(super) fn remove_topic(&mut self, topic_id: Uuid) {
+    pub(crate) fn remove_topic(&mut self, topic_id: Uuid) {
         self.topics.remove(&topic_id);
         let indexes: Vec<i32> = self.partitions_of(topic_id).map(|(index, _)| index).collect();
         for index in indexes {

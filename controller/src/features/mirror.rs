@@ -7,26 +7,29 @@ use std::sync::Arc;
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
 use self::commands::{ChangeMirrors, MirrorChange, NewMirrorTopic};
-use super::create_topics::{check_configs, unused_topic_id};
-use super::limits::MetadataUsage;
-use super::random::{RESERVED_IDS, SeededRandom};
-use super::restore::{RestoredPartition, RestoredTopic};
-use super::schedule::DELIVER_TO;
-use super::{
-    Decide, Decided, Decision, DecisionContext, Feature, Flags, Proposal, producer_ids, restore,
-    topic_name,
-};
+use super::restore;
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
+use crate::features::mirror::image::{
+    Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config,
+};
+use crate::features::restore::{RestoredPartition, RestoredTopic};
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResourceType;
-use crate::image::mirrors::{Mirror, MirrorRecord, MirrorState, MirrorTopic, is_local_config};
 use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
 use crate::image::topics::TopicImage;
+use crate::state::create_topics::{check_configs, unused_topic_id};
+use crate::state::limits::MetadataUsage;
+use crate::state::random::{RESERVED_IDS, SeededRandom};
+use crate::state::schedule::DELIVER_TO;
+use crate::state::{
+    Decide, Decided, Decision, DecisionContext, Feature, Flags, Proposal, producer_ids, topic_name,
+};
 
 pub(crate) mod commands;
+pub mod image;
 mod lifecycle;
 
 /// The highest leader epoch that a source may have. The remaining epochs are left for elections and restores.

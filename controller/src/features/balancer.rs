@@ -9,17 +9,22 @@ use std::collections::BTreeSet;
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::brokers::RegisterBroker;
-use super::create_partitions::CreatePartitions;
-use super::create_topics::CreateTopics;
-use super::elections::PartitionRef;
-use super::reassignments::AlterPartitionReassignments;
-use super::{Decide, Decided, Decision, DecisionContext, Feature, Flags, reassignments};
 use crate::error::ApiError;
+use crate::features::balancer::image::{
+    BalancerRecord, BrokerMark, MoveReason, PartitionId, QueuedMove,
+};
 use crate::image::MetadataImage;
-use crate::image::balancer::{BalancerRecord, BrokerMark, MoveReason, PartitionId, QueuedMove};
 use crate::image::controllers::VoterOverride;
 use crate::image::record::MetadataRecord;
+use crate::state::brokers::RegisterBroker;
+use crate::state::create_partitions::CreatePartitions;
+use crate::state::create_topics::CreateTopics;
+use crate::state::elections::PartitionRef;
+use crate::state::reassignments::AlterPartitionReassignments;
+use crate::state::{Decide, Decided, Decision, DecisionContext, Feature, Flags, reassignments};
+
+pub mod image;
+pub mod link;
 
 /// One decision of the balancer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

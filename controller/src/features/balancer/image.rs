@@ -28,7 +28,7 @@ pub enum BrokerMark {
     Draining(DrainOptions),
 }
 
-/// The marks by broker. They are part of [`super::brokers::BrokersImage`], because replica placement reads them.
+/// The marks by broker. They are part of [`crate::image::brokers::BrokersImage`], because replica placement reads them.
 pub type BrokerMarks = OrdMap<BrokerId, BrokerMark>;
 
 /// The reason for a move, in priority order.
@@ -96,7 +96,7 @@ pub struct BalancerImage {
 }
 
 impl BalancerImage {
-    pub(super) fn replay(&mut self, record: &BalancerRecord, marks: &mut BrokerMarks) {
+    pub(crate) fn replay(&mut self, record: &BalancerRecord, marks: &mut BrokerMarks) {
         match record {
             BalancerRecord::Broker { broker_id, mark } => set(marks, *broker_id, *mark),
             BalancerRecord::Move { partition, queued } => {
@@ -109,7 +109,7 @@ impl BalancerImage {
         }
     }
 
-    pub(super) fn remove_topic(&mut self, topic_id: Uuid) {
+    pub(crate) fn remove_topic(&mut self, topic_id: Uuid) {
         self.manual_topics.remove(&topic_id);
         let queued = self.moves.range((topic_id, 0)..=(topic_id, i32::MAX));
         for partition in queued.map(|(partition, _)| *partition).collect::<Vec<_>>() {
@@ -118,7 +118,7 @@ impl BalancerImage {
     }
 
     /// Returns the records that rebuild this state.
-    pub(super) fn records(&self, marks: &BrokerMarks) -> impl Iterator<Item = BalancerRecord> {
+    pub(crate) fn records(&self, marks: &BrokerMarks) -> impl Iterator<Item = BalancerRecord> {
         let brokers = marks
             .iter()
             .map(|(id, mark)| BalancerRecord::Broker { broker_id: *id, mark: Some(*mark) });

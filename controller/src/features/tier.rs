@@ -8,18 +8,20 @@ use std::collections::BTreeSet;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::brokers::RegisterBroker;
-use super::{Decide, Decided, Decision, Feature, Flags, Proposal};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
+use crate::features::tier::image::{
+    BackupPosition, BucketOwner, ManifestPointer, PartitionId, REMOTE_STORAGE_ENABLE, TierRecord,
+    is_true,
+};
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
 use crate::image::configs::ConfigResourceType;
 use crate::image::record::MetadataRecord;
-use crate::image::tier::{
-    BackupPosition, BucketOwner, ManifestPointer, PartitionId, REMOTE_STORAGE_ENABLE, TierRecord,
-    is_true,
-};
+use crate::state::brokers::RegisterBroker;
+use crate::state::{Decide, Decided, Decision, Feature, Flags, Proposal};
+
+pub mod image;
 
 /// Kafka's message for a tiered topic in a cluster without tiered storage.
 pub const TIERING_DISABLED: &str = "Tiered Storage functionality is disabled in the broker. Topic \

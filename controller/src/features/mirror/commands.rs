@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
-use crate::image::mirrors::{Cutover, CutoverPoint, Mirror, PartitionId};
+use crate::features::mirror::image::{Cutover, CutoverPoint, Mirror, PartitionId};
 
 /// Changes the metadata of cluster mirroring.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ pub enum MirrorTopicChange {
     Checkpoint(i64),
     /// Adds the partitions that the topic lacks. The list has the source's leader epoch of every partition.
     AddPartitions(Vec<LeaderEpoch>),
-    /// Replaces the configs of the topic. Omitted [local configs](crate::image::mirrors::is_local_config) are kept.
+    /// Replaces the configs of the topic. Omitted [local configs](crate::features::mirror::image::is_local_config) are kept.
     SetConfigs(ConfigMap),
     /// Changes `Mirroring` to `Draining`.
     Drain,

@@ -1,31 +1,27 @@
 //! Submits the commands of cluster mirroring.
 
-use super::ControllerHandle;
-use crate::command::{ChangeMirrors, MirrorChange};
-use crate::error::{ApiError, ControllerError};
-use crate::image::MetadataImage;
+use controller::command::{ChangeMirrors, MirrorChange};
+use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
 
 /// A command ends with the change that reaches this number of partitions and configs. It bounds the size of a metadata
 /// log entry.
 const WEIGHT_PER_COMMAND: usize = 5000;
 
-impl ControllerHandle {
-    /// Submits changes like [`ControllerHandle::submit`], and returns one result for each. A long list becomes several
-    /// commands, and an empty one none.
-    ///
-    /// # Errors
-    /// [`ControllerError`] if a command has no outcome. Some changes may have been applied, and all can be retried.
-    pub async fn submit_mirror(
-        &self,
-        changes: Vec<MirrorChange>,
-    ) -> Result<Vec<Result<(), ApiError>>, ControllerError> {
-        let mut results = Vec::with_capacity(changes.len());
-        let batches = split(&self.image(), changes);
-        for batch in batches {
-            results.extend(self.submit(ChangeMirrors(batch)).await?);
-        }
-        Ok(results)
+/// Submits changes like [`ControllerHandle::submit`], and returns one result for each. A long list becomes several
+/// commands, and an empty one none.
+///
+/// # Errors
+/// [`ControllerError`] if a command has no outcome. Some changes may have been applied, and all can be retried.
+pub(crate) async fn submit_changes(
+    controller: &ControllerHandle,
+    changes: Vec<MirrorChange>,
+) -> Result<Vec<Result<(), ApiError>>, ControllerError> {
+    let mut results = Vec::with_capacity(changes.len());
+    let batches = split(&controller.image(), changes);
+    for batch in batches {
+        results.extend(controller.submit(ChangeMirrors(batch)).await?);
     }
+    Ok(results)
 }
 
 fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorChange>> {

@@ -5,21 +5,22 @@ use std::sync::Arc;
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::create_topics::{check_name, new_partition};
-use super::limits::MetadataUsage;
-use super::random::SeededRandom;
-use super::tier::brokers_without_bucket;
-use super::{Decide, Decision, DecisionContext, Flags, acls, mirrors, placement};
+use super::mirror;
 use crate::acl::AclBinding;
 use crate::config_rules::{ConfigMap, ConfigRules};
 use crate::error::ApiError;
-use crate::image::MetadataImage;
-use crate::image::configs::ConfigResource;
-use crate::image::mirrors::{Mirror, MirrorRecord, MirrorTopic};
-use crate::image::record::MetadataRecord;
-use crate::image::tier::{
+use crate::features::mirror::image::{Mirror, MirrorRecord, MirrorTopic};
+use crate::features::tier::brokers_without_bucket;
+use crate::features::tier::image::{
     BucketOwner, IncompleteTransaction, ManifestPointer, PartitionId, TierRecord,
 };
+use crate::image::MetadataImage;
+use crate::image::configs::ConfigResource;
+use crate::image::record::MetadataRecord;
+use crate::state::create_topics::{check_name, new_partition};
+use crate::state::limits::MetadataUsage;
+use crate::state::random::SeededRandom;
+use crate::state::{Decide, Decision, DecisionContext, Flags, acls, placement};
 
 /// The changes of a [`Restore`] command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +94,7 @@ impl Decide for Restore {
                 begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
             }
             RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
-                mirrors::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
+                mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
                 Ok(())
             }
             RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
