@@ -39,9 +39,10 @@
 //! | `job.rs` | the changes that run on the job queue of the log directory |
 //! | `truncate.rs` | truncation |
 //! | `retention.rs` | retention and file deletion |
-//! | `confirmed_start.rs` | the start offset that other replicas may follow |
+//! | `start.rs` | the offsets that determine where the log starts |
+//! | `confirmed_start.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
-//! | `tiering.rs`, `export.rs` | the remote range and the two start offsets; reading sealed segments for an upload |
+//! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
 //! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
 //! | `sealed.rs` | sealed segments, for checksumming |
@@ -93,13 +94,14 @@ mod roll;
 mod sealed;
 #[cfg(test)]
 mod sole_replica;
+pub(crate) mod start;
 pub mod sync_queue;
 mod tick;
 pub mod tiering;
 pub mod timestamps;
 pub mod transactions;
 pub mod truncate;
-pub(crate) mod uploaded_transactions;
+mod uploaded_transactions;
 mod writer;
 
 #[cfg(test)]
@@ -111,7 +113,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
-use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, RwLock};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
 use storage_types::LogConfig;
@@ -133,8 +135,8 @@ use log_end::{AtomicLogEnd, LogEnd};
 use producer_state::ProducerStateEntry;
 use replication_view::{AtomicView, ReplicationView};
 use retention::DeletedFiles;
+use start::{LogStart, StartOffsets};
 use sync_queue::{QueueState, SyncQueue};
-use tiering::RemoteRange;
 use writer::{CountedProducers, DirEntryState, Writer};
 
 pub use crate::segment::open_files::OpenFiles;
@@ -175,19 +177,7 @@ pub struct Log {
     config: ArcSwap<LogConfig>,
     segments: ArcSwap<Vec<Arc<Segment>>>,
     end: AtomicLogEnd,
-    /// The start of the local data, which is the log start offset unless the log is tiered.
-    local_start: AtomicOffset,
-    /// See `confirmed_start.rs`.
-    confirmed_start: AtomicOffset,
-    /// See [`Log::is_start_expired`].
-    expired_end: AtomicOffset,
-    /// See `removal_offset.rs`.
-    removal_offset: AtomicOffset,
-    /// This replica's addition to [`RemoteRange::min_local_offset`]. See `uploaded_transactions.rs`.
-    min_local: AtomicOffset,
-    remote: ArcSwapOption<RemoteRange>,
-    /// Whether `remote` is set. It saves other logs the cost of loading it.
-    has_remote: AtomicBool,
+    start: LogStart,
     high_watermark: AtomicOffset,
     /// The first unstable offset, or [`Offset::MAX`]. See
     /// [`crate::log::producer_state::ProducerStateManager::first_unstable_offset`].
@@ -290,13 +280,7 @@ impl Log {
             config: ArcSwap::new(config),
             segments: ArcSwap::from_pointee(segments),
             end: AtomicLogEnd::new(end),
-            local_start: AtomicOffset::new(start),
-            confirmed_start: AtomicOffset::new(Offset::ZERO),
-            expired_end: AtomicOffset::new(Offset::ZERO),
-            removal_offset: AtomicOffset::new(Offset::ZERO),
-            min_local: AtomicOffset::new(Offset::ZERO),
-            remote: ArcSwapOption::empty(),
-            has_remote: AtomicBool::new(false),
+            start: LogStart::new(start),
             high_watermark: AtomicOffset::new(writer.high_watermark),
             first_unstable: AtomicOffset::new(first_unstable),
             durable_end: AtomicOffset::new(end.offset),
@@ -339,7 +323,7 @@ impl Log {
         };
         let previous = self.config.swap(config.into());
         if limits(&previous) != limits(&self.config()) {
-            self.expired_end.store(Offset::ZERO, Ordering::Release);
+            self.start.update(StartOffsets::forget_expiry);
         }
         self.mark_changed();
     }

@@ -1,12 +1,4 @@
-//! The part of the log start offset that holds for all replicas.
-//!
-//! A log can start late for reasons of its own: it skipped uploaded records, lost files, or applied a wrong clock or
-//! config. Other replicas and the bucket therefore follow only the *confirmed start offset*. It advances with
-//! DeleteRecords, when a second replica finds that the records have expired, and when no replica has them.
-//!
-//! Invariant: the confirmed start offset is at most the log start offset. Losing it never deletes a record.
-
-use std::sync::atomic::Ordering;
+//! Applies a log's retention to the records that another replica lacks, which confirms that replica's start offset.
 
 use protocol_codec::Offset;
 
@@ -29,38 +21,6 @@ pub enum PrefixRetention {
 }
 
 impl Log {
-    /// Returns the offset below which all replicas may delete their records.
-    pub fn confirmed_start_offset(&self) -> Offset {
-        let committed = self.remote().map_or(Offset::ZERO, |range| range.start_offset);
-        self.stored_confirmed_start().max(committed).min(self.log_start_offset())
-    }
-
-    /// Returns the confirmed start offset regardless of the remote range. The checkpoint stores this offset.
-    pub(crate) fn stored_confirmed_start(&self) -> Offset {
-        self.confirmed_start.load(Ordering::Acquire)
-    }
-
-    /// Raises the confirmed start offset to `offset`, but not above the log start offset. It deletes no record.
-    pub fn confirm_start(&self, offset: Offset) {
-        self.confirmed_start.fetch_max(offset.min(self.log_start_offset()), Ordering::AcqRel);
-    }
-
-    /// Lowers the confirmed start offset to `offset`, because later offsets belong to records that are not deleted.
-    pub fn limit_confirmed_start(&self, offset: Offset) {
-        self.confirmed_start.fetch_min(offset, Ordering::AcqRel);
-    }
-
-    /// Returns whether another replica may have undeleted records below `offset`.
-    pub fn may_others_retain_before(&self, offset: Offset) -> bool {
-        self.view().is_replicated && self.confirmed_start_offset() < offset
-    }
-
-    /// Returns whether retention has deleted the records before the log start offset, in this process and with the
-    /// current limits. It would delete a new copy of them too.
-    pub fn is_start_expired(&self) -> bool {
-        self.expired_end.load(Ordering::Acquire) >= self.log_start_offset()
-    }
-
     /// Applies `retention.ms` and `retention.bytes` to the local records below `offset`. It ignores segment boundaries,
     /// which differ between replicas. `now_ms` is `None` if the wall clock is not trusted.
     ///

@@ -8,7 +8,6 @@
 
 use std::io::IoSlice;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use protocol_codec::records::control::{ControlError, EndTransactionMarker};
@@ -148,7 +147,7 @@ impl Log {
             // The inherited removal offset describes the batches that follow, so the truncation must not lower it.
             let removal_offset = self.removal_offset();
             self.truncate_fully_and_start_at(first.base_offset, leader_epoch)?;
-            self.removal_offset.store(removal_offset, Ordering::Release);
+            self.start.update(|offsets| offsets.raise_removal(removal_offset));
         }
         Ok(())
     }

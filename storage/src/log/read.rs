@@ -212,7 +212,7 @@ impl Log {
     /// Returns the error for an offset that is not in the local log.
     #[cold]
     pub(super) fn unreadable(&self, offset: Offset) -> ReadError {
-        let (log_start_offset, local_log_start_offset) = self.start_offsets();
+        let (log_start_offset, local_log_start_offset) = self.readable_starts();
         if (log_start_offset..local_log_start_offset).contains(&offset) {
             return ReadError::Remote { offset, local_log_start_offset };
         }

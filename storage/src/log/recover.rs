@@ -32,9 +32,7 @@ use protocol_codec::{Offset, TopicPartition};
 use storage_types::LogConfig;
 use thiserror::Error;
 
-use super::uploaded_transactions::{
-    MIN_LOCAL_OFFSET_FILE, UNKNOWN_MIN_LOCAL_OFFSET, read_min_local_offset,
-};
+use super::start::file as start_file;
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
 use crate::data_dirs::reserve::retry_with_reserve;
@@ -113,6 +111,13 @@ pub enum OpenLogError {
         log_dir.display()
     )]
     NoSegments { path: PathBuf, durable_end: Offset, log_dir: PathBuf },
+    /// A newer release has written the file.
+    #[error(
+        "{} has format version {version}, but this release reads only version {supported}: start the \
+         release that wrote it",
+        path.display()
+    )]
+    NewerFormat { path: PathBuf, version: u32, supported: u32 },
     /// A `.swap` file whose name is not that of a segment file.
     #[error("{} is not a valid compaction swap file: move it out of the directory", path.display())]
     UnfinishedCompaction { path: PathBuf },
@@ -159,6 +164,7 @@ impl Log {
             recovery: LogRecovery::default(),
         };
         let names = leftovers::clean_up(&*fs, &log_dir, &path)?;
+        let stored_offsets = start_file::load(&*fs, open, &names)?;
         loader.find_segments(&names)?;
         if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
             loader.check_no_segment_is_lost()?;
@@ -201,31 +207,10 @@ impl Log {
         if !epochs_written {
             log.recovery_point.fetch_min(open.recovery_point, Ordering::AcqRel);
         }
-        if names.iter().any(|name| name == MIN_LOCAL_OFFSET_FILE) {
-            log.load_min_local_offset()?;
-        }
         log.start_at(open)?;
-        log.load_removal_offset(open, &names)?;
+        log.start.update(|offsets| offsets.load(stored_offsets, log.log_end_offset()));
         log.record_opened_position();
         Ok((log, recovery))
-    }
-
-    /// Loads the minimum local offset. If its file is corrupt, all uploaded records of the log are read from the bucket.
-    fn load_min_local_offset(&self) -> Result<(), OpenLogError> {
-        let path = self.path().join(MIN_LOCAL_OFFSET_FILE);
-        let offset = match read_min_local_offset(self.fs(), self.path()) {
-            Ok(offset) => offset,
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::warn!(
-                    path = %path.display(), %error,
-                    "The file is corrupt, so the uploaded records are read from tiered storage"
-                );
-                UNKNOWN_MIN_LOCAL_OFFSET
-            }
-            Err(source) => return Err(OpenLogError::Io { path, source }),
-        };
-        self.min_local.store(offset, Ordering::Release);
-        Ok(())
     }
 
     /// Applies the checkpointed log start offset. After a power failure it may exceed the log end offset. After a clean
@@ -249,7 +234,7 @@ impl Log {
         }
         let first_base_offset = self.stored_start_offset();
         let start = first_base_offset.max(log_start_offset);
-        self.local_start.store(start, Ordering::Release);
+        self.start.update(|offsets| offsets.advance_local(start));
         let mut writer = self.lock_writer();
         // Epochs before the first segment may belong to the remote range, which is not known yet.
         let first_epoch = writer.epochs.entries().first().copied();

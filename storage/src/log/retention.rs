@@ -20,7 +20,6 @@ use thiserror::Error;
 
 use super::read::with_next_base;
 use super::tiering::RemoteAgreement;
-use super::writer::WriterGuard;
 use super::{Log, Unwritable, producers};
 use crate::Violation;
 use crate::clock_reading::ClockReading;
@@ -115,18 +114,8 @@ impl Log {
         if offset > limit {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, limit });
         }
-        self.confirmed_start.fetch_max(offset, Ordering::AcqRel);
-        self.move_start(&mut writer, offset);
+        self.move_start(&mut writer, |offsets| offsets.delete_before(offset));
         Ok(self.log_start_offset())
-    }
-
-    fn move_start(&self, writer: &mut WriterGuard<'_>, offset: Offset) {
-        if offset <= self.stored_start_offset() {
-            return;
-        }
-        assert!(offset <= writer.next_offset, "the log start offset exceeds the log end offset");
-        self.local_start.store(offset, Ordering::Release);
-        self.on_start_changed(writer);
     }
 
     /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
@@ -237,10 +226,10 @@ impl Log {
         let Some((old, kept @ [first, ..])) = segments.split_at_checked(count) else {
             return Ok(0);
         };
-        if first.base_offset() > self.log_start_offset() && !self.is_tiered() {
-            self.expired_end.store(first.base_offset(), Ordering::Release);
-        }
-        self.move_start(&mut writer, first.base_offset());
+        let is_tiered = self.is_tiered();
+        self.move_start(&mut writer, |offsets| {
+            offsets.remove_segments_before(first.base_offset(), is_tiered);
+        });
         self.segments.store(Arc::new(kept.to_vec()));
         // An unflushed segment could reappear with a hole after a power failure, and hide the records after it. The
         // next commit must then wait for the renames and fsync them.
@@ -392,7 +381,8 @@ impl Log {
             && self.context().is_bucket_verified.load(Ordering::Relaxed)
             && self.check_remote(&range)? == RemoteAgreement::Agrees
         {
-            limits.start_offset = limits.start_offset.max(self.min_local_offset(&range));
+            limits.start_offset =
+                limits.start_offset.max(self.start.get().min_local_offset(&range));
             limits.end_offset = range.end_offset;
         }
         Ok(limits)

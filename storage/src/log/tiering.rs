@@ -1,4 +1,4 @@
-//! The log's view of tiered storage: the remote range and the two start offsets.
+//! The log's view of tiered storage: the remote range, and whether the local log continues it.
 //!
 //! The remote range comes from the metadata image and is kept only in memory. The files and checkpoints of a log
 //! describe only its local data, except for the leader epochs, which also cover the remote range.
@@ -8,13 +8,10 @@
 //! therefore deletes no readable record.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
-use super::high_watermark::AdvancedOffset;
-use super::writer::Writer;
 use crate::segment::SegmentError;
 
 /// The committed offsets of a partition in the bucket.
@@ -58,87 +55,20 @@ impl Log {
         if previous == range {
             return;
         }
-        self.remote.store(range.map(Arc::new));
-        self.has_remote.store(range.is_some(), Ordering::Release);
+        self.start.update(|offsets| offsets.set_remote(range));
         let start = |range: Option<RemoteRange>| range.map(|range| range.start_offset);
         if start(range) != start(previous) {
             self.change_or_defer(|log, mut writer| {
                 // The deleted records must stay deleted if tiering is disabled.
-                let start = log.remote().map_or(Offset::ZERO, |range| range.start_offset);
-                log.local_start.fetch_max(start.min(writer.high_watermark), Ordering::AcqRel);
+                log.start.update(|offsets| offsets.delete_before_remote(writer.high_watermark));
                 log.on_start_changed(&mut writer);
             });
         }
     }
 
-    /// Returns the range that [`Log::set_remote`] has set.
-    #[inline]
-    pub fn remote(&self) -> Option<RemoteRange> {
-        if self.has_remote.load(Ordering::Acquire) { self.load_remote() } else { None }
-    }
-
-    fn load_remote(&self) -> Option<RemoteRange> {
-        self.remote.load().as_deref().copied()
-    }
-
     /// Returns whether `remote.storage.enable` is set or the bucket has records of this log.
     pub fn is_tiered(&self) -> bool {
         self.config().remote_storage_enable || self.remote().is_some_and(|r| r.has_records())
-    }
-
-    /// Returns the first readable offset, which may be in the bucket.
-    #[inline]
-    pub fn log_start_offset(&self) -> Offset {
-        self.start_offsets().0
-    }
-
-    /// Returns the first offset that [`Log::read`] serves. It is at least the log start offset.
-    pub fn local_log_start_offset(&self) -> Offset {
-        self.start_offsets().1
-    }
-
-    /// Returns the log start offset and the local log start offset.
-    #[inline]
-    pub(super) fn start_offsets(&self) -> (Offset, Offset) {
-        // Read in this order: the local start passes an offset only after the remote range has covered it.
-        let (local, released) = (self.stored_start_offset(), self.released_end());
-        let Some(range) = self.remote() else { return (local, local) };
-        // Released records count as deleted, even if the remote range no longer covers them.
-        let local = local.max(released);
-        if range.end_offset < local {
-            return (local, local);
-        }
-        // A follower may be behind the remote range.
-        let end = self.log_end_offset().min(range.end_offset);
-        let start = range.start_offset.min(end);
-        (start, local.max(start).max(self.min_local_offset(&range).min(end)))
-    }
-
-    /// Returns the offset below which the local copies of the records in `range` must not be read.
-    #[inline]
-    pub(super) fn min_local_offset(&self, range: &RemoteRange) -> Offset {
-        let own = self.own_min_local_offset().max(self.removal_offset());
-        range.min_local_offset.max(own).min(range.end_offset)
-    }
-
-    /// Returns the start offset of the local data regardless of the remote range. Checkpoints store this offset.
-    #[inline]
-    pub(crate) fn stored_start_offset(&self) -> Offset {
-        self.local_start.load(Ordering::Acquire)
-    }
-
-    /// Drops the leader epochs below the log start offset, and calls the listener.
-    pub(super) fn on_start_changed(&self, writer: &mut Writer) {
-        let local = self.stored_start_offset();
-        let start = if self.is_tiered() {
-            self.remote().map_or(Offset::ZERO, |range| range.start_offset.min(local))
-        } else {
-            local
-        };
-        writer.epochs_unwritten |= writer.epochs.truncate_from_start(start);
-        if let Some(listener) = self.offset_listener.read().clone() {
-            listener(AdvancedOffset::LogStart);
-        }
     }
 
     /// Returns whether the leader epochs start before the first segment. Returns `false` if the directory is hung.

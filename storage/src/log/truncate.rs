@@ -100,7 +100,7 @@ impl LogJob<'_> {
         self.check_truncation(offset, end).map_err(|violation| self.reject_writes(&violation))?;
         last.truncate_aborted(end).map_err(|error| last.io_error(error))?;
         last.set_size(position);
-        self.local_start.fetch_min(end, Ordering::AcqRel);
+        self.start.update(|offsets| offsets.truncate_to(end));
         writer.rolled.remove(removed);
         // The segment is active again, so every flush fsyncs it and it must not be sealed.
         writer.rolled.remove(std::slice::from_ref(last));
@@ -212,11 +212,9 @@ impl Log {
         writer.active = Arc::clone(&new);
         writer.producers.clear();
         self.segments.store(Arc::new(vec![new]));
-        // Before the end moves, so that start <= end holds for every reader.
-        self.local_start.store(offset.min(self.log_end_offset()), Ordering::Release);
+        self.start.update(|offsets| offsets.restart_at(offset));
         writer.high_watermark = offset;
         self.set_end(&mut writer, offset);
-        self.local_start.store(offset, Ordering::Release);
         writer.epochs.clear();
         let removed = match inherited {
             Some(InheritedState { epochs, producers }) => {
@@ -290,9 +288,6 @@ impl Log {
         self.durable_end.fetch_min(offset, Ordering::AcqRel);
         self.recovery_point.fetch_min(offset, Ordering::AcqRel);
         self.truncate_first_dirty_offset(offset);
-        self.limit_confirmed_start(offset);
-        self.expired_end.fetch_min(offset, Ordering::AcqRel);
-        self.removal_offset.fetch_min(offset, Ordering::AcqRel);
         self.publish_end(writer, None);
     }
 

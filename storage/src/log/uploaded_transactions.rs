@@ -11,30 +11,19 @@
 //! Only the first step is durable. A replay of the log can reopen such a transaction, but the next check finds it again.
 //!
 //! The aborted index may omit the released records, so they stay hidden when the remote range no longer covers them,
-//! as after tiering is disabled. The log then starts after them. The check lowers that offset if the log has become
-//! shorter, because it must never hide records that are appended later.
+//! as after tiering is disabled. The log then starts after them. If the log has become shorter, the check stores the
+//! lower offset, because the file must never hide records that are appended later.
 
 use std::collections::HashMap;
-use std::io;
-use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
 use super::Log;
 use super::job::LogJob;
+use super::start::file::{START_OFFSETS_FILE, StoredOffsets};
 use super::truncate::TruncateError;
 use super::writer::Writer;
-use crate::fs::{Fs, read_file, replace_file};
 use crate::segment::SegmentError;
-
-/// The file with the offset below which this replica reads from the bucket, in decimal. Most logs have none.
-pub(crate) const MIN_LOCAL_OFFSET_FILE: &str = "barnabas-min-local-offset";
-
-const MIN_LOCAL_OFFSET_BYTES_MAX: u64 = 32;
-
-/// Replaces the offset of a corrupt file until the next check. It hides the uploaded records, and no others.
-pub(super) const UNKNOWN_MIN_LOCAL_OFFSET: Offset = Offset::MAX;
 
 impl LogJob<'_> {
     /// Makes [`Log::check_uploaded_transactions`] succeed. If necessary, it durably moves the local log start offset
@@ -47,19 +36,21 @@ impl LogJob<'_> {
         &self,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
+        let _maintenance = self.maintenance_lock.lock();
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let Some(end) = self.unverified_end(&mut writer, leader_epoch) else { return Ok(()) };
         let is_any_open =
             writer.producers.first_undecided_offset().is_some_and(|first| first < end);
         let first_offsets =
             if is_any_open { self.first_transactional_batches(end)? } else { HashMap::new() };
-        if end != self.own_min_local_offset() {
-            let path = self.path().join(MIN_LOCAL_OFFSET_FILE);
-            if let Err(source) = replace_file(self.fs(), &path, &encode_min_local_offset(end)) {
+        let offsets = self.start.get();
+        if offsets.must_store_released_end() || end != offsets.released_end() {
+            let stored = StoredOffsets { released_end: Some(end), ..offsets.stored() };
+            if let Err(source) = self.store_start_offsets(stored) {
+                let path = self.path().join(START_OFFSETS_FILE);
                 self.dir().handle_write_error(&source, &format!("write of {}", path.display()));
                 return Err(SegmentError::Io { path, source }.into());
             }
-            self.min_local.store(end, Ordering::Release);
             tracing::info!(
                 partition = %self.topic_partition, epoch = leader_epoch.0,
                 "Reading the records below offset {end} from tiered storage: the local log may lack \
@@ -87,30 +78,12 @@ impl Log {
         writer.is_some_and(|mut writer| self.unverified_end(&mut writer, leader_epoch).is_none())
     }
 
-    /// Returns the offset below which this replica has released its records to the bucket, zero if it has released
-    /// none, or [`UNKNOWN_MIN_LOCAL_OFFSET`].
-    #[inline]
-    pub(super) fn own_min_local_offset(&self) -> Offset {
-        self.min_local.load(Ordering::Acquire)
-    }
-
-    /// Returns the end of the released records that are still in the log, or zero if there are none or it is unknown.
-    #[inline]
-    pub(super) fn released_end(&self) -> Offset {
-        if matches!(self.own_min_local_offset(), Offset::ZERO | UNKNOWN_MIN_LOCAL_OFFSET) {
-            return Offset::ZERO;
-        }
-        // Read in this order: after a truncation, the offset is lowered before the log grows again.
-        self.log_end_offset().min(self.own_min_local_offset())
-    }
-
     /// Returns the end of the uploaded records in this log, unless it agrees with the bucket about their transactions.
     fn unverified_end(&self, writer: &mut Writer, leader_epoch: LeaderEpoch) -> Option<Offset> {
         let range =
             self.remote().filter(|_| writer.transactions_checked_in != Some(leader_epoch))?;
-        let end = range.end_offset.min(writer.next_offset).max(self.released_end());
-        // The file is corrupt, or a truncation or a power failure has removed released records.
-        let must_rewrite_file = self.own_min_local_offset() > writer.next_offset;
+        let offsets = self.start.get();
+        let end = range.end_offset.min(writer.next_offset).max(offsets.released_end());
         let lacks_marker =
             writer.producers.first_undecided_offset().is_some_and(|first| first < end);
         // Without a record of the uploader's epoch or a later one, the markers may be from a history that it never had.
@@ -123,7 +96,7 @@ impl Log {
             && writer.next_offset > range.end_offset
             && last.map(|last| last.epoch) < commit_epoch
             && writer.producers.has_markers();
-        if must_rewrite_file || lacks_marker || may_have_other_markers {
+        if offsets.must_store_released_end() || lacks_marker || may_have_other_markers {
             return Some(end);
         }
         writer.transactions_checked_in = Some(leader_epoch);
@@ -151,16 +124,4 @@ impl Log {
         }
         Ok(first_offsets)
     }
-}
-
-pub(super) fn encode_min_local_offset(offset: Offset) -> Vec<u8> {
-    format!("{offset}\n").into_bytes()
-}
-
-/// Reads [`MIN_LOCAL_OFFSET_FILE`] in `dir`. Fails with `InvalidData` if the file is corrupt.
-pub(crate) fn read_min_local_offset(fs: &dyn Fs, dir: &Path) -> io::Result<Offset> {
-    let bytes = read_file(fs, &dir.join(MIN_LOCAL_OFFSET_FILE), MIN_LOCAL_OFFSET_BYTES_MAX)?;
-    let digits = std::str::from_utf8(&bytes).ok().and_then(|text| text.strip_suffix('\n'));
-    let offset = digits.and_then(|digits| digits.parse().ok()).and_then(Offset::from_wire);
-    offset.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "expected an offset"))
 }

@@ -12,6 +12,7 @@ use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{MemFs, OpenMode, read_file, replace_file};
 use crate::log::append::RequiredAcks;
+use crate::log::start::file::{START_OFFSETS_FILE, StoredOffsets};
 use crate::{LogConfig, LogManager, LogManagerConfig, Placement};
 
 const DIR: &str = "/logs";
@@ -360,7 +361,8 @@ fn transaction_index_may_omit_records_below_the_minimum_local_offset() {
     let released = [&[0, 0][..], &[1_i64, 2, 3, 4].map(i64::to_be_bytes).concat()].concat();
     replace_file(&fs, &index, &released).unwrap();
     assert!(!run_verify(&fs, DIR).is_ok());
-    replace_file(&fs, &file("barnabas-min-local-offset"), b"2\n").unwrap();
+    let stored = StoredOffsets { released_end: Some(Offset(2)), ..StoredOffsets::NONE };
+    replace_file(&fs, &file(START_OFFSETS_FILE), &stored.encode()).unwrap();
     for entry in [released, whole] {
         replace_file(&fs, &index, &entry).unwrap();
         assert_eq!(run_verify(&fs, DIR).corruptions, []);

@@ -13,7 +13,7 @@ use protocol_codec::{Offset, ProducerId};
 use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
 use crate::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
-use crate::log::uploaded_transactions::read_min_local_offset;
+use crate::log::start::file::{ReadError, StoredOffsets};
 
 /// The first offsets of the transactions that are open at the current position, by producer ID.
 #[derive(Debug, Default)]
@@ -25,18 +25,18 @@ pub(super) struct OpenTransactions {
     missing_before: Offset,
     /// The broker may have removed the records before this offset from their transactions, because the bucket decides
     /// them.
-    min_local_offset: Offset,
+    released_end: Offset,
 }
 
 impl OpenTransactions {
     /// Creates the state for the log in `dir`.
     pub(super) fn of_log(fs: &dyn Fs, dir: &Path) -> Self {
-        let min_local_offset = match read_min_local_offset(fs, dir) {
-            Ok(offset) => offset,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Offset::ZERO,
+        let released_end = match StoredOffsets::read(fs, dir) {
+            Ok(stored) => stored.released_end.unwrap_or(Offset::MAX),
+            Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::NotFound => Offset::ZERO,
             Err(_) => Offset::MAX,
         };
-        Self { missing_before: min_local_offset, min_local_offset, ..Self::default() }
+        Self { missing_before: released_end, released_end, ..Self::default() }
     }
 
     /// Sets the offset at which the log starts.
@@ -66,7 +66,7 @@ impl OpenTransactions {
     /// Processes a data batch.
     pub(super) fn batch(&mut self, header: &BatchHeader) {
         let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
-        if is_data && Offset(header.last_offset()) >= self.min_local_offset {
+        if is_data && Offset(header.last_offset()) >= self.released_end {
             self.first_offsets
                 .entry(ProducerId(header.producer_id))
                 .or_insert(Offset(header.base_offset));
@@ -116,7 +116,7 @@ impl TxnCheck {
     ) {
         let first = open.first_offsets.remove(&producer_id);
         let missing_before = open.missing_before_for(producer_id);
-        if offset >= open.min_local_offset {
+        if offset >= open.released_end {
             open.ended.insert(producer_id);
         }
         if committed || self.corruption.is_some() {

@@ -19,8 +19,7 @@ use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::location::{Locations, NO_DIR};
 use crate::log::producers::SNAPSHOT_SUFFIX;
 use crate::log::recover::saved_tail::CUT_INFIX;
-use crate::log::removal_offset::{self, REMOVAL_OFFSET_FILE};
-use crate::log::uploaded_transactions::{MIN_LOCAL_OFFSET_FILE, encode_min_local_offset};
+use crate::log::start::file::{START_OFFSETS_FILE, StoredOffsets};
 use crate::log::writer::WriterGuard;
 use crate::log::{Log, Unwritable};
 use crate::segment::{Segment, SegmentError};
@@ -155,13 +154,9 @@ impl LogCopy {
         self.start_pass(pass)?;
         self.complete_pass()?;
         self.future.write_small(LEADER_EPOCH_CHECKPOINT, writer.encode_epochs())?;
-        let min_local = log.own_min_local_offset();
-        if min_local > Offset::ZERO {
-            self.future.write_small(MIN_LOCAL_OFFSET_FILE, encode_min_local_offset(min_local))?;
-        }
-        if log.removal_offset() > Offset::ZERO {
-            self.future
-                .write_small(REMOVAL_OFFSET_FILE, removal_offset::encode(log.removal_offset()))?;
+        let stored = log.start.get().stored();
+        if stored != StoredOffsets::NONE {
+            self.future.write_small(START_OFFSETS_FILE, stored.encode())?;
         }
         self.future.sync_names()?;
         let mut segments = Vec::with_capacity(self.pass.segments.len());

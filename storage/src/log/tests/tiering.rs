@@ -3,6 +3,7 @@
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
+use crate::RemoteRange;
 use crate::files::names;
 use crate::fs::PowerFailure;
 use crate::log::producer_state::TransactionVersion;

@@ -4,8 +4,8 @@ use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
 use crate::log::producer_state::TransactionVersion;
-use crate::log::uploaded_transactions::{MIN_LOCAL_OFFSET_FILE, read_min_local_offset};
-use crate::{EndTransaction, ReadError};
+use crate::log::start::file::{START_OFFSETS_FILE, StoredOffsets};
+use crate::{EndTransaction, ReadError, RemoteRange};
 
 /// The epoch of the unclean leader.
 const EPOCH: LeaderEpoch = LeaderEpoch(5);
@@ -65,8 +65,8 @@ fn starts(log: &Log) -> (i64, i64) {
     (log.log_start_offset().0, log.local_log_start_offset().0)
 }
 
-fn stored_min_local_offset(disk: &TestDisk) -> Offset {
-    read_min_local_offset(&disk.mem, TestDisk::path()).unwrap()
+fn stored_released_end(disk: &TestDisk) -> Offset {
+    StoredOffsets::read(&disk.mem, TestDisk::path()).unwrap().released_end.unwrap()
 }
 
 #[test]
@@ -141,12 +141,12 @@ fn next_commit_never_exposes_the_uploaded_records_after_a_power_failure() {
 }
 
 #[test]
-fn corrupt_minimum_local_offset_sends_all_uploaded_records_to_the_bucket() {
+fn corrupt_released_end_sends_all_uploaded_records_to_the_bucket() {
     let disk = tiered();
     let log = disk.create();
     append(&log, &batch(4, 0));
     log.close().unwrap();
-    let path = TestDisk::path().join(MIN_LOCAL_OFFSET_FILE);
+    let path = TestDisk::path().join(START_OFFSETS_FILE);
     crate::fs::replace_file(&disk.mem, &path, b"1").unwrap();
     let log = disk.open();
     log.set_remote(uploaded(4, 0));
@@ -154,20 +154,20 @@ fn corrupt_minimum_local_offset_sends_all_uploaded_records_to_the_bucket() {
 }
 
 #[test]
-fn corrupt_minimum_local_offset_hides_no_other_records_and_is_rewritten() {
+fn corrupt_released_end_hides_no_other_records_and_is_rewritten() {
     for (range, end) in [(uploaded(2, 0), 2), (emptied(), 0)] {
         let disk = tiered();
         let log = disk.create();
         append(&log, &batch(2, 0));
         append(&log, &batch(2, 0));
         log.close().unwrap();
-        let path = TestDisk::path().join(MIN_LOCAL_OFFSET_FILE);
+        let path = TestDisk::path().join(START_OFFSETS_FILE);
         crate::fs::replace_file(&disk.mem, &path, b"1").unwrap();
         let log = disk.open();
         log.set_remote(range);
         assert_eq!((starts(&log), log.delete_old_segments(0).unwrap()), ((0, end), 0));
         release(&log);
-        assert_eq!((starts(&log), stored_min_local_offset(&disk)), ((0, end), Offset(end)));
+        assert_eq!((starts(&log), stored_released_end(&disk)), ((0, end), Offset(end)));
     }
 }
 
@@ -225,7 +225,7 @@ fn records_that_replace_released_records_are_not_hidden() {
     log.in_job().truncate_to(Offset(2), EPOCH).unwrap();
     release(&log);
     write(&log, 6, 8, 0);
-    assert_eq!((starts(&log), stored_min_local_offset(&disk)), ((2, 2), Offset(2)));
+    assert_eq!((starts(&log), stored_released_end(&disk)), ((2, 2), Offset(2)));
 }
 
 #[test]
@@ -266,4 +266,24 @@ fn follower_that_catches_up_below_the_remote_end_keeps_its_records() {
     log.append_as_follower(&read(&leader, 0), EPOCH, 0).unwrap();
     assert!(log.check_uploaded_transactions(EPOCH), "the same leader will send the marker");
     assert!(!log.check_uploaded_transactions(LeaderEpoch(6)));
+}
+
+#[test]
+fn released_end_and_removal_offset_survive_each_other_and_a_power_failure() {
+    let disk = tiered();
+    let log = disk.create();
+    write(&log, 0, 7, 0);
+    write(&log, 0, 7, 2);
+    log.flush().unwrap();
+    log.become_follower(EPOCH);
+    log.in_job().inherit_removal_offset(Offset(1), EPOCH).unwrap();
+    log.set_remote(uploaded(4, 0));
+    release(&log);
+    assert_eq!(StoredOffsets::read(&disk.mem, TestDisk::path()).unwrap().removal, Offset(1));
+    log.in_job().inherit_removal_offset(Offset(2), EPOCH).unwrap();
+    disk.mem.crash();
+
+    let log = disk.open();
+    log.set_remote(emptied());
+    assert_eq!((starts(&log), log.removal_offset()), ((4, 4), Offset(2)));
 }

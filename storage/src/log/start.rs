@@ -1,0 +1,184 @@
+//! The owner of the offsets that determine where a log starts. See docs/internals/start-offset.md.
+//!
+//! [`StartOffsets`] is the state and its transitions. [`LogStart`] shares it between threads: every change runs under
+//! one lock, which is never held during I/O or while another lock is taken. Requests read published copies of the
+//! results instead, and limit them to the log end offset, because a follower can be behind the remote range.
+
+pub(crate) mod file;
+mod offsets;
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use protocol_codec::Offset;
+
+use self::file::{START_OFFSETS_FILE, StoredOffsets};
+pub(super) use self::offsets::StartOffsets;
+use super::Log;
+use super::atomic_offset::AtomicOffset;
+use super::high_watermark::AdvancedOffset;
+use super::tiering::RemoteRange;
+use super::writer::Writer;
+use crate::fs::replace_file;
+
+/// The [`StartOffsets`] of a log. The atomic fields are derived from them, and only [`LogStart::update`] writes them.
+#[derive(Debug)]
+pub(super) struct LogStart {
+    offsets: Mutex<StartOffsets>,
+    log_start: AtomicOffset,
+    local_log_start: AtomicOffset,
+    confirmed_start: AtomicOffset,
+    removal: AtomicOffset,
+    has_remote: AtomicBool,
+}
+
+impl LogStart {
+    /// Creates the state of a log whose first segment begins at `base_offset`.
+    pub(super) fn new(base_offset: Offset) -> Self {
+        let offsets = StartOffsets::new(base_offset);
+        Self {
+            log_start: AtomicOffset::new(offsets.log_start()),
+            local_log_start: AtomicOffset::new(offsets.local_log_start()),
+            confirmed_start: AtomicOffset::new(offsets.confirmed_start()),
+            removal: AtomicOffset::new(offsets.stored().removal),
+            has_remote: AtomicBool::new(offsets.remote().is_some()),
+            offsets: Mutex::new(offsets),
+        }
+    }
+
+    /// Returns a consistent copy of the offsets.
+    pub(super) fn get(&self) -> StartOffsets {
+        *self.offsets.lock()
+    }
+
+    /// Applies `change`, checks the invariants and publishes the result.
+    pub(super) fn update(&self, change: impl FnOnce(&mut StartOffsets)) {
+        let mut offsets = self.offsets.lock();
+        change(&mut offsets);
+        self.publish(&offsets);
+    }
+
+    fn publish(&self, offsets: &StartOffsets) {
+        offsets.assert_invariants();
+        self.has_remote.store(offsets.remote().is_some(), Ordering::Release);
+        self.removal.store(offsets.stored().removal, Ordering::Release);
+        // This precedes the log start offset, so that a confirmed deletion never looks unconfirmed.
+        self.confirmed_start.store(offsets.confirmed_start(), Ordering::Release);
+        self.local_log_start.store(offsets.local_log_start(), Ordering::Release);
+        self.log_start.store(offsets.log_start(), Ordering::Release);
+    }
+}
+
+impl Log {
+    /// Returns the first readable offset, which may be in the bucket.
+    #[inline]
+    pub fn log_start_offset(&self) -> Offset {
+        self.limited_to_end(&self.start.log_start)
+    }
+
+    /// Returns the first offset that [`Log::read`] serves. It is at least the log start offset.
+    #[inline]
+    pub fn local_log_start_offset(&self) -> Offset {
+        self.limited_to_end(&self.start.local_log_start)
+    }
+
+    /// Returns the offset below which all replicas may delete their records. It is at most the log start offset.
+    #[inline]
+    pub fn confirmed_start_offset(&self) -> Offset {
+        self.log_start_offset().min(self.start.confirmed_start.load(Ordering::Acquire))
+    }
+
+    #[inline]
+    fn limited_to_end(&self, offset: &AtomicOffset) -> Offset {
+        // Read the end first: a truncation lowers the start offsets before the log grows again.
+        self.log_end_offset().min(offset.load(Ordering::Acquire))
+    }
+
+    /// Returns the log start offset and the local log start offset of one moment.
+    pub(super) fn readable_starts(&self) -> (Offset, Offset) {
+        let end = self.log_end_offset();
+        let offsets = self.start.get();
+        (offsets.log_start().min(end), offsets.local_log_start().min(end))
+    }
+
+    /// Returns the offset below which tombstones and transaction markers may be missing, or zero.
+    #[inline]
+    pub fn removal_offset(&self) -> Offset {
+        self.start.removal.load(Ordering::Acquire)
+    }
+
+    /// Returns the range that [`Log::set_remote`] has set.
+    #[inline]
+    pub fn remote(&self) -> Option<RemoteRange> {
+        if self.start.has_remote.load(Ordering::Acquire) { self.load_remote() } else { None }
+    }
+
+    fn load_remote(&self) -> Option<RemoteRange> {
+        self.start.offsets.lock().remote()
+    }
+
+    /// Returns whether retention has deleted the records before the log start offset, in this process and with the
+    /// current limits. It would delete a new copy of them too.
+    pub fn is_start_expired(&self) -> bool {
+        self.start.get().is_expired()
+    }
+
+    /// Returns whether another replica may have undeleted records below `offset`.
+    pub fn may_others_retain_before(&self, offset: Offset) -> bool {
+        self.view().is_replicated && self.confirmed_start_offset() < offset
+    }
+
+    /// Returns the start offset of the local data regardless of the remote range. Checkpoints store this offset.
+    pub(crate) fn stored_start_offset(&self) -> Offset {
+        self.log_end_offset().min(self.start.get().local())
+    }
+
+    /// Returns the confirmed start offset regardless of the remote range. The checkpoint stores this offset.
+    pub(crate) fn stored_confirmed_start(&self) -> Offset {
+        self.start.get().confirmed()
+    }
+
+    /// Raises the confirmed start offset to `offset`, but not above the log start offset. It deletes no record.
+    pub fn confirm_start(&self, offset: Offset) {
+        self.start.update(|offsets| offsets.confirm(offset));
+    }
+
+    /// Lowers the confirmed start offset to `offset`, because later offsets belong to records that are not deleted.
+    pub fn limit_confirmed_start(&self, offset: Offset) {
+        self.start.update(|offsets| offsets.limit_confirmed(offset));
+    }
+
+    /// Applies a `change` that may delete local records.
+    pub(super) fn move_start(&self, writer: &mut Writer, change: impl FnOnce(&mut StartOffsets)) {
+        let before = self.start.get().local();
+        self.start.update(change);
+        let local = self.start.get().local();
+        assert!(local <= writer.next_offset, "the log start offset exceeds the log end offset");
+        if local > before {
+            self.on_start_changed(writer);
+        }
+    }
+
+    /// Drops the leader epochs below the log start offset, and calls the listener.
+    pub(super) fn on_start_changed(&self, writer: &mut Writer) {
+        let local = self.stored_start_offset();
+        let start = if self.is_tiered() {
+            self.remote().map_or(Offset::ZERO, |range| range.start_offset.min(local))
+        } else {
+            local
+        };
+        writer.epochs_unwritten |= writer.epochs.truncate_from_start(start);
+        if let Some(listener) = self.offset_listener.read().clone() {
+            listener(AdvancedOffset::LogStart);
+        }
+    }
+
+    /// Makes `stored` durable, and then applies it. The caller has held `maintenance_lock` since it read the current
+    /// values, which excludes other writers of the file, a truncation, a move and the deletion.
+    pub(super) fn store_start_offsets(&self, stored: StoredOffsets) -> io::Result<()> {
+        replace_file(self.fs(), &self.path().join(START_OFFSETS_FILE), &stored.encode())?;
+        self.start.update(|offsets| offsets.on_stored(stored));
+        Ok(())
+    }
+}

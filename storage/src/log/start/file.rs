@@ -1,0 +1,148 @@
+//! The file `barnabas-start-offsets`, with the offsets that must be durable before a log relies on them.
+//!
+//! docs/reference/file-formats.md specifies the format. A value that is too high only causes copying or remote reads.
+
+use std::io;
+use std::path::Path;
+
+use protocol_codec::Offset;
+
+use crate::fs::{Fs, read_file};
+use crate::log::recover::{OpenLogError, OpenLogParams};
+
+/// The name of the file. A log that has neither been compacted nor released records has none.
+pub(crate) const START_OFFSETS_FILE: &str = "barnabas-start-offsets";
+
+const VERSION: u32 = 1;
+
+/// Leaves room for the fields of later versions, which must not be mistaken for corruption.
+const FILE_BYTES_MAX: u64 = 4096;
+
+/// The contents of [`START_OFFSETS_FILE`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StoredOffsets {
+    /// The offset below which compaction may have removed tombstones and markers. See `removal_offset.rs`.
+    pub(crate) removal: Offset,
+    /// The end of the records that only the bucket may serve. See `uploaded_transactions.rs`. It is `None` if it was
+    /// lost, which hides the uploaded records, and no others.
+    pub(crate) released_end: Option<Offset>,
+}
+
+/// An error reading [`START_OFFSETS_FILE`].
+#[derive(Debug)]
+pub(crate) enum ReadError {
+    Io(io::Error),
+    Corrupt,
+    NewerVersion(u32),
+}
+
+impl StoredOffsets {
+    /// The offsets of a log that needs no file.
+    pub(crate) const NONE: Self = Self { removal: Offset::ZERO, released_end: Some(Offset::ZERO) };
+
+    /// The offsets that are safe whatever a corrupt file contained.
+    pub(super) const UNKNOWN: Self = Self { removal: Offset::MAX, released_end: None };
+
+    /// Returns the contents of the file.
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let removal = self.removal;
+        let released = self.released_end.map_or("unknown".to_owned(), |end| end.to_string());
+        let lines =
+            format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\nreleased {released}\n");
+        with_checksum(&lines)
+    }
+
+    /// Reads the file in the partition directory `dir`.
+    pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, ReadError> {
+        match read_file(fs, &dir.join(START_OFFSETS_FILE), FILE_BYTES_MAX) {
+            Ok(bytes) => Self::decode(&bytes),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(ReadError::Corrupt),
+            Err(error) => Err(ReadError::Io(error)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, ReadError> {
+        let text = std::str::from_utf8(bytes).map_err(|_| ReadError::Corrupt)?;
+        let lines = text.rsplit_once("crc ").map(|(lines, _)| lines);
+        let lines =
+            lines.filter(|lines| with_checksum(lines) == bytes).ok_or(ReadError::Corrupt)?;
+        let field = |name: &str| {
+            let value = lines.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            value.ok_or(ReadError::Corrupt)
+        };
+        let offset = |digits: &str| {
+            digits.parse().ok().and_then(Offset::from_wire).ok_or(ReadError::Corrupt)
+        };
+        match field(START_OFFSETS_FILE)?.parse() {
+            Ok(VERSION) => {}
+            Ok(version) if version > VERSION => return Err(ReadError::NewerVersion(version)),
+            _ => return Err(ReadError::Corrupt),
+        }
+        let released_end = match field("released")? {
+            "unknown" => None,
+            digits => Some(offset(digits)?),
+        };
+        Ok(Self { removal: offset(field("removal")?)?, released_end })
+    }
+}
+
+fn with_checksum(lines: &str) -> Vec<u8> {
+    format!("{lines}crc {:08x}\n", crc32c::crc32c(lines.as_bytes())).into_bytes()
+}
+
+/// Returns the offsets of a log that is being opened, and whose directory has the files `names`.
+pub(in crate::log) fn load(
+    fs: &dyn Fs,
+    open: &OpenLogParams,
+    names: &[String],
+) -> Result<StoredOffsets, OpenLogError> {
+    if !names.iter().any(|name| name == START_OFFSETS_FILE) {
+        // Kafka removes tombstones without writing the file.
+        let removal = open.first_dirty_offset.unwrap_or_default();
+        return Ok(StoredOffsets { removal, ..StoredOffsets::NONE });
+    }
+    let path = open.path.join(START_OFFSETS_FILE);
+    match StoredOffsets::read(fs, &open.path) {
+        Ok(stored) => Ok(stored),
+        Err(ReadError::Corrupt) => {
+            tracing::warn!(
+                path = %path.display(),
+                "The file is corrupt, so the whole log counts as compacted, and any uploaded records are read \
+                 from tiered storage"
+            );
+            Ok(StoredOffsets::UNKNOWN)
+        }
+        Err(ReadError::NewerVersion(version)) => {
+            Err(OpenLogError::NewerFormat { path, version, supported: VERSION })
+        }
+        Err(ReadError::Io(source)) => Err(OpenLogError::Io { path, source }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decodes_what_it_encodes_and_detects_every_flipped_bit() {
+        let some = StoredOffsets { removal: Offset(1200), released_end: Some(Offset(7)) };
+        for stored in [some, StoredOffsets::NONE, StoredOffsets::UNKNOWN] {
+            let bytes = stored.encode();
+            assert_eq!(StoredOffsets::decode(&bytes).unwrap(), stored);
+            for bit in 0..bytes.len() * 8 {
+                let mut flipped = bytes.clone();
+                flipped[bit / 8] ^= 1 << (bit % 8);
+                assert!(
+                    matches!(StoredOffsets::decode(&flipped), Err(ReadError::Corrupt)),
+                    "{bit}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn rejects_a_newer_version() {
+        let newer = with_checksum("barnabas-start-offsets 2\nremoval 1\nreleased 0\n");
+        assert!(matches!(StoredOffsets::decode(&newer), Err(ReadError::NewerVersion(2))));
+    }
+}

@@ -1,0 +1,216 @@
+//! The offsets that determine where a log starts, and their transitions. This module has no I/O, lock or clock.
+//!
+//! Invariants:
+//!
+//! - `confirmed_start() <= log_start() <= local_log_start()`, and `local() <= local_log_start()`.
+//! - Only records that this replica no longer serves from its own files are confirmed or count as expired.
+//! - The log has no hole: if the log starts before its local part, the remote range covers the offsets between them.
+//! - A truncation lowers every offset to the new log end offset, so none of them applies to the records that follow.
+//!   The remote range is exempt, because it describes the bucket.
+
+use protocol_codec::Offset;
+
+use super::file::StoredOffsets;
+use crate::log::tiering::RemoteRange;
+
+/// The state from which the start offsets of a log are derived. The results can exceed the log end offset of a follower
+/// that is behind the remote range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StartOffsets {
+    /// The first record in the local files that is not deleted.
+    local: Offset,
+    /// The offset below which all replicas may delete their records. Losing it never deletes a record.
+    confirmed: Offset,
+    /// The end of the records that retention has deleted, in this process and with the current limits.
+    expired_end: Offset,
+    stored: StoredOffsets,
+    /// The file has a higher released end than `stored`, and would hide new records after a restart.
+    is_file_outdated: bool,
+    remote: Option<RemoteRange>,
+}
+
+impl StartOffsets {
+    /// Creates the offsets of a log whose first segment begins at `base_offset`.
+    pub(crate) fn new(base_offset: Offset) -> Self {
+        Self {
+            local: base_offset,
+            confirmed: Offset::ZERO,
+            expired_end: Offset::ZERO,
+            stored: StoredOffsets::NONE,
+            is_file_outdated: false,
+            remote: None,
+        }
+    }
+
+    /// Returns the first readable offset, which may be in the bucket.
+    pub(crate) fn log_start(&self) -> Offset {
+        self.adjoining_remote().map_or(self.first_own_offset(), |range| range.start_offset)
+    }
+
+    /// Returns the first offset that is read from the local files.
+    pub(crate) fn local_log_start(&self) -> Offset {
+        let read_from_bucket = |range| self.min_local_offset(&range).max(range.start_offset);
+        self.first_own_offset().max(self.adjoining_remote().map_or(Offset::ZERO, read_from_bucket))
+    }
+
+    /// Returns the offset below which all replicas may delete their records.
+    pub(crate) fn confirmed_start(&self) -> Offset {
+        let committed = self.remote.map_or(Offset::ZERO, |range| range.start_offset);
+        self.confirmed.max(committed).min(self.log_start())
+    }
+
+    /// Returns the offset below which the local copies of the records in `range` must not be read.
+    pub(crate) fn min_local_offset(&self, range: &RemoteRange) -> Offset {
+        let released_end = self.stored.released_end.unwrap_or(Offset::MAX);
+        range.min_local_offset.max(released_end).max(self.stored.removal).min(range.end_offset)
+    }
+
+    /// Returns the remote range, unless there is a gap between it and the local records.
+    fn adjoining_remote(&self) -> Option<RemoteRange> {
+        self.remote.filter(|range| range.end_offset >= self.first_own_offset())
+    }
+
+    /// Returns the first local record that is neither deleted nor released. Released records stay hidden even if the
+    /// remote range no longer covers them.
+    fn first_own_offset(&self) -> Offset {
+        if self.remote.is_some() { self.local.max(self.released_end()) } else { self.local }
+    }
+
+    /// Returns whether this replica's own retention explains the log start offset.
+    pub(crate) fn is_expired(&self) -> bool {
+        self.expired_end >= self.log_start()
+    }
+
+    /// Returns the end of the records that only the bucket may serve, or zero if there are none or it is unknown.
+    pub(crate) fn released_end(&self) -> Offset {
+        self.stored.released_end.unwrap_or_default()
+    }
+
+    /// Returns whether the file was corrupt, or a truncation or a power failure has removed released records.
+    pub(crate) fn must_store_released_end(&self) -> bool {
+        self.is_file_outdated || self.stored.released_end.is_none()
+    }
+
+    pub(crate) fn local(&self) -> Offset {
+        self.local
+    }
+
+    pub(crate) fn confirmed(&self) -> Offset {
+        self.confirmed
+    }
+
+    pub(crate) fn stored(&self) -> StoredOffsets {
+        self.stored
+    }
+
+    pub(crate) fn remote(&self) -> Option<RemoteRange> {
+        self.remote
+    }
+
+    /// Applies the contents of the file to a log that ends at `log_end`.
+    pub(crate) fn load(&mut self, stored: StoredOffsets, log_end: Offset) {
+        self.stored = stored;
+        self.truncate_to(log_end);
+    }
+
+    /// Records that `stored` is durable.
+    pub(crate) fn on_stored(&mut self, stored: StoredOffsets) {
+        debug_assert!(
+            stored.released_end.unwrap_or_default() >= self.released_end(),
+            "only a truncation lowers the released end"
+        );
+        self.raise_removal(stored.removal);
+        self.stored.released_end = stored.released_end;
+        self.is_file_outdated = false;
+    }
+
+    /// Raises the removal offset to a value that the file already has.
+    pub(crate) fn raise_removal(&mut self, offset: Offset) {
+        self.stored.removal = self.stored.removal.max(offset);
+    }
+
+    /// Hides the local records before `offset`, for a reason that need not hold for other replicas.
+    pub(crate) fn advance_local(&mut self, offset: Offset) {
+        self.local = self.local.max(offset);
+    }
+
+    /// Deletes the records before `offset`, for a reason that holds for all replicas.
+    pub(crate) fn delete_before(&mut self, offset: Offset) {
+        self.advance_local(offset);
+        self.confirmed = self.confirmed.max(offset);
+    }
+
+    /// Records that retention has removed the segments before `offset`. In a tiered log, their records have only moved.
+    pub(crate) fn remove_segments_before(&mut self, offset: Offset, is_tiered: bool) {
+        if offset > self.log_start() && !is_tiered {
+            self.expired_end = offset;
+        }
+        self.advance_local(offset);
+    }
+
+    /// Records that the retention limits have changed, so that they may keep a new copy of the deleted records.
+    pub(crate) fn forget_expiry(&mut self) {
+        self.expired_end = Offset::ZERO;
+    }
+
+    /// Raises the confirmed start offset to `offset`, as far as this replica has deleted its records.
+    pub(crate) fn confirm(&mut self, offset: Offset) {
+        let deleted_end = self.log_start().min(self.first_own_offset());
+        self.confirmed = self.confirmed.max(offset.min(deleted_end));
+    }
+
+    /// Lowers the confirmed start offset to `offset`. The deleted records stay deleted on this replica.
+    pub(crate) fn limit_confirmed(&mut self, offset: Offset) {
+        self.confirmed = self.confirmed.min(offset);
+    }
+
+    pub(crate) fn set_remote(&mut self, range: Option<RemoteRange>) {
+        self.remote = range;
+    }
+
+    /// Deletes the committed local records before the remote range.
+    pub(crate) fn delete_before_remote(&mut self, high_watermark: Offset) {
+        if let Some(range) = self.remote {
+            self.advance_local(range.start_offset.min(high_watermark));
+        }
+    }
+
+    /// Records that the log now ends at `log_end`.
+    pub(crate) fn truncate_to(&mut self, log_end: Offset) {
+        self.local = self.local.min(log_end);
+        self.confirmed = self.confirmed.min(log_end);
+        self.expired_end = self.expired_end.min(log_end);
+        self.stored.removal = self.stored.removal.min(log_end);
+        if self.released_end() > log_end {
+            self.stored.released_end = Some(log_end);
+            self.is_file_outdated = true;
+        }
+    }
+
+    /// Records that the log is empty, and starts and ends at `offset`.
+    pub(crate) fn restart_at(&mut self, offset: Offset) {
+        self.truncate_to(offset);
+        self.local = offset;
+    }
+
+    /// Panics in a debug build if an invariant is violated.
+    pub(super) fn assert_invariants(&self) {
+        debug_assert!(
+            self.confirmed_start() <= self.log_start()
+                && self.log_start().max(self.local) <= self.local_log_start(),
+            "the start offsets must be in order: {self:?}"
+        );
+        debug_assert!(
+            self.confirmed <= self.local.max(self.released_end()) && self.expired_end <= self.local,
+            "only deleted records may be confirmed or expired: {self:?}"
+        );
+        debug_assert!(
+            self.log_start() == self.local_log_start()
+                || self.remote.is_some_and(|range| range.end_offset >= self.local_log_start()),
+            "the remote range must reach the local records: {self:?}"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests;
