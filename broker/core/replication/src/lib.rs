@@ -5,6 +5,7 @@
 //! | [`partition`] | one replica: its log, leadership and delayed requests |
 //! | [`replica_manager`] | all replicas of this broker, updated from metadata deltas |
 //! | [`leader`], [`follower`] | the replication logic of each side, without I/O |
+//! | `completeness` | the decisions about replicas that lack old records, without I/O |
 //! | [`isr_reason`] | the reasons for ISR changes, for the log |
 //! | `changes` | logs leader and ISR changes with their causes |
 //! | [`partition::copying`] | a read-only partition whose leader copies a log of another cluster |
@@ -31,6 +32,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod changes;
+mod completeness;
 pub mod connectivity;
 pub mod connectivity_monitor;
 pub mod deletion;

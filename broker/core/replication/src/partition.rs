@@ -41,6 +41,7 @@ use self::copying::WriteMode;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::IsrChecks;
 use self::start_checks::StartChecks;
+use crate::completeness::Completeness;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
@@ -107,7 +108,8 @@ pub struct Partition {
     write_mode: Mutex<WriteMode>,
     /// See [`Partition::is_read_only`].
     is_read_only: AtomicBool,
-    completeness: completeness::Completeness,
+    /// No other lock is taken while this one is held.
+    completeness: Mutex<Completeness>,
     this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
@@ -203,7 +205,7 @@ impl Partition {
             depends_on_full_disks: AtomicBool::new(false),
             write_mode: Mutex::default(),
             is_read_only: AtomicBool::new(false),
-            completeness: completeness::Completeness::default(),
+            completeness: Mutex::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
             counters,
@@ -316,7 +318,7 @@ impl Partition {
     fn take_role(&self, registration: &PartitionRegistration, has_led: bool) {
         let Some(log) = &self.log else { return };
         self.publish_view(registration, true);
-        self.reset_completeness();
+        self.completeness.lock().on_new_epoch(self.shared.clock.monotonic_ms());
         let epoch = registration.leader_epoch;
         let is_leader = registration.leader == Some(self.shared.node_id);
         if is_leader {

@@ -1,52 +1,17 @@
 //! Compares the log start offsets of a partition's replicas, and repairs a replica that lacks old records.
 //!
-//! A difference is resolved by the replica that still has the records. If its own retention configs let them expire, it
-//! deletes them and confirms the start offset. Otherwise a follower takes over the leadership, and a leader makes the
-//! follower copy the log again. `replica_manager/start_checks.rs` runs the checks, because they read the disk.
+//! The decisions are in [`crate::completeness`]. `replica_manager/start_checks.rs` runs the checks, because they read
+//! the disk.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::Log;
-use storage::log::confirmed_start::PrefixRetention;
 
 use super::Partition;
+use crate::completeness::{OwnLog, Remedy};
 use crate::fetch_tags::LeaderTags;
 use crate::leader::{FollowerFetch, FollowerStart, LeaderState};
-
-/// How long consumers of missing records get retriable errors, so that a complete follower can take over.
-const TAKEOVER_WAIT_MS: i64 = 10_000;
-
-/// A larger log is not repaired for less than a tenth of its size, if retention will remove the difference anyway. A
-/// rolling change of `log.retention.*` would otherwise make all brokers copy all their logs.
-const ALWAYS_REPAIRED_BYTES: u64 = 1 << 30;
-
-/// A replica's knowledge of how its log differs from the others.
-#[derive(Debug)]
-pub(super) struct Completeness {
-    is_check_scheduled: AtomicBool,
-    /// The log start offset of the current leader if it is not confirmed, and otherwise zero.
-    leader_start: AtomicI64,
-    /// The leader epoch in which this follower has begun to copy the log from its start, or -1.
-    copy_epoch: AtomicI32,
-    /// Whether this leader has started a new copy for a follower. It saves other leaders a lock per fetch.
-    has_recopies: AtomicBool,
-    /// The monotonic time until which a follower may take over.
-    takeover_until_ms: AtomicI64,
-}
-
-impl Default for Completeness {
-    fn default() -> Self {
-        Self {
-            is_check_scheduled: AtomicBool::new(false),
-            leader_start: AtomicI64::new(0),
-            copy_epoch: AtomicI32::new(-1),
-            has_recopies: AtomicBool::new(false),
-            takeover_until_ms: AtomicI64::new(i64::MIN),
-        }
-    }
-}
 
 /// The result of comparing this replica's log start offset with those of the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,28 +32,19 @@ pub(crate) enum StartComparison {
 impl Partition {
     /// Schedules a call of [`Partition::compare_starts`], if there are other replicas.
     pub(crate) fn schedule_start_check(&self) {
-        if self.has_followers()
-            && !self.completeness.is_check_scheduled.swap(true, Ordering::SeqCst)
-        {
+        if self.has_followers() && self.completeness.lock().schedule_check() {
             self.shared.start_checks.push(self.this.clone());
         }
     }
 
     /// Allows the next call of [`Partition::schedule_start_check`] to take effect.
     pub(crate) fn begin_start_check(&self) {
-        self.completeness.is_check_scheduled.store(false, Ordering::SeqCst);
-    }
-
-    /// Drops the state of the previous leader epoch.
-    pub(super) fn reset_completeness(&self) {
-        self.completeness.leader_start.store(0, Ordering::SeqCst);
-        self.allow_takeover();
+        self.completeness.lock().begin_check();
     }
 
     /// Starts the period of [`Partition::awaits_takeover`].
     pub(crate) fn allow_takeover(&self) {
-        let until_ms = self.shared.clock.monotonic_ms() + TAKEOVER_WAIT_MS;
-        self.completeness.takeover_until_ms.store(until_ms, Ordering::SeqCst);
+        self.completeness.lock().allow_takeover(self.shared.clock.monotonic_ms());
     }
 
     /// Returns whether a follower with earlier records may soon replace this leader. A consumer must then not be sent to
@@ -104,30 +60,29 @@ impl Partition {
         if self.awaits_takeover(log) { log.confirmed_start_offset() } else { start }
     }
 
-    /// Returns the result of [`Partition::awaits_takeover`] if an in-sync follower may start earlier. It takes no lock.
+    /// Returns the result of [`Partition::awaits_takeover`] if an in-sync follower may start earlier. The caller may
+    /// hold the lock of the leader state.
     pub(super) fn may_be_incomplete(&self, log: &Log) -> bool {
         log.confirmed_start_offset() < log.log_start_offset()
-            && self.shared.clock.monotonic_ms()
-                < self.completeness.takeover_until_ms.load(Ordering::SeqCst)
             && !log.is_start_expired()
+            && self.completeness.lock().expects_takeover(self.shared.clock.monotonic_ms())
     }
 
-    /// Records the leader's log start offset if it is not confirmed, or zero.
-    pub(crate) fn note_leader_start(&self, offset: Offset) {
-        if self.completeness.leader_start.load(Ordering::Relaxed) != offset.0 {
-            self.completeness.leader_start.store(offset.0, Ordering::SeqCst);
+    /// Records the leader's log start offset and confirmed start offset.
+    pub(crate) fn note_leader_start(&self, start: Offset, confirmed: Offset) {
+        if self.completeness.lock().on_leader_start(start, confirmed) {
             self.schedule_start_check();
         }
     }
 
-    /// Returns the leader epoch in which this process has begun to copy the log from its start.
-    pub(crate) fn copy_epoch(&self) -> Option<LeaderEpoch> {
-        LeaderEpoch::from_wire(self.completeness.copy_epoch.load(Ordering::SeqCst))
+    /// Returns whether this process has copied the whole log from the leader of `epoch`.
+    pub(crate) fn is_copy_of(&self, epoch: LeaderEpoch) -> bool {
+        self.completeness.lock().is_copy_of(epoch)
     }
 
-    /// Sets the result of [`Partition::copy_epoch`].
-    pub(crate) fn set_copy_epoch(&self, epoch: LeaderEpoch) {
-        self.completeness.copy_epoch.store(epoch.0, Ordering::SeqCst);
+    /// Records that the log is empty, and is about to copy the leader of `epoch`.
+    pub(crate) fn begin_copy(&self, epoch: LeaderEpoch) {
+        self.completeness.lock().begin_copy(epoch);
     }
 
     /// Returns the tagged fields for a response that has this log start offset. Call it after reading the records.
@@ -142,7 +97,8 @@ impl Partition {
             confirmed_start: Some(log.confirmed_start_offset()).filter(|start| *start < log_start),
             removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
             is_tiered: log.config().remote_storage_enable,
-            must_recopy: self.completeness.has_recopies.load(Ordering::SeqCst)
+            // Only a follower outside the ISR discards its log, so a healthy partition needs no lock here.
+            must_recopy: !log.view().are_replicas_in_sync
                 && fetch_offset > first_copied_offset(log)
                 && self.followers.lock().as_ref().is_some_and(|state| state.must_discard(follower)),
         }
@@ -195,17 +151,16 @@ impl Partition {
         if self.is_hung() {
             return StartComparison::Undecided;
         }
-        let wall_ms = self.trusted_wall_ms();
-        let (epoch, start) = (self.leadership().epoch, log.log_start_offset());
+        let epoch = self.leadership().epoch;
+        let start = log.log_start_offset();
         if !self.is_leader() {
-            let offset = Offset(self.completeness.leader_start.load(Ordering::SeqCst));
-            return match offset > start {
-                false => StartComparison::Complete,
-                true if !self.replication().is_in_sync_here => StartComparison::Undecided,
-                // Retention advances the start of a tiered log only through the metadata, which confirms it.
-                true if log.is_tiered() => StartComparison::LeaderIncomplete(epoch, offset),
-                true => resolve_locally(log, offset, wall_ms)
-                    .unwrap_or(StartComparison::LeaderIncomplete(epoch, offset)),
+            let leader_start = self.completeness.lock().leader_start_after(start);
+            let Some(offset) = leader_start else { return StartComparison::Complete };
+            return match self.apply_remedy(log, offset) {
+                Remedy::Delete => StartComparison::Complete,
+                Remedy::Wait => StartComparison::Undecided,
+                Remedy::Tolerate => StartComparison::Tolerated,
+                Remedy::Repair => StartComparison::LeaderIncomplete(epoch, offset),
             };
         }
         let mut later = match self.followers.lock().as_deref() {
@@ -216,22 +171,38 @@ impl Partition {
         };
         let mut result = StartComparison::Complete;
         later.retain(|follower| {
-            let Some(resolved) = resolve_locally(log, follower.offset, wall_ms) else {
-                return true;
-            };
-            if resolved != StartComparison::Complete {
-                result = resolved;
+            let remedy = self.apply_remedy(log, follower.offset);
+            match remedy {
+                Remedy::Wait => result = StartComparison::Undecided,
+                Remedy::Tolerate => result = StartComparison::Tolerated,
+                Remedy::Delete | Remedy::Repair => {}
             }
-            false
+            remedy == Remedy::Repair
         });
         if later.is_empty() { result } else { StartComparison::FollowersIncomplete(later) }
+    }
+
+    /// Returns the remedy for another replica that starts at `offset`. [`Remedy::Delete`] has then been applied.
+    fn apply_remedy(&self, log: &Arc<Log>, offset: Offset) -> Remedy {
+        let own = OwnLog {
+            is_leader: self.is_leader(),
+            is_in_sync: self.replication().is_in_sync_here,
+            is_tiered: log.is_tiered(),
+            has_retention_limit: log.config().has_retention_limit(),
+            high_watermark: log.high_watermark(),
+            bytes: log.size(),
+        };
+        own.remedy_by_state(offset).unwrap_or_else(|| {
+            let wall_ms = self.trusted_wall_ms();
+            let remedy = log.run_job(move |log| apply_retention(&log, own, offset, wall_ms));
+            remedy.unwrap_or(Remedy::Wait)
+        })
     }
 
     /// Makes an in-sync follower copy the log again. Returns `false` if the ISR cannot spare the follower now.
     pub(crate) fn start_recopy(self: &Arc<Self>, follower: BrokerId) -> bool {
         let Some(log) = self.log() else { return false };
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
-        self.completeness.has_recopies.store(true, Ordering::SeqCst);
         let has_started = self
             .followers
             .lock()
@@ -256,36 +227,18 @@ fn first_copied_offset(log: &Log) -> Offset {
     log.log_start_offset().max(log.remote().map_or(Offset::ZERO, |range| range.end_offset))
 }
 
-/// Handles another replica that starts at `offset`. Returns `None` if that replica needs a repair.
-fn resolve_locally(
-    log: &Arc<Log>,
-    offset: Offset,
-    wall_ms: Option<i64>,
-) -> Option<StartComparison> {
-    // A follower of a tiered log becomes complete when the leader uploads the records.
-    if log.is_tiered() || offset > log.high_watermark() {
-        return Some(StartComparison::Undecided);
-    }
-    let resolved = log.run_job(move |log| apply_retention(&log, offset, wall_ms));
-    resolved.unwrap_or(Some(StartComparison::Undecided))
-}
-
-/// Does the part of [`resolve_locally`] that reads the disk.
-fn apply_retention(log: &Log, offset: Offset, wall_ms: Option<i64>) -> Option<StartComparison> {
+/// Does the part of [`Partition::apply_remedy`] that uses the disk.
+fn apply_retention(log: &Log, own: OwnLog, offset: Offset, wall_ms: Option<i64>) -> Remedy {
     let failed = |error: &dyn std::fmt::Display| {
         tracing::warn!(partition = %log.topic_partition(), "Failed to apply retention below offset {offset}: {error}");
-        StartComparison::Undecided
+        Remedy::Wait
     };
-    match log.retention_before(offset, wall_ms) {
-        Ok(PrefixRetention::Expired) => {
-            let deleted = log.delete_records_before(offset);
-            Some(deleted.map_or_else(|error| failed(&error), |_| StartComparison::Complete))
-        }
-        Ok(PrefixRetention::Retained { bytes }) => {
-            let is_small = log.size() > ALWAYS_REPAIRED_BYTES.max(bytes.saturating_mul(10));
-            (is_small && log.config().has_retention_limit()).then_some(StartComparison::Tolerated)
-        }
-        Ok(PrefixRetention::Undecided) => Some(StartComparison::Undecided),
-        Err(error) => Some(failed(&error)),
+    let retention = log.retention_before(offset, wall_ms);
+    match retention.map(|retention| own.remedy_by_retention(retention)) {
+        Ok(Remedy::Delete) => log
+            .delete_records_before(offset)
+            .map_or_else(|error| failed(&error), |_| Remedy::Delete),
+        Ok(remedy) => remedy,
+        Err(error) => failed(&error),
     }
 }

@@ -1,7 +1,7 @@
 //! The task that resolves differences between the log start offsets of replicas.
 //!
 //! A change of a start offset schedules a check, which repeats until the replicas agree. The task sleeps while all do.
-//! The decisions are in `partition/completeness.rs`.
+//! The decisions are in [`crate::completeness`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

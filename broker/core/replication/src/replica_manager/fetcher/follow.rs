@@ -191,7 +191,7 @@ impl Partition {
             return Some(Followup::Backoff(RETRY_BACKOFF));
         }
         let (removal_offset, epoch) = (leader.tags.removal_offset?, leader.epoch);
-        if self.copy_epoch() == Some(epoch) && log.removal_offset() >= removal_offset {
+        if self.is_copy_of(epoch) && log.removal_offset() >= removal_offset {
             // All local records are from this leader, which has removed no tombstone since the first of them.
             return None;
         }
@@ -211,7 +211,7 @@ impl Partition {
             return Some(Followup::Backoff(WRITE_FAILURE_BACKOFF));
         }
         if is_empty {
-            self.set_copy_epoch(epoch);
+            self.begin_copy(epoch);
         }
         None
     }
@@ -220,9 +220,9 @@ impl Partition {
     /// tiered log takes its start offset from the metadata image instead.
     fn follow_log_start(&self, log: &Log, leader_start: Option<Offset>, tags: LeaderTags) {
         let Some(start) = leader_start else { return };
-        let (confirmed, own) =
-            (tags.confirmed_start.unwrap_or(start), log.confirmed_start_offset());
-        self.note_leader_start(if confirmed < start { start } else { Offset::ZERO });
+        let confirmed = tags.confirmed_start.unwrap_or(start);
+        let own = log.confirmed_start_offset();
+        self.note_leader_start(start, confirmed);
         if start < own {
             // After an unclean election, these offsets can belong to other records than the deleted ones.
             log.limit_confirmed_start(confirmed);
