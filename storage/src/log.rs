@@ -40,7 +40,7 @@
 //! | `truncate.rs` | truncation |
 //! | `retention.rs` | retention and file deletion |
 //! | `start.rs` | the offsets that determine where the log starts |
-//! | `confirmed_start.rs` | applying retention to the records that another replica lacks |
+//! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
 //! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
@@ -60,7 +60,6 @@ pub(crate) mod checkpoint;
 pub(crate) mod cleaning;
 pub(crate) mod close;
 mod commit;
-pub mod confirmed_start;
 pub(crate) mod copy;
 mod copying_leader;
 pub(crate) mod deferred_wakes;
@@ -81,6 +80,7 @@ mod location;
 #[cfg(test)]
 pub(crate) mod locks;
 mod log_end;
+pub mod prefix_retention;
 pub mod producer_state;
 mod producers;
 pub mod read;

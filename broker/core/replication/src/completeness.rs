@@ -11,7 +11,7 @@
 //! - A leader's start offset counts only in the leader epoch in which it was received.
 
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::log::confirmed_start::PrefixRetention;
+use storage::log::prefix_retention::PrefixRetention;
 
 /// How long consumers of missing records get retriable errors, so that a complete follower can take over.
 const TAKEOVER_WAIT_MS: i64 = 10_000;

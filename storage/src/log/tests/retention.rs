@@ -148,7 +148,7 @@ fn appends_continue_during_retention_fsyncs() {
 
 #[test]
 fn the_retention_of_a_prefix_ignores_segment_boundaries() {
-    use crate::log::confirmed_start::PrefixRetention::{Expired, Retained, Undecided};
+    use crate::log::prefix_retention::PrefixRetention::{Expired, Retained, Undecided};
     for (timestamps, now_ms, expected) in [
         ([100, 5_000], Some(1_001), Some(Expired)),
         ([100, 5_000], Some(1_000), None),

@@ -9,8 +9,8 @@ use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
 use storage::ReadError;
-use storage::log::confirmed_start::PrefixRetention;
 use storage::log::follow::FollowerAppendError;
+use storage::log::prefix_retention::PrefixRetention;
 use tokio::time::Instant;
 
 use super::leader::{Assignment, Leader, Problem};

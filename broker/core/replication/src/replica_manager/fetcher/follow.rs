@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol_codec::messages::fetch::PartitionData;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use storage::log::confirmed_start::PrefixRetention;
 use storage::log::leader_epoch_cache::EpochEndOffset;
+use storage::log::prefix_retention::PrefixRetention;
 use storage::log::truncate::TruncateError;
 use storage::{CommitLimit, Log, LogJob};
 
