@@ -56,12 +56,10 @@ pub use fs::FileRegion;
 pub use inspect::scrub::{ScrubConfig, Scrubber};
 pub use isolate::catch_panic;
 pub use journal::JournalError;
-pub use log::Log;
 pub use log::append::{AppendError, AppendInfo, RequiredAcks};
 pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};
-pub use log::high_watermark::{AdvancedOffset, CommitLimit, Durable, NotDurable};
 pub use log::job::LogJob;
 pub use log::producer_state::admission::{Admission, Occupancy, ProducerCharge};
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
@@ -72,6 +70,8 @@ pub use log::read::{LogSlices, ReadError};
 pub use log::replication_view::ReplicationView;
 pub use log::tiering::{RemoteAgreement, RemoteRange};
 pub use log::transactions::{CommittedRead, EndTransaction};
+pub use log::waiters::{AdvancedOffset, Durable, NotDurable};
+pub use log::{CommitLimit, Log};
 pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{
     CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement, RecoveryReport,

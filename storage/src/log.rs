@@ -63,23 +63,25 @@ mod commit;
 pub(crate) mod copy;
 mod copying_leader;
 pub(crate) mod deferred_wakes;
-pub(crate) mod durable;
+mod durable;
 pub mod export;
 mod finish_queue;
 mod flush;
 pub mod flush_timer;
 pub mod follow;
 pub mod group_commit;
-pub mod high_watermark;
+mod high_watermark;
 mod invariants;
 pub mod job;
 pub mod lag;
 pub mod leader_epoch_cache;
 mod leftovers;
+mod lifecycle;
 mod location;
 #[cfg(test)]
 pub(crate) mod locks;
 mod log_end;
+mod offsets;
 pub mod prefix_retention;
 pub mod producer_state;
 mod producers;
@@ -89,7 +91,7 @@ mod removal_offset;
 pub(crate) mod replace;
 pub mod replication_view;
 pub mod retention;
-pub mod role;
+mod role;
 mod roll;
 mod sealed;
 #[cfg(test)]
@@ -102,45 +104,51 @@ pub mod timestamps;
 pub mod transactions;
 pub mod truncate;
 mod uploaded_transactions;
+pub mod waiters;
 mod writer;
 
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
+use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, TopicPartition, Uuid};
+use smallvec::SmallVec;
 use storage_types::LogConfig;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
-use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
 use crate::lazy_box::LazyBox;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
-use atomic_offset::AtomicOffset;
 use checkpoint::CheckpointState;
-use high_watermark::{CommitWaiters, OffsetListener};
 use leader_epoch_cache::{EpochEndOffset, EpochEntry};
+use lifecycle::Lifecycle;
 use location::{Location, Locations};
-use log_end::{AtomicLogEnd, LogEnd};
+use offsets::PublishedOffsets;
 use producer_state::ProducerStateEntry;
 use replication_view::{AtomicView, ReplicationView};
 use retention::DeletedFiles;
 use start::{LogStart, StartOffsets};
 use sync_queue::{QueueState, SyncQueue};
-use writer::{CountedProducers, DirEntryState, Writer};
+use waiters::CommitWaiters;
+use writer::durability::DirState;
+use writer::{CountedProducers, Writer};
 
 pub use crate::segment::open_files::OpenFiles;
-pub use writer::Unwritable;
+pub use lifecycle::Unwritable;
+pub use writer::commit_state::CommitLimit;
+pub(crate) use writer::commit_state::ReplicaRole;
+pub(crate) use writer::durability::FlushPlan;
 
 /// State shared by the logs of one log directory.
 #[derive(Debug, Clone)]
@@ -176,14 +184,8 @@ pub struct Log {
     topic_id: OnceLock<Uuid>,
     config: ArcSwap<LogConfig>,
     segments: ArcSwap<Vec<Arc<Segment>>>,
-    end: AtomicLogEnd,
+    offsets: PublishedOffsets,
     start: LogStart,
-    high_watermark: AtomicOffset,
-    /// The first unstable offset, or [`Offset::MAX`]. See
-    /// [`crate::log::producer_state::ProducerStateManager::first_unstable_offset`].
-    first_unstable: AtomicOffset,
-    durable_end: AtomicOffset,
-    recovery_point: AtomicOffset,
     /// The first offset not yet compacted, or -1 if the log has never been cleaned.
     first_dirty_offset: AtomicI64,
     view: AtomicView,
@@ -200,11 +202,9 @@ pub struct Log {
     writer: IoMutex<Writer>,
     waiters: Mutex<CommitWaiters>,
     queue_state: QueueState,
-    /// The reason why this log rejects appends, independently of its directory.
-    failed: OnceLock<Box<str>>,
+    lifecycle: Lifecycle,
     deleted_files: Mutex<LazyBox<Vec<DeletedFiles>>>,
     checkpointed: Mutex<LazyBox<CheckpointState>>,
-    offset_listener: RwLock<Option<OffsetListener>>,
 }
 
 impl Log {
@@ -220,8 +220,8 @@ impl Log {
         let path: Arc<Path> = Arc::from(path);
         let segment_dir = context.segment_dir(&path);
         let active = Arc::new(Segment::new(Arc::clone(&segment_dir), Offset::ZERO));
-        let mut writer = Writer::new(Arc::clone(&active), Offset::ZERO);
-        writer.names = DirEntryState::MISSING;
+        let writer =
+            Writer::new(Arc::clone(&active), Offset::ZERO, Offset::ZERO, DirState::Missing);
         let log =
             Self::assemble(context, topic_partition, segment_dir, config, vec![active], writer);
         let log = Arc::new(log);
@@ -263,15 +263,12 @@ impl Log {
         segments: Vec<Arc<Segment>>,
         mut writer: Writer,
     ) -> Self {
-        let active = &writer.active;
-        let end = LogEnd::of_segment(writer.next_offset, active.base_offset(), active.size());
         let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
         if let Some(producers) = writer.producers.allocated_mut() {
-            producers.on_high_watermark(writer.high_watermark);
+            producers.on_high_watermark(writer.commit.high_watermark());
         }
         writer.counted_producers =
             CountedProducers::new(&context.producer_count, writer.producers.len());
-        let first_unstable = writer.first_unstable();
         Self {
             topic_partition,
             first_location: Location { context, segment_dir },
@@ -279,12 +276,8 @@ impl Log {
             topic_id: OnceLock::new(),
             config: ArcSwap::new(config),
             segments: ArcSwap::from_pointee(segments),
-            end: AtomicLogEnd::new(end),
+            offsets: PublishedOffsets::new(&writer),
             start: LogStart::new(start),
-            high_watermark: AtomicOffset::new(writer.high_watermark),
-            first_unstable: AtomicOffset::new(first_unstable),
-            durable_end: AtomicOffset::new(end.offset),
-            recovery_point: AtomicOffset::new(end.offset),
             first_dirty_offset: AtomicI64::new(-1),
             view: AtomicView::new(ReplicationView::default()),
             is_changed: AtomicBool::new(false),
@@ -294,10 +287,9 @@ impl Log {
             writer: IoMutex::new(writer),
             waiters: Mutex::default(),
             queue_state: QueueState::default(),
-            failed: OnceLock::new(),
+            lifecycle: Lifecycle::default(),
             deleted_files: Mutex::default(),
             checkpointed: Mutex::default(),
-            offset_listener: RwLock::new(None),
         }
     }
 
@@ -328,22 +320,6 @@ impl Log {
         self.mark_changed();
     }
 
-    /// Returns the offset of the next record to be appended.
-    pub fn log_end_offset(&self) -> Offset {
-        self.end.offset()
-    }
-
-    /// Returns the offset below which all records are on stable storage, in a segment or in the journal.
-    pub fn durable_end(&self) -> Offset {
-        self.durable_end.load(Ordering::Acquire)
-    }
-
-    /// Returns the offset below which records, indexes and leader epochs are durable in the log's own files and need no
-    /// recovery. It is stored in `recovery-point-offset-checkpoint`.
-    pub fn recovery_point(&self) -> Offset {
-        self.recovery_point.load(Ordering::Acquire)
-    }
-
     /// Runs `operation` on the segment list. Retries if it fails and the list has changed, because the files of removed
     /// or moved segments can no longer be opened.
     fn with_segments<T, E>(
@@ -363,6 +339,16 @@ impl Log {
         }
     }
 
+    /// Returns the segments whose base offsets are in `bases`.
+    fn segments_in(&self, bases: impl RangeBounds<Offset>) -> SmallVec<[Arc<Segment>; 1]> {
+        let segments = self.segments.load();
+        let from = (bases.start_bound().cloned(), Bound::Unbounded);
+        let to = (Bound::Unbounded, bases.end_bound().cloned());
+        let first = segments.partition_point(|segment| !from.contains(&segment.base_offset()));
+        let end = segments.partition_point(|segment| to.contains(&segment.base_offset()));
+        segments.iter().take(end).skip(first).cloned().collect()
+    }
+
     /// Returns the total size of all segments in bytes.
     pub fn size(&self) -> u64 {
         self.segments.load().iter().map(|segment| segment.size()).sum()
@@ -376,17 +362,6 @@ impl Log {
     /// Returns the base offsets of all segments.
     pub fn segment_offsets(&self) -> Vec<Offset> {
         self.segments.load().iter().map(|segment| segment.base_offset()).collect()
-    }
-
-    /// Returns the reason why the log rejects writes, if it does.
-    pub fn failure(&self) -> Option<Unwritable> {
-        self.check_writable().err()
-    }
-
-    /// Returns whether this log rejects writes regardless of the state of its directory.
-    #[inline]
-    pub fn has_failed(&self) -> bool {
-        self.failed.get().is_some()
     }
 
     /// Returns whether the directory is hung and this log's lock is held, in which case the methods that read
@@ -423,7 +398,9 @@ impl Log {
         let end_offset = writer.next_offset;
         writer.epochs.end_offset_for_epoch(epoch, end_offset).or_else(|| {
             let epoch = writer.epochs.latest().map_or(epoch, |latest| latest.epoch);
-            writer.is_copying.then_some(EpochEndOffset { epoch, end_offset })
+            let is_copying =
+                matches!(writer.commit.role(), ReplicaRole::Leader { is_copying: true, .. });
+            is_copying.then_some(EpochEndOffset { epoch, end_offset })
         })
     }
 
@@ -438,23 +415,6 @@ impl Log {
         if let Some(producers) = self.lock_writer().producers.allocated_mut() {
             producers.remove_expired(now_ms, expiration_ms, self.high_watermark());
         }
-    }
-
-    /// Rejects all further appends. Reads continue.
-    fn fail(&self, reason: &str) {
-        if self.failed.set(reason.into()).is_ok() {
-            tracing::error!(log = %self.topic_partition, reason, "Log has failed");
-        }
-    }
-
-    /// Runs `work`. If it panics, fails the log and all its waiters.
-    fn isolated<T>(&self, activity: &str, work: impl FnOnce() -> T) -> Option<T> {
-        isolated(work).inspect_err(|panic| self.panicked(activity, &panic.message)).ok()
-    }
-
-    fn panicked(&self, activity: &str, reason: &str) {
-        self.fail(&format!("a panic while it was {activity}: {reason}"));
-        self.fail_waiters();
     }
 
     /// Logs `error` if it indicates corruption, and returns it.
@@ -475,7 +435,7 @@ impl fmt::Debug for Log {
             .field("log_end_offset", &self.log_end_offset())
             .field("high_watermark", &self.high_watermark())
             .field("durable_end", &self.durable_end())
-            .field("failed", &self.failed.get())
+            .field("lifecycle", &self.lifecycle)
             .finish_non_exhaustive()
     }
 }

@@ -13,8 +13,9 @@ use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 use storage_types::LogConfig;
 use thiserror::Error;
 
-use super::high_watermark::NotDurable;
 use super::transactions::EndTransaction;
+use super::waiters::NotDurable;
+use super::writer::durability::DirState;
 use super::{Log, Unwritable, Writer};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, AppendPriority};
@@ -206,7 +207,7 @@ impl Log {
         }
 
         let mut writer = self.lock_to_append()?;
-        if writer.is_copying || !writer.role.accepts(origin.kind, leader_epoch) {
+        if !writer.commit.role().accepts(origin.kind, leader_epoch) {
             let log = self.topic_partition.to_string();
             return Err(AppendError::NotLeader { log, epoch: leader_epoch });
         }
@@ -270,12 +271,10 @@ impl Log {
         now_ms: i64,
     ) -> bool {
         self.context().dir.note_appended(bytes);
-        if config.flush_ms < i64::MAX && !writer.unflushed.is_in_timer {
-            writer.unflushed.is_in_timer = true;
-            let due_ms = now_ms.saturating_add(config.flush_ms);
+        if let Some(due_ms) = writer.unflushed.schedule(config.flush_ms, now_ms) {
             self.context().sync_queue.timer().add(due_ms, self);
         }
-        writer.unflushed.records >= config.flush_messages.unsigned_abs()
+        writer.unflushed.is_full(config)
     }
 
     fn duplicate(&self, original: &BatchMetadata) -> AppendInfo {
@@ -365,16 +364,16 @@ impl Log {
         }
         self.ensure_dir(writer)?;
         if writer.active.create_file(self.fs())? {
-            writer.names.mark_changed();
+            writer.durability.mark_names_changed();
         }
         Ok(())
     }
 
     pub(super) fn ensure_dir(&self, writer: &mut Writer) -> io::Result<()> {
-        if writer.names.is_dir_missing() {
+        if writer.durability.dir() == DirState::Missing {
             self.create_dir()?;
             self.dir().note_dir_created();
-            writer.names.mark_dir_created();
+            writer.durability.mark_dir_created();
         }
         Ok(())
     }
@@ -455,7 +454,7 @@ impl Writer {
         self.assign_epoch(Some(leader_epoch), info.base_offset);
         self.next_offset = info.last_offset + 1;
         if acks == RequiredAcks::All {
-            self.unsynced_commits.add(info.base_offset);
+            self.durability.add_acks_all(info.base_offset);
         }
         self.unflushed.add(u64::try_from(header.records_count).unwrap_or(0), now_ms);
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use protocol_codec::Offset;
 
-/// An [`Offset`] with the operations of [`AtomicI64`].
+/// An [`Offset`] that one thread at a time stores and any thread loads.
 #[derive(Debug)]
 pub(super) struct AtomicOffset(AtomicI64);
 
@@ -21,13 +21,5 @@ impl AtomicOffset {
     #[inline]
     pub(super) fn store(&self, offset: Offset, order: Ordering) {
         self.0.store(offset.0, order);
-    }
-
-    pub(super) fn fetch_min(&self, offset: Offset, order: Ordering) -> Offset {
-        Offset(self.0.fetch_min(offset.0, order))
-    }
-
-    pub(super) fn fetch_max(&self, offset: Offset, order: Ordering) -> Offset {
-        Offset(self.0.fetch_max(offset.0, order))
     }
 }

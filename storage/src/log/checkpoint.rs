@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::high_watermark::NotDurable;
 use super::producer_state::snapshot;
+use super::waiters::NotDurable;
 use super::{Log, producers};
 use crate::files::names;
 use crate::fs::{Fs, OpenMode, write_whole};

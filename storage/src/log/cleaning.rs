@@ -10,7 +10,6 @@ use protocol_codec::{Offset, ProducerId};
 use super::producer_state::ProducerStateEntry;
 use super::read::with_next_base;
 use super::replace::ReplaceError;
-use super::writer::WriterPhase;
 use super::{Log, producers};
 use crate::fs::Fs;
 use crate::segment::{Segment, SegmentError};
@@ -61,7 +60,7 @@ impl Log {
 
     /// Returns the number of truncations since the log was opened.
     pub(crate) fn truncations(&self) -> u64 {
-        self.writer.lock().truncations
+        self.writer.lock().durability.truncations()
     }
 
     pub(crate) fn fs(&self) -> &dyn Fs {
@@ -106,11 +105,6 @@ impl Log {
         self.first_dirty_offset.fetch_min(offset.0, Ordering::AcqRel);
     }
 
-    /// Returns whether the log has been closed or deleted.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.writer.lock().phase == WriterPhase::Closed
-    }
-
     /// Returns the state that the cleaner needs to select a log.
     pub(crate) fn cleaner_summary(&self, now_ms: i64) -> Result<LogSummary, SegmentError> {
         self.with_segments(|segments| self.summary_of(segments, now_ms))
@@ -124,16 +118,13 @@ impl Log {
         let config = self.config.load();
         // An fsync that races with a roll can advance the recovery point to the end of a segment whose indexes are not
         // written yet. That segment must not be replaced, because they are written by file name.
-        let unsealed = {
-            let writer = self.writer.lock();
-            writer.rolled.iter().map(|segment| segment.base_offset()).min()
-        };
+        let first_unsealed = self.writer.lock().durability.unsealed().start;
         let mut summary = LogSummary {
             segments: Vec::with_capacity(segments.len()),
             log_start_offset: self.stored_start_offset(),
             log_end_offset: self.log_end_offset(),
             last_stable_offset: self.last_stable_offset(),
-            recovery_point: unsealed.unwrap_or(Offset::MAX).min(self.recovery_point()),
+            recovery_point: first_unsealed.min(self.recovery_point()),
             checkpoint: self.first_dirty_offset(),
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,

@@ -2,13 +2,13 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use thiserror::Error;
 
-use super::durable::FlushPlan;
-use super::high_watermark::NotDurable;
-use super::{Log, Writer};
+use super::lifecycle::Stage;
+use super::waiters::NotDurable;
+use super::writer::durability::DirState;
+use super::{FlushPlan, Log, Writer};
 use crate::fs::replace_file_unsynced;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 
@@ -23,14 +23,16 @@ pub enum CloseError {
 
 impl Log {
     /// Rejects further appends, flushes the log, and writes its indexes and producer snapshot. The recovery point is
-    /// then the log end offset.
+    /// then the log end offset, unless the disk has no space for indexes or leader epochs.
     ///
     /// # Errors
     /// Fails if a write or fsync fails.
     pub fn close(self: &Arc<Self>) -> Result<(), CloseError> {
-        if !self.lock_writer().close() {
+        let writer = self.lock_writer();
+        if matches!(self.lifecycle.advance(Stage::Closed), Stage::Closed | Stage::Deleted) {
             return Ok(());
         }
+        drop(writer);
         self.flush()?;
         let writer = self.lock_writer();
         if self.is_on_disk(&writer) {
@@ -42,10 +44,6 @@ impl Log {
             }
             self.fs().sync_dir(self.path()).map_err(failed)?;
         }
-        // The recovery point stays behind if indexes or leader epochs could not be written.
-        if writer.rolled.unsealed.is_empty() && !writer.epochs_unwritten {
-            self.recovery_point.store(writer.next_offset, Ordering::Release);
-        }
         Ok(())
     }
 
@@ -56,27 +54,27 @@ impl Log {
         let _no_sync = self.sync_lock.lock();
         self.check_writable().map_err(NotDurable::from)?;
         let mut writer = self.lock_writer();
-        if !writer.close() {
+        if self.lifecycle.advance(Stage::Closed) == Stage::Closed {
             return Ok(None);
         }
-        let plan = writer.plan_sync();
+        let plan = writer.begin_flush();
         if self.is_on_disk(&writer) {
-            let written = self.write_out(&mut writer, &plan);
+            let written = self.write_out(&mut writer);
             let failed = |source| CloseError::Io { log: self.topic_partition.to_string(), source };
             written.map_err(failed)?;
         }
         Ok(Some(plan))
     }
 
-    fn write_out(&self, writer: &mut Writer, plan: &FlushPlan) -> io::Result<()> {
-        for segment in plan.rolled().iter().chain(&writer.rolled.unsealed) {
+    fn write_out(&self, writer: &mut Writer) -> io::Result<()> {
+        let first_unsealed = writer.durability.unsealed().start;
+        for segment in self.segments_in(first_unsealed..writer.active.base_offset()) {
             segment.seal(self.fs())?;
         }
-        writer.rolled.unsealed.clear();
-        if writer.epochs_unwritten {
+        if writer.durability.has_unwritten_epochs() {
             let path = self.path().join(LEADER_EPOCH_CHECKPOINT);
             replace_file_unsynced(self.fs(), &path, &writer.encode_epochs())?;
-            writer.epochs_unwritten = false;
+            writer.durability.take_unwritten_epochs();
         }
         self.write_last_snapshot(writer);
         writer.active.write_indexes(self.fs()).map(drop)
@@ -84,16 +82,16 @@ impl Log {
 
     /// The second phase, after the written files have become durable.
     pub(crate) fn end_close(&self, plan: FlushPlan) {
-        self.publish_durable(plan).call(self);
+        self.end_sync(plan.end).call(&self.topic_partition);
         let mut writer = self.lock_writer();
-        writer.rolled.unsealed.clear();
-        self.recovery_point.store(writer.next_offset, Ordering::Release);
+        writer.durability.end_flush(plan.end, plan.end.segment);
+        self.publish_durability(&writer);
     }
 
     /// Returns whether the log has files, but its directory entry and `partition.metadata` are not durable yet.
     pub(crate) fn is_dir_unsynced(&self) -> bool {
         let writer = self.lock_writer();
-        writer.names.is_dir_unsynced() && self.is_on_disk(&writer)
+        writer.durability.dir() == DirState::Unsynced && self.is_on_disk(&writer)
     }
 
     /// Closes the log for deletion: rejects appends, detaches it from its files and fails all waiters.
@@ -101,9 +99,9 @@ impl Log {
         {
             let _maintenance = self.maintenance_lock.lock();
             let _no_sync = self.sync_lock.lock();
-            self.lock_writer().close();
-            // Bypass `fail`, which would log an error.
-            let _ = self.failed.set("the partition was deleted".into());
+            let writer = self.lock_writer();
+            self.lifecycle.advance(Stage::Deleted);
+            drop(writer);
             // A recreated topic may soon reuse the directory.
             for segment in self.segments.load().iter() {
                 segment.retire();

@@ -15,13 +15,15 @@ pub(super) mod policy;
 pub(super) mod segments;
 
 use std::mem;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::LeaderEpoch;
 
 use super::Log;
-use super::high_watermark::Notifications;
+use super::waiters::Notifications;
+use super::writer::durability::SyncPoint;
 use crate::fs::read_exact_at;
 use crate::journal::{CommitError, DirtyRange, Frame, Journal, PartitionKey};
 use crate::segment::Segment;
@@ -42,11 +44,8 @@ struct CommitPart<'a> {
     key: PartitionKey,
     active: Arc<Segment>,
     leader_epoch: Option<LeaderEpoch>,
-    position: u64,
-    bytes: usize,
-    base_offset: Offset,
-    end: Offset,
-    truncations: u64,
+    /// The part of `active` that is not durable yet.
+    range: Range<SyncPoint>,
     _no_sync: MutexGuard<'a, ()>,
 }
 
@@ -90,7 +89,7 @@ pub(super) fn commit<'a>(
             Err(outcome) => group.outcomes.push((log, outcome)),
         }
     }
-    let bytes = parts.iter().map(|part| part.bytes as u64).sum();
+    let bytes = parts.iter().map(CommitPart::bytes).sum();
     let direct = take_direct(journal, &mut parts, path);
     let is_mixed = direct.iter().any(|part| journal.is_dirty(part.key));
     let taken = if direct.is_empty() { CommitPath::Journal } else { CommitPath::Segments };
@@ -112,10 +111,14 @@ pub(super) fn commit<'a>(
     for part in direct {
         if are_synced {
             journal.mark_flushed(part.key, journal.last_sequence());
-            journal.note_durable_end(part.key, &part.log.topic_partition.topic, part.end);
+            journal.note_durable_end(
+                part.key,
+                &part.log.topic_partition.topic,
+                part.range.end.offset,
+            );
             group.publish(&part);
             // If other files must be written first, the next checkpoint advances the recovery point.
-            part.log.try_finish_flush(part.end, part.truncations);
+            part.log.try_finish_flush(part.range.end);
         } else {
             group.outcomes.push((part.log, CommitOutcome::ByFiles));
         }
@@ -152,7 +155,7 @@ impl<'a> GroupCommit<'a> {
         self.outcomes.extend(unreadable.map(by_files));
         match frame.commit() {
             Ok(()) => {
-                self.summary.journaled_bytes = parts.iter().map(|part| part.bytes as u64).sum();
+                self.summary.journaled_bytes = parts.iter().map(CommitPart::bytes).sum();
                 parts.iter().for_each(|part| self.publish(part));
             }
             Err(CommitError::Full) => {
@@ -165,10 +168,8 @@ impl<'a> GroupCommit<'a> {
     }
 
     fn publish(&mut self, part: &CommitPart<'a>) {
-        let (log, bytes) = (part.log, part.position + part.bytes as u64);
-        let published = log.publish_durable_end(log.lock_writer(), part.end, &part.active, bytes);
-        self.notifications.push((log, published));
-        self.outcomes.push((log, CommitOutcome::Done));
+        self.notifications.push((part.log, part.log.end_sync(part.range.end)));
+        self.outcomes.push((part.log, CommitOutcome::Done));
     }
 }
 
@@ -189,37 +190,35 @@ impl Log {
             return Err(CommitOutcome::ByFiles);
         }
         let mut writer = self.lock_writer();
-        if !writer.names.request_durable() || !writer.rolled.unsynced.is_empty() {
-            return Err(CommitOutcome::ByFiles);
-        }
-        let (base_offset, end) = (self.durable_end(), writer.next_offset);
-        if base_offset == end {
+        let end = writer.end();
+        let range = writer.durability.plan_commit(end).ok_or(CommitOutcome::ByFiles)?;
+        if range.start.offset == range.end.offset {
             return Err(CommitOutcome::Done);
         }
-        let (position, size) = (writer.durable_bytes, writer.active.size());
-        let bytes = size.saturating_sub(position);
+        let bytes = range.end.bytes.saturating_sub(range.start.bytes);
         if bytes == 0 || bytes > LOG_BYTES_MAX {
             return Err(CommitOutcome::ByFiles);
         }
         *budget =
             budget.checked_sub(bytes + ENTRY_HEAD_BYTES_MAX).ok_or(CommitOutcome::Postponed)?;
-        writer.begin_sync();
+        writer.durability.begin_commit();
+        writer.unflushed.clear();
         Ok(CommitPart {
             log: self,
             key,
             active: Arc::clone(&writer.active),
             leader_epoch: writer.epochs.latest().map(|latest| latest.epoch),
-            position,
-            bytes: bytes as usize,
-            base_offset,
-            end,
-            truncations: writer.truncations,
+            range,
             _no_sync,
         })
     }
 }
 
 impl CommitPart<'_> {
+    fn bytes(&self) -> u64 {
+        self.range.end.bytes - self.range.start.bytes
+    }
+
     /// Copies the new bytes from the segment, where they are in the page cache.
     fn add_to(&self, frame: &mut Frame<'_>) -> Result<(), std::io::Error> {
         let dirty = DirtyRange {
@@ -227,12 +226,12 @@ impl CommitPart<'_> {
             topic: &self.log.topic_partition.topic,
             leader_epoch: self.leader_epoch,
             segment_base: self.active.base_offset(),
-            position: self.position,
-            bytes: self.bytes,
-            base_offset: self.base_offset,
-            end_offset: self.end,
+            position: self.range.start.bytes,
+            bytes: self.bytes() as usize,
+            base_offset: self.range.start.offset,
+            end_offset: self.range.end.offset,
         };
         let file = self.active.open(self.log.fs())?;
-        frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, self.position))
+        frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, dirty.position))
     }
 }

@@ -16,14 +16,14 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{io, mem, slice};
+use std::{io, mem};
 
 use protocol_codec::{Offset, Uuid};
 use thiserror::Error;
 
-use super::high_watermark::NotDurable;
 use super::location::Locations;
 use super::read::with_next_base;
+use super::waiters::NotDurable;
 use super::{Log, LogContext, Unwritable, Writer};
 use crate::files::names::{self, LOG_SUFFIX, SEGMENT_SUFFIXES};
 use crate::fs::{File, read_exact_at};
@@ -164,12 +164,12 @@ impl Log {
             size: segment.size(),
             end_offset: next_base.unwrap_or(writer.next_offset),
             has_file: segment.has_file(),
-            is_sealed: next_base.is_some() && !writer.rolled.has_any_of(slice::from_ref(segment)),
+            is_sealed: writer.durability.is_sealed(segment.base_offset()),
             progress: Progress::default(),
         };
         let segments = with_next_base(&list, 0).map(copy).collect();
         let version = LogVersion {
-            truncations: writer.truncations,
+            truncations: writer.durability.truncations(),
             replacements: writer.replacements,
             first_base_offset: list.first().map_or(Offset::ZERO, |first| first.base_offset()),
         };

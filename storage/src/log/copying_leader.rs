@@ -17,7 +17,6 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::append::AppendError;
 use super::follow::{FetchedBatch, FollowerAppendError, FollowerAppendInfo, parse};
-use super::role::ReplicaRole;
 use super::{Log, Writer};
 
 /// The largest distance between an offset and the base offset of its segment.
@@ -42,7 +41,7 @@ impl Log {
         let mut incoming = parse(records, LeaderEpoch(i32::MAX))?;
         self.check_space()?;
         let writer = self.lock_to_append()?;
-        if !writer.is_copying || writer.role != (ReplicaRole::Leader { epoch: leader_epoch }) {
+        if !writer.commit.role().accepts_copies(leader_epoch) {
             let log = self.topic_partition.to_string();
             return Err(AppendError::NotLeader { log, epoch: leader_epoch }.into());
         }
@@ -50,7 +49,7 @@ impl Log {
         if let Some(adapted) = &adapted {
             incoming = parse(adapted, leader_epoch)?;
         }
-        let needs_fsync = writer.committed.is_sole_replica() && !incoming.is_empty();
+        let needs_fsync = writer.commit.is_sole_replica() && !incoming.is_empty();
         let records = adapted.as_ref().unwrap_or(records);
         let appended = self.append_fetched(writer, records, &incoming, now_ms);
         if needs_fsync {

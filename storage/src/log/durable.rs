@@ -1,6 +1,6 @@
 //! Makes a log durable by fsyncing its own files.
 //!
-//! One flush covers everything appended before it began, so all waiters of a log (see `high_watermark.rs`) share it.
+//! One flush covers everything appended before it began, so all waiters of a log (see `waiters.rs`) share it.
 //! The steps:
 //!
 //! 1. Under the lock, record the log end offset and the segments with unsynced bytes.
@@ -14,39 +14,17 @@
 //! a retry would falsely succeed.
 
 use std::io;
-use std::mem;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use protocol_codec::Offset;
-
-use super::Log;
-use super::high_watermark::{Durable, NotDurable, Notifications};
-use super::writer::{DirEntriesToSync, Writer, WriterGuard};
+use super::waiters::{Durable, NotDurable, Notifications};
+use super::writer::durability::SyncPoint;
+use super::{FlushPlan, Log};
 use crate::data_dirs::log_dir::is_out_of_descriptors;
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
-
-/// The work of one flush, captured when it starts.
-#[derive(Debug)]
-pub(crate) struct FlushPlan {
-    end: Offset,
-    rolled: Vec<Arc<Segment>>,
-    active: Arc<Segment>,
-    active_bytes: u64,
-    names: DirEntriesToSync,
-    truncations: u64,
-}
-
-impl FlushPlan {
-    /// Returns the rolled segments that had unsynced bytes.
-    pub(super) fn rolled(&self) -> &[Arc<Segment>] {
-        &self.rolled
-    }
-}
 
 impl Log {
     /// Fsyncs the log's own files on the calling thread, making all earlier appends durable.
@@ -54,43 +32,30 @@ impl Log {
     /// # Errors
     /// Fails if the log is not writable or an fsync fails.
     pub fn flush(self: &Arc<Self>) -> Result<Durable, NotDurable> {
-        let (end, truncations) = self.flush_records()?;
-        self.finish_flush(end, truncations);
+        self.finish_flush(self.flush_records()?);
         Ok(Durable::synced(self.durable_end()))
     }
 
-    /// Runs steps 1 to 3, and returns the arguments for [`Log::finish_flush`].
-    pub(super) fn flush_records(self: &Arc<Self>) -> Result<(Offset, u64), NotDurable> {
-        let (published, end, truncations) = {
-            let _sync_guard = self.sync_lock.lock();
-            self.check_writable()?;
-            let (plan, sequence) = self.sync_by_files()?;
-            let (end, truncations) = (plan.end, plan.truncations);
-            let published = self.publish_durable(plan);
-            if let Some((journal, key)) = self.journal() {
-                journal.mark_flushed(key, sequence);
-                journal.note_durable_end(key, &self.topic_partition.topic, self.durable_end());
-            }
-            (published, end, truncations)
-        };
-        published.call(self);
-        Ok((end, truncations))
-    }
-
-    /// Fsyncs the files. Returns the plan and the last journal frame that it covers. The caller holds `sync_lock`.
-    fn sync_by_files(&self) -> Result<(FlushPlan, u64), NotDurable> {
-        let _file_guard = self.file_lock.lock();
-        // A concurrent background flush may have failed.
+    /// Runs steps 1 to 3, and returns the argument for [`Log::finish_flush`].
+    pub(super) fn flush_records(self: &Arc<Self>) -> Result<SyncPoint, NotDurable> {
+        let sync_guard = self.sync_lock.lock();
+        let file_guard = self.file_lock.lock();
         self.check_writable()?;
-        let sequence = self.context().sync_queue.journal().map_or(0, |j| j.last_sequence());
-        let plan = self.lock_writer().plan_sync();
-        match self.sync_files(&plan) {
-            Ok(()) => Ok((plan, sequence)),
-            Err((error, operation)) => {
-                self.handle_sync_error(&error, &operation);
-                Err(self.fail_waiters())
-            }
+        // Read this before the log's state: the fsync does not cover later frames.
+        let sequence = self.sync_queue().journal().map_or(0, |journal| journal.last_sequence());
+        let plan = self.lock_writer().begin_flush();
+        if let Err((error, operation)) = self.sync_files(&plan) {
+            self.handle_sync_error(&error, &operation);
+            return Err(self.fail_waiters());
         }
+        let notifications = self.end_sync(plan.end);
+        if let Some((journal, key)) = self.journal() {
+            journal.mark_flushed(key, sequence);
+            journal.note_durable_end(key, &self.topic_partition.topic, self.durable_end());
+        }
+        drop((file_guard, sync_guard));
+        notifications.call(&self.topic_partition);
+        Ok(plan.end)
     }
 
     /// Takes the directory offline after a failed fsync. If only a file descriptor was missing, the disk is healthy and
@@ -104,19 +69,17 @@ impl Log {
     }
 
     pub(super) fn sync_files(&self, plan: &FlushPlan) -> Result<(), (io::Error, String)> {
-        for segment in plan.rolled.iter().chain([&plan.active]) {
-            self.sync_segment(segment)?;
-        }
-        if plan.names.folder {
+        sync_segments(&self.segments_in(plan.first_segment..=plan.end.segment))?;
+        if plan.syncs_dir {
             let sync = || partition_metadata::sync(self.fs(), self.path());
             self.context().open_files.with_descriptor(sync).map_err(|error| {
                 (error, format!("cannot sync partition.metadata of {}", self.topic_partition))
             })?;
         }
-        if plan.names.files {
+        if plan.syncs_names {
             self.sync_dir(self.path())?;
         }
-        if plan.names.folder {
+        if plan.syncs_dir {
             self.dir().sync_created_dirs(|| {
                 // A log that has waited for a failed fsync must not repeat it.
                 if let Some(reason) = self.dir().offline_reason() {
@@ -129,89 +92,76 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn sync_segment(&self, segment: &Segment) -> Result<(), (io::Error, String)> {
-        segment.sync().map_err(|error| (error, format!("cannot sync {segment}")))
-    }
-
     pub(super) fn sync_dir(&self, path: &Path) -> Result<(), (io::Error, String)> {
         let operation = || format!("cannot sync directory {}", path.display());
         let synced = self.context().open_files.with_descriptor(|| self.fs().sync_dir(path));
         synced.map_err(|error| (error, operation()))
     }
 
-    pub(super) fn publish_durable(&self, plan: FlushPlan) -> Notifications {
+    /// Publishes that the running fsync has made the log durable up to `end`. The caller holds `sync_lock`, or has
+    /// closed the log.
+    pub(super) fn end_sync(&self, end: SyncPoint) -> Notifications {
         let mut writer = self.lock_writer();
-        writer.rolled.unsealed.extend(plan.rolled);
-        self.publish_durable_end(writer, plan.end, &plan.active, plan.active_bytes)
-    }
-
-    /// Publishes that the log is durable up to `end`, including `active_bytes` of the segment `active`.
-    pub(super) fn publish_durable_end(
-        &self,
-        mut writer: WriterGuard<'_>,
-        end: Offset,
-        active: &Arc<Segment>,
-        active_bytes: u64,
-    ) -> Notifications {
-        if let Err(violation) = self.check_durable_end(&writer, end) {
+        if let Err(violation) = self.check_durable_end(&writer, end.offset) {
             let error = self.reject_writes(&violation).into();
-            return self.waiters.lock().reject(|_| true, &error);
+            return self.waiters.lock().reject_all(error);
         }
-        if Arc::ptr_eq(&writer.active, active) {
-            writer.durable_bytes = active_bytes;
-        }
-        self.durable_end.store(end, Ordering::Release);
-        writer.unsynced_commits.end_sync();
-        let high_watermark = self.high_watermark();
+        let before = self.high_watermark();
+        writer.durability.end_sync(end);
+        self.publish_durability(&writer);
         self.publish_high_watermark(&mut writer);
-        self.complete_waiters(writer, high_watermark).after_sync(self)
+        let mut notifications = self.complete_waiters(writer, before);
+        self.waiters.lock().add_after_sync(&mut notifications);
+        notifications
     }
 
-    /// Writes the indexes and leader epochs after a flush up to `end`, and advances the recovery point. Does nothing if
-    /// the log has been truncated since.
-    pub(super) fn finish_flush(&self, end: Offset, truncations: u64) {
+    /// Runs step 4 after a flush up to `flushed`, unless the log has been truncated since. With a full disk or no file
+    /// descriptor, the next flush repeats the work, and the recovery point stays behind until then.
+    pub(super) fn finish_flush(&self, flushed: SyncPoint) {
         let _maintenance = self.maintenance_lock.lock();
-        if self.check_writable().is_ok() && self.lock_writer().truncations == truncations {
-            self.advance_recovery_point(end);
+        if self.check_writable().is_err() {
+            return;
+        }
+        let mut writer = self.lock_writer();
+        if !writer.durability.is_current(flushed) {
+            return;
+        }
+        // A leader that has never appended has no directory yet.
+        let are_epochs_due = self.is_on_disk(&writer) && writer.durability.take_unwritten_epochs();
+        let epochs = are_epochs_due.then(|| writer.encode_epochs());
+        let unsealed = writer.durability.unsealed();
+        drop(writer);
+        let segments = self.segments_in(unsealed.clone());
+        match self.write_epochs(epochs.as_deref()).and_then(|()| self.seal(&segments)) {
+            Ok(()) => {
+                let mut writer = self.lock_writer();
+                writer.durability.end_flush(flushed, unsealed.end);
+                self.publish_durability(&writer);
+                drop(writer);
+                self.queue_checksums(&segments);
+            }
+            Err((error, operation)) => {
+                self.dir().handle_write_error(&error, &operation);
+                if are_epochs_due {
+                    self.lock_writer().durability.mark_epochs_changed();
+                }
+            }
         }
     }
 
     /// Like [`Log::finish_flush`], but returns `false` instead of writing a file or waiting for other maintenance.
-    pub(super) fn try_finish_flush(&self, end: Offset, truncations: u64) -> bool {
+    pub(super) fn try_finish_flush(&self, flushed: SyncPoint) -> bool {
         let Some(_maintenance) = self.maintenance_lock.try_lock() else { return false };
-        let writer = self.lock_writer();
-        let is_complete = writer.rolled.unsealed.is_empty() && !writer.epochs_unwritten;
-        if is_complete && writer.truncations == truncations && self.check_writable().is_ok() {
-            self.recovery_point.fetch_max(end, Ordering::AcqRel);
+        let mut writer = self.lock_writer();
+        if writer.durability.has_unwritten_files() {
+            return false;
         }
-        is_complete
-    }
-
-    /// With a full disk or no file descriptor, the work is retried later and the recovery point stays behind.
-    fn advance_recovery_point(&self, end: Offset) {
-        let (unsealed, epochs) = {
-            let mut writer = self.lock_writer();
-            // A leader that has never appended has no directory yet.
-            let are_due = self.is_on_disk(&writer) && mem::take(&mut writer.epochs_unwritten);
-            let epochs = are_due.then(|| writer.encode_epochs());
-            (mem::take(&mut writer.rolled.unsealed), epochs)
-        };
-        let mut written = self.write_epochs(epochs.as_deref());
-        if written.is_ok() {
-            written = self.seal(&unsealed);
+        if self.check_writable().is_ok() {
+            let sealed_end = writer.durability.unsealed().end;
+            writer.durability.end_flush(flushed, sealed_end);
+            self.publish_durability(&writer);
         }
-        match written {
-            Ok(()) => {
-                self.recovery_point.fetch_max(end, Ordering::AcqRel);
-                self.queue_checksums(&unsealed);
-            }
-            Err((error, operation)) => {
-                self.context().dir.handle_write_error(&error, &operation);
-                let mut writer = self.lock_writer();
-                writer.epochs_unwritten |= epochs.is_some();
-                writer.rolled.unsealed.splice(..0, unsealed);
-            }
-        }
+        true
     }
 
     fn seal(&self, segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
@@ -232,16 +182,10 @@ impl Log {
     }
 }
 
-impl Writer {
-    pub(super) fn plan_sync(&mut self) -> FlushPlan {
-        self.begin_sync();
-        FlushPlan {
-            end: self.next_offset,
-            rolled: mem::take(&mut self.rolled.unsynced),
-            active: Arc::clone(&self.active),
-            active_bytes: self.active.size(),
-            truncations: self.truncations,
-            names: self.begin_names_sync(),
-        }
-    }
+/// Fsyncs `segments` in their order. The caller holds `file_lock`.
+pub(super) fn sync_segments(segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
+    let sync = |segment: &Arc<Segment>| {
+        segment.sync().map_err(|error| (error, format!("cannot sync {segment}")))
+    };
+    segments.iter().try_for_each(sync)
 }

@@ -8,9 +8,9 @@ use std::mem;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use protocol_codec::Offset;
 
 use super::Log;
+use super::writer::durability::SyncPoint;
 
 /// The unfinished flushes of a log directory.
 #[derive(Debug, Default)]
@@ -18,8 +18,8 @@ pub(super) struct FinishQueue(Mutex<Unfinished>);
 
 #[derive(Debug, Default)]
 struct Unfinished {
-    /// The truncation count and end offset of each log's latest flush, in the order of arrival.
-    flushes: Vec<(Arc<Log>, (u64, Offset))>,
+    /// The end of each log's latest flush, in the order of arrival.
+    flushes: Vec<(Arc<Log>, SyncPoint)>,
     /// The positions in `flushes`, by the address of the log.
     positions: BTreeMap<usize, usize>,
     is_running: bool,
@@ -27,18 +27,17 @@ struct Unfinished {
 
 impl FinishQueue {
     /// Calls [`Log::finish_flush`], or leaves that to the thread that is already finishing flushes.
-    pub(super) fn finish(&self, log: &Arc<Log>, end: Offset, truncations: u64) {
-        if log.try_finish_flush(end, truncations) {
+    pub(super) fn finish(&self, log: &Arc<Log>, flushed: SyncPoint) {
+        if log.try_finish_flush(flushed) {
             return;
         }
         let mut queue = self.0.lock();
         let key = Arc::as_ptr(log).addr();
-        let flush = (truncations, end);
         let Unfinished { flushes, positions, .. } = &mut *queue;
         let position = *positions.entry(key).or_insert(flushes.len());
         match flushes.get_mut(position) {
-            Some((_, latest)) => *latest = flush.max(*latest),
-            None => flushes.push((Arc::clone(log), flush)),
+            Some((_, latest)) => *latest = flushed.max(*latest),
+            None => flushes.push((Arc::clone(log), flushed)),
         }
         if mem::replace(&mut queue.is_running, true) {
             return;
@@ -47,8 +46,8 @@ impl FinishQueue {
             let flushes = mem::take(&mut queue.flushes);
             queue.positions.clear();
             drop(queue);
-            for (log, (truncations, end)) in flushes {
-                log.isolated("flushed", || log.finish_flush(end, truncations));
+            for (log, flushed) in flushes {
+                log.isolated("flushed", || log.finish_flush(flushed));
             }
             queue = self.0.lock();
         }

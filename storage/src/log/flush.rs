@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 
-use super::high_watermark::NotDurable;
+use super::durable::sync_segments;
 use super::sync_queue::SyncQueue;
+use super::waiters::NotDurable;
+use super::writer::durability::SyncPoint;
 use super::{Log, Unwritable};
 use crate::journal::{CommitError, Journal, PartitionKey};
 
@@ -22,12 +24,11 @@ impl Log {
         if !journal.is_dirty(key) {
             return Ok(());
         }
-        if self.failed.get().is_some() {
+        if self.has_failed() {
             self.release_journal_space(journal, key);
         }
         match self.sync_dirty_segment(journal, key)? {
-            // The file may contain more, but that has not been published as durable.
-            Some((end, truncations)) => self.finish_flush(end.min(self.durable_end()), truncations),
+            Some(flushed) => self.finish_flush(flushed),
             // A segment was rolled, which needs a full flush.
             None => {
                 self.flush()?;
@@ -44,36 +45,34 @@ impl Log {
             return;
         }
         let sequence = journal.last_sequence();
-        match self.segment_list().iter().try_for_each(|segment| self.sync_segment(segment)) {
+        match sync_segments(&self.segment_list()) {
             Ok(()) => journal.mark_flushed(key, sequence),
             Err((error, operation)) => self.handle_sync_error(&error, &operation),
         }
     }
 
-    /// Fsyncs the active segment and returns the end offset covered and the truncation count. Returns `None` if rolled
-    /// segments need a full flush.
+    /// Fsyncs the active segment and returns the point that this covers, or `None` if rolled segments need a full flush.
     fn sync_dirty_segment(
         &self,
         journal: &Journal,
         key: PartitionKey,
-    ) -> Result<Option<(Offset, u64)>, NotDurable> {
+    ) -> Result<Option<SyncPoint>, NotDurable> {
         let _file_guard = self.file_lock.lock();
         self.check_writable()?;
         // Read this before the log's state: the fsync does not cover later frames.
         let sequence = journal.last_sequence();
-        let (active, end, truncations) = {
-            let writer = self.lock_writer();
-            if !writer.rolled.unsynced.is_empty() {
-                return Ok(None);
-            }
-            (Arc::clone(&writer.active), writer.next_offset, writer.truncations)
+        let writer = self.lock_writer();
+        let Some(end) = writer.durability.point_in_durable_segment(writer.end()) else {
+            return Ok(None);
         };
-        if let Err((error, operation)) = self.sync_segment(&active) {
+        let active = Arc::clone(&writer.active);
+        drop(writer);
+        if let Err((error, operation)) = sync_segments(&[active]) {
             self.context().dir.take_offline(&format!("{operation}: {error}"));
             self.check_writable()?;
         }
         journal.mark_flushed(key, sequence);
-        Ok(Some((end, truncations)))
+        Ok(Some(end))
     }
 
     /// Fsyncs the segments and invalidates the log's journal entries before a truncation, so that replay cannot restore
@@ -101,11 +100,8 @@ impl Log {
         let _file_guard = self.file_lock.lock();
         self.check_writable()?;
         let sequence = journal.last_sequence();
-        let (unsynced, active) = {
-            let writer = self.lock_writer();
-            (writer.rolled.unsynced.clone(), Arc::clone(&writer.active))
-        };
-        let synced = unsynced.iter().chain([&active]).try_for_each(|s| self.sync_segment(s));
+        let first_segment = self.lock_writer().durability.durable().segment;
+        let synced = sync_segments(&self.segments_in(first_segment..));
         if let Err((error, operation)) = synced.and_then(|()| self.sync_dir(self.path())) {
             self.handle_sync_error(&error, &operation);
             self.check_writable()?;

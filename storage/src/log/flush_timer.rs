@@ -13,6 +13,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::Log;
+use super::writer::unflushed::FlushDue;
 
 const CHECK_INTERVAL_MS: i64 = 1000;
 
@@ -115,20 +116,13 @@ impl Log {
     pub(super) fn flush_if_due(self: &Arc<Self>, now_ms: i64) -> Option<i64> {
         let flush_ms = self.config.load().flush_ms;
         // A `WriterGuard` would mark the log as changed in every tick.
-        let mut writer = self.writer.lock();
-        let Some(since_ms) = writer.unflushed.since_ms.filter(|_| flush_ms < i64::MAX) else {
-            writer.unflushed.is_in_timer = false;
-            return None;
-        };
-        let due_ms = since_ms.saturating_add(flush_ms);
-        // A clock that was set back must not delay the flush.
-        if now_ms >= due_ms || now_ms < since_ms {
-            writer.unflushed.is_in_timer = false;
-            drop(writer);
-            self.context().sync_queue.push(self);
-            return None;
+        let due = self.writer.lock().unflushed.poll(flush_ms, now_ms);
+        match due {
+            FlushDue::At(due_ms) => return Some(due_ms),
+            FlushDue::Now => self.sync_queue().push(self),
+            FlushDue::Never => {}
         }
-        Some(due_ms)
+        None
     }
 }
 

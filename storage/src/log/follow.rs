@@ -100,7 +100,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<FollowerAppendInfo, FollowerAppendError> {
         let config = self.config.load();
-        let (next_offset, high_watermark) = (writer.next_offset, writer.high_watermark);
+        let next_offset = writer.next_offset;
+        let high_watermark = writer.commit.high_watermark();
         let is_present = |batch: &&FetchedBatch| batch.info.last_offset < next_offset;
         let present = incoming.iter().take_while(is_present).count();
         let (present, mut rest) = incoming.split_at(present);
@@ -123,7 +124,7 @@ impl Log {
         appended.log_end_offset = writer.next_offset;
         let flush = self.after_append(&mut writer, appended.bytes as u64, &config, now_ms);
         // The leader may already have reported these records as committed.
-        self.complete_waiters(writer, high_watermark).call(self);
+        self.complete_waiters(writer, high_watermark).call(&self.topic_partition);
         if flush {
             self.flush().map_err(AppendError::from)?;
         }
@@ -203,7 +204,7 @@ impl Writer {
         self.assign_epoch(LeaderEpoch::from_wire(header.partition_leader_epoch), offset);
         self.next_offset = info.last_offset + 1;
         // The follower does not know which batches were `acks=all`, so it assumes that all were.
-        self.unsynced_commits.add(offset);
+        self.durability.add_acks_all(offset);
     }
 
     /// Counts the records as unflushed and returns their number.

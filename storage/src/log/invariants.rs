@@ -2,9 +2,8 @@
 
 use protocol_codec::Offset;
 
-use super::role::ReplicaRole;
 use super::writer::Writer;
-use super::{Log, Unwritable};
+use super::{Log, ReplicaRole, Unwritable};
 use crate::{Violation, ensure_invariant};
 
 impl Log {
@@ -27,15 +26,16 @@ impl Log {
     /// result before it releases the lock.
     #[inline]
     pub(super) fn check_high_watermark(&self, writer: &Writer) -> Result<(), Violation> {
+        let high_watermark = writer.commit.high_watermark();
         ensure_invariant!(
-            writer.high_watermark <= writer.next_offset
-                && (writer.high_watermark >= self.high_watermark()
-                    || matches!(writer.role, ReplicaRole::Follower { .. })),
+            high_watermark <= writer.next_offset
+                && (high_watermark >= self.high_watermark()
+                    || matches!(writer.commit.role(), ReplicaRole::Follower { .. })),
             self.topic_partition,
             "expected a high watermark between its last value {} and the log end offset {}, but it is {}",
             self.high_watermark(),
             writer.next_offset,
-            writer.high_watermark
+            high_watermark
         );
         Ok(())
     }

@@ -54,7 +54,7 @@ impl Log {
     /// As for [`Log::read`].
     pub fn next_record(&self, from: Offset, to: Offset) -> Result<NextRecord, ReadError> {
         self.with_segments(|segments| {
-            let end = self.end.load();
+            let end = self.offsets.end();
             self.check_readable(from, end.offset)?;
             let after = segments.partition_point(|segment| segment.base_offset() <= from);
             let start = after.checked_sub(1).ok_or_else(|| self.unreadable(from))?;

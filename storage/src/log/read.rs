@@ -144,7 +144,7 @@ impl Log {
         upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<(LogSlices, Option<ReadEnd>), ReadError> {
-        let end = self.end.load();
+        let end = self.offsets.end();
         self.check_readable(offset, end.offset)?;
         let bound = upper_bound.min(end.offset);
         let mut slices = LogSlices::default();

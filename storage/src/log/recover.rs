@@ -26,13 +26,13 @@ mod truncate;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::{Offset, TopicPartition};
 use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::start::file as start_file;
+use super::writer::durability::DirState;
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
 use crate::data_dirs::reserve::retry_with_reserve;
@@ -193,20 +193,20 @@ impl Log {
             None => Arc::new(Segment::new(Arc::clone(&segment_dir), start_offset)),
         };
         let segments = if segments.is_empty() { vec![Arc::clone(&active)] } else { segments };
-        let mut writer = Writer::new(active, next_offset);
         // Records above the high watermark may still be truncated to match the leader.
         let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
-        writer.init_high_watermark(high_watermark.min(next_offset));
+        let mut writer =
+            Writer::new(active, next_offset, high_watermark.min(next_offset), DirState::Existing);
         *writer.producers = producers;
         writer.epochs = epochs;
-        writer.epochs_unwritten = !epochs_written;
+        if !epochs_written {
+            writer.durability.mark_epochs_changed();
+            writer.durability.lower_recovery_point(open.recovery_point);
+        }
 
         let (partition, config) = (open.topic_partition.clone(), open.config.clone());
         let log =
             Arc::new(Self::assemble(context, partition, segment_dir, config, segments, writer));
-        if !epochs_written {
-            log.recovery_point.fetch_min(open.recovery_point, Ordering::AcqRel);
-        }
         log.start_at(open)?;
         log.start.update(|offsets| offsets.load(stored_offsets, log.log_end_offset()));
         log.record_opened_position();
@@ -239,8 +239,8 @@ impl Log {
         // Epochs before the first segment may belong to the remote range, which is not known yet.
         let first_epoch = writer.epochs.entries().first().copied();
         let are_local = first_epoch.is_some_and(|first| first.start_offset >= first_base_offset);
-        if are_local && writer.epochs.truncate_from_start(start) {
-            writer.epochs_unwritten = true;
+        if are_local {
+            writer.truncate_epochs_from_start(start);
         }
         Ok(())
     }

@@ -100,14 +100,14 @@ impl Log {
         cleaned: &CleanedSegment,
         truncations: u64,
     ) -> Result<ReplaceOutcome, ReplaceError> {
-        // A running fsync has taken its segments out of `rolled`.
-        let no_sync = self.sync_lock.lock();
         let writer = self.lock_to_write()?;
+        let are_sealed =
+            old.iter().all(|segment| writer.durability.is_sealed(segment.base_offset()));
         // A truncation may have removed the records that superseded the discarded ones.
-        if writer.truncations != truncations || writer.rolled.has_any_of(old) || self.is_tiered() {
+        if writer.durability.truncations() != truncations || !are_sealed || self.is_tiered() {
             return Ok(ReplaceOutcome::SegmentsChanged);
         }
-        drop((writer, no_sync));
+        drop(writer);
         let Some(index) = self.index_of_segments(old) else {
             return Ok(ReplaceOutcome::SegmentsChanged);
         };
@@ -228,7 +228,7 @@ impl Log {
     fn swap_segments(&self, writer: &mut WriterGuard<'_>, old: &[Arc<Segment>], new: Arc<Segment>) {
         let is_old = |segment: &Arc<Segment>| old.iter().any(|other| Arc::ptr_eq(other, segment));
         assert!(!is_old(&writer.active), "the active segment is not replaced");
-        debug_assert!(!writer.rolled.has_any_of(old));
+        debug_assert!(writer.durability.is_sealed(new.base_offset()));
         let mut segments = Vec::clone(&self.segments.load());
         // A concurrent roll changes only the end of the list.
         if let Some(index) = self.index_of_segments(old) {

@@ -110,7 +110,7 @@ impl Log {
         if self.is_tiered() {
             return Err(DeleteRecordsError::Tiered);
         }
-        let limit = writer.high_watermark;
+        let limit = writer.commit.high_watermark();
         if offset > limit {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, limit });
         }
@@ -233,10 +233,11 @@ impl Log {
         self.segments.store(Arc::new(kept.to_vec()));
         // An unflushed segment could reappear with a hole after a power failure, and hide the records after it. The
         // next commit must then wait for the renames and fsync them.
-        let no_sync = writer.rolled.has_any_of(old).then_some(no_sync);
+        let are_sealed =
+            old.iter().all(|segment| writer.durability.is_sealed(segment.base_offset()));
+        let no_sync = (!are_sealed).then_some(no_sync);
         if no_sync.is_some() {
-            writer.rolled.remove(old);
-            writer.names.mark_changed();
+            writer.durability.mark_names_changed();
         }
         drop(writer);
         // A power failure may undo only some renames. The checksums would then report the others as lost segments.
@@ -298,7 +299,7 @@ impl Log {
     /// Writes the leader epochs of a tiered log, which recovery cannot rebuild from deleted segments. An outdated file
     /// would make the log appear to have diverged from the bucket, so a full disk removes the file instead.
     fn persist_remote_epochs(&self) -> io::Result<()> {
-        if !self.is_tiered() || !self.lock_writer().epochs_unwritten {
+        if !self.is_tiered() || !self.lock_writer().durability.has_unwritten_epochs() {
             return Ok(());
         }
         let content = self.lock_writer().encode_epochs();
@@ -405,7 +406,7 @@ impl Log {
         limits: &RetentionLimits,
         now: ClockReading,
     ) -> Result<DeletableSegments, SegmentError> {
-        let end = self.end.load();
+        let end = self.offsets.end();
         let high_watermark = self.high_watermark();
         let limit = u64::try_from(limits.bytes).ok();
         let mut excess = limit.and_then(|limit| limits.size.checked_sub(limit));

@@ -1,4 +1,4 @@
-//! The replica's role and leader epoch.
+//! Changes the replica's role and leader epoch.
 //!
 //! They are kept under the writer lock, which orders appends and leadership changes. While the log directory is hung,
 //! role changes are deferred so that the caller does not block, and appends are rejected until they are applied.
@@ -7,43 +7,17 @@ use std::sync::Arc;
 
 use protocol_codec::LeaderEpoch;
 
-use super::high_watermark::CommitLimit;
-use super::producer_state::AppendOrigin;
 use super::producer_state::verification::Verifications;
 use super::writer::WriterGuard;
-use super::{Log, Unwritable};
-
-/// The role of this replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplicaRole {
-    Leader {
-        epoch: LeaderEpoch,
-    },
-    /// Still the leader, but rejecting client appends because leadership is about to move.
-    Resigned {
-        epoch: LeaderEpoch,
-    },
-    /// A newly opened log is a follower without an epoch.
-    Follower {
-        epoch: Option<LeaderEpoch>,
-    },
-}
-
-impl ReplicaRole {
-    /// Returns whether an append from this origin in leader epoch `epoch` is allowed.
-    pub(super) fn accepts(self, origin: AppendOrigin, epoch: LeaderEpoch) -> bool {
-        match self {
-            ReplicaRole::Leader { epoch: own } => own == epoch,
-            ReplicaRole::Resigned { epoch: own } => own == epoch && origin != AppendOrigin::Client,
-            ReplicaRole::Follower { .. } => false,
-        }
-    }
-}
+use super::{Log, ReplicaRole, Unwritable};
 
 impl Log {
-    /// Returns the current role.
-    pub fn role(&self) -> ReplicaRole {
-        self.writer.lock().role
+    /// Returns the epoch in which this replica is the leader, even if it has resigned, or `None` on a follower.
+    pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        match self.writer.lock().commit.role() {
+            ReplicaRole::Leader { epoch, .. } => Some(epoch),
+            ReplicaRole::Follower { .. } => None,
+        }
     }
 
     /// Makes this replica the leader in `epoch`, which starts at the log end offset.
@@ -60,7 +34,6 @@ impl Log {
 
     fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch, is_copying: bool) {
         let next_offset = writer.next_offset;
-        writer.is_copying = is_copying;
         if is_copying {
             // An earlier local epoch without records can be higher than the epoch of the next copied batch.
             writer.epochs.truncate_from_end(next_offset);
@@ -68,19 +41,14 @@ impl Log {
             // Kafka assigns an epoch at its first batch, which would drop an earlier entry.
             writer.epochs.assign(epoch, next_offset);
         }
-        writer.freeze_high_watermark();
-        writer.role = ReplicaRole::Leader { epoch };
+        writer.commit.become_leader(epoch, is_copying);
         writer.verifications = Verifications::default();
         self.waiters.lock().begin_term(epoch);
     }
 
     /// Makes a leader reject further client appends, so that its successor can catch up completely.
     pub fn resign(self: &Arc<Self>) {
-        self.change_or_defer(|_, mut writer| {
-            if let ReplicaRole::Leader { epoch } = writer.role {
-                writer.role = ReplicaRole::Resigned { epoch };
-            }
-        });
+        self.change_or_defer(|_, mut writer| writer.commit.resign());
     }
 
     /// Makes this replica a follower in `epoch`. Pending waiters fail with `NotLeader` before any truncation.
@@ -88,17 +56,15 @@ impl Log {
         if !self.change_or_defer(move |log, writer| log.begin_following(writer, epoch)) {
             // Pending produce requests must not wait for the disk to learn of the new leader.
             let notifications = self.waiters.lock().end_term();
-            notifications.call(self);
+            notifications.call(&self.topic_partition);
         }
     }
 
     fn begin_following(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch) {
-        writer.role = ReplicaRole::Follower { epoch: Some(epoch) };
-        writer.is_copying = false;
-        writer.committed = CommitLimit::UpTo(writer.high_watermark);
+        writer.commit.become_follower(epoch);
         let notifications = self.waiters.lock().end_term();
         drop(writer);
-        notifications.call(self);
+        notifications.call(&self.topic_partition);
     }
 
     /// Takes the writer lock if this replica is a follower in `epoch`, which fences data from an earlier leader.
@@ -115,7 +81,7 @@ impl Log {
         writer: WriterGuard<'a>,
         epoch: Option<LeaderEpoch>,
     ) -> Result<WriterGuard<'a>, Unwritable> {
-        if writer.role != (ReplicaRole::Follower { epoch }) {
+        if writer.commit.role() != (ReplicaRole::Follower { epoch }) {
             return Err(Unwritable::NotFollower { log: self.topic_partition.clone(), epoch });
         }
         Ok(writer)

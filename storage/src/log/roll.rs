@@ -110,13 +110,11 @@ impl Log {
                 tracing::warn!(segment = %old, %error, "Failed to remove an empty segment");
             }
         } else {
-            writer.rolled.unsynced.push(old);
             self.write_producer_snapshot(writer);
         }
         segments.push(Arc::clone(&new));
         self.segments.store(Arc::new(segments));
         writer.active = new;
-        writer.durable_bytes = 0;
         self.publish_end(writer, None);
         // Flush the old segment and its indexes in the background.
         self.context().sync_queue.push(self);

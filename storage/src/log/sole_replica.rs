@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
-use super::Log;
-use super::high_watermark::CommitLimit;
-use super::role::ReplicaRole;
 use super::truncate::TruncateError;
+use super::{CommitLimit, Log, ReplicaRole};
 
 impl Log {
+    pub(crate) fn role(&self) -> ReplicaRole {
+        self.writer.lock().commit.role()
+    }
+
     pub(crate) fn lead_alone(self: &Arc<Self>, epoch: i32) -> Arc<Self> {
         self.become_leader(LeaderEpoch(epoch));
         self.set_committed(CommitLimit::SoleReplica);
@@ -28,7 +30,7 @@ impl Log {
 
     fn follow<T>(self: &Arc<Self>, act: impl FnOnce(LeaderEpoch) -> T) -> T {
         let epoch = match self.role() {
-            ReplicaRole::Leader { epoch } | ReplicaRole::Resigned { epoch } => epoch,
+            ReplicaRole::Leader { epoch, .. } => epoch,
             ReplicaRole::Follower { epoch } => epoch.unwrap_or_default(),
         };
         self.become_follower(epoch);

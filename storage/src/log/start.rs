@@ -17,8 +17,8 @@ use self::file::{START_OFFSETS_FILE, StoredOffsets};
 pub(super) use self::offsets::StartOffsets;
 use super::Log;
 use super::atomic_offset::AtomicOffset;
-use super::high_watermark::AdvancedOffset;
 use super::tiering::RemoteRange;
+use super::waiters::AdvancedOffset;
 use super::writer::Writer;
 use crate::fs::replace_file;
 
@@ -168,8 +168,9 @@ impl Log {
         } else {
             local
         };
-        writer.epochs_unwritten |= writer.epochs.truncate_from_start(start);
-        if let Some(listener) = self.offset_listener.read().clone() {
+        writer.truncate_epochs_from_start(start);
+        let listener = self.waiters.lock().listener();
+        if let Some(listener) = listener {
             listener(AdvancedOffset::LogStart);
         }
     }

@@ -356,7 +356,10 @@ impl SyncQueue {
         queue.to_commit.splice(..0, postponed);
         drop(queue);
         with_deferred_wakes(|| {
-            committed.notifications.into_iter().for_each(|(log, published)| published.call(log));
+            committed
+                .notifications
+                .into_iter()
+                .for_each(|(log, published)| published.call(&log.topic_partition));
         });
         moved.iter().for_each(|log| log.sync_queue().push(log));
         self.queue_flushes(journal, committed.is_full, flush_step);
@@ -436,8 +439,8 @@ impl SyncQueue {
                 if let Some(log) = moved {
                     log.sync_queue().push(&log);
                 }
-                if let Some(Ok((end, truncations))) = flushed {
-                    self.shared.unfinished.finish(&log, end, truncations);
+                if let Some(Ok(end)) = flushed {
+                    self.shared.unfinished.finish(&log, end);
                 }
             }
             SyncTask::FlushDirty(log) => {

@@ -60,7 +60,8 @@ impl Log {
         if start(range) != start(previous) {
             self.change_or_defer(|log, mut writer| {
                 // The deleted records must stay deleted if tiering is disabled.
-                log.start.update(|offsets| offsets.delete_before_remote(writer.high_watermark));
+                log.start
+                    .update(|offsets| offsets.delete_before_remote(writer.commit.high_watermark()));
                 log.on_start_changed(&mut writer);
             });
         }

@@ -39,7 +39,7 @@ impl Log {
         segments: &[Arc<Segment>],
         timestamp: i64,
     ) -> Result<Option<TimestampLookup>, SegmentError> {
-        let end = self.end.load();
+        let end = self.offsets.end();
         let start_offset = self.local_log_start_offset();
         for (segment, next_base) in with_next_base(segments, 0) {
             let is_before_start = next_base.is_some_and(|next| next <= start_offset);
@@ -69,7 +69,7 @@ impl Log {
         &self,
         segments: &[Arc<Segment>],
     ) -> Result<Option<TimestampLookup>, SegmentError> {
-        let end = self.end.load();
+        let end = self.offsets.end();
         let mut best: Option<(&Segment, i64, u64)> = None;
         for (segment, next_base) in with_next_base(segments, 0) {
             let max = segment.max_timestamp(self.fs())?.timestamp;

@@ -9,7 +9,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
@@ -50,15 +49,6 @@ pub struct CommittedRead {
 }
 
 impl Log {
-    /// Returns the last stable offset (LSO), the limit for `read_committed` consumers. It never exceeds the
-    /// [`Log::high_watermark`] read at the start of the call.
-    pub fn last_stable_offset(&self) -> Offset {
-        // Read in this order: a new transaction lowers the first unstable offset before it raises the high watermark.
-        let high_watermark = self.high_watermark();
-        let first_unstable = self.first_unstable.load(Ordering::Acquire);
-        high_watermark.min(first_unstable.max(self.log_start_offset()))
-    }
-
     /// Returns the producer whose open transaction blocks `read_committed` consumers at `offset`. `None` means that no
     /// transaction is open there, although a marker may not be replicated yet.
     pub fn blocking_producer(&self, offset: Offset) -> Option<ProducerId> {

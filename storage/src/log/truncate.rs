@@ -8,17 +8,16 @@ mod reset;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use thiserror::Error;
 
 use self::committed::CommittedLoss;
 use self::reset::InheritedState;
-use super::high_watermark::NotDurable;
 use super::job::LogJob;
 use super::read::with_next_base;
-use super::writer::{Writer, WriterGuard, WriterPhase};
+use super::waiters::NotDurable;
+use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, retry_with_reserve};
@@ -101,17 +100,14 @@ impl LogJob<'_> {
         last.truncate_aborted(end).map_err(|error| last.io_error(error))?;
         last.set_size(position);
         self.start.update(|offsets| offsets.truncate_to(end));
-        writer.rolled.remove(removed);
-        // The segment is active again, so every flush fsyncs it and it must not be sealed.
-        writer.rolled.remove(std::slice::from_ref(last));
         writer.active = Arc::clone(last);
         self.segments.store(Arc::new(kept.to_vec()));
-        writer.phase = WriterPhase::Truncating;
+        writer.has_stale_producers = true;
         self.set_end(&mut writer, end);
         let done = self.remove_truncated(&mut writer, last, removed, position, loss.as_mut());
         self.report_loss(loss, Some(leader_epoch));
         done.map_err(|error| self.truncate_error(error))?;
-        writer.phase = WriterPhase::Open;
+        writer.has_stale_producers = false;
         self.publish_high_watermark(&mut writer);
         Ok(true)
     }
@@ -208,12 +204,11 @@ impl Log {
         let old = Vec::clone(&self.segments.load());
         let new = Arc::new(Segment::new(Arc::clone(self.segment_dir()), offset));
         self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
-        writer.rolled.remove(&old);
         writer.active = Arc::clone(&new);
         writer.producers.clear();
         self.segments.store(Arc::new(vec![new]));
         self.start.update(|offsets| offsets.restart_at(offset));
-        writer.high_watermark = offset;
+        writer.commit.restart_at(offset);
         self.set_end(&mut writer, offset);
         writer.epochs.clear();
         let removed = match inherited {
@@ -227,8 +222,9 @@ impl Log {
         self.report_loss(loss, leader_epoch);
         removed.map_err(|error| self.truncate_error(error))?;
         // Only now, because a checkpoint of these offsets requires the new segment's file.
-        self.durable_end.store(offset, Ordering::Release);
-        self.recovery_point.store(offset, Ordering::Release);
+        let end = writer.end();
+        writer.durability.restart_at(end);
+        self.publish_durability(&writer);
         Ok(())
     }
 
@@ -244,8 +240,14 @@ impl Log {
     /// Lowers the recovery point for an upcoming truncation. Returns the maximum value for its checkpoint.
     pub(crate) fn prepare_truncation(&self, offset: Offset) -> (TopicPartition, Offset) {
         let limit = self.recovery_limit(offset);
-        self.recovery_point.fetch_min(limit, Ordering::AcqRel);
+        self.limit_recovery_point(limit);
         (self.topic_partition.clone(), limit)
+    }
+
+    fn limit_recovery_point(&self, limit: Offset) {
+        let mut writer = self.lock_writer();
+        writer.durability.lower_recovery_point(limit);
+        self.publish_durability(&writer);
     }
 
     /// Returns the highest safe recovery point for a truncation to `offset`: the base offset of its segment.
@@ -257,7 +259,7 @@ impl Log {
 
     /// Durably lowers the recovery point to `limit`. The caller holds `maintenance_lock`, so no flush raises it again.
     fn lower_recovery_point(&self, limit: Offset) -> Result<(), TruncateError> {
-        self.recovery_point.fetch_min(limit, Ordering::AcqRel);
+        self.limit_recovery_point(limit);
         let lowered = [(self.topic_partition.clone(), limit)];
         if self.context().dir.lower_recovery_points(self.fs(), &lowered) {
             return Ok(());
@@ -268,7 +270,7 @@ impl Log {
 
     /// Returns the position in `segment` of the batch that contains `offset`.
     fn position_of(&self, segment: &Arc<Segment>, offset: Offset) -> Result<u64, SegmentError> {
-        let end = self.end.load();
+        let end = self.offsets.end();
         let segments = self.segments.load();
         let next = with_next_base(&segments, 0)
             .find(|(candidate, _)| Arc::ptr_eq(candidate, segment))
@@ -278,15 +280,10 @@ impl Log {
 
     fn set_end(&self, writer: &mut Writer, offset: Offset) {
         writer.next_offset = offset;
-        writer.high_watermark = writer.high_watermark.min(offset);
-        writer.freeze_high_watermark();
-        // No need to compute this: the next commit fsyncs the files.
-        writer.durable_bytes = 0;
-        writer.truncations += 1;
+        writer.commit.truncate(offset);
+        writer.durability.truncate(writer.end());
         writer.transactions_checked_in = None;
-        writer.unsynced_commits.truncate(offset);
-        self.durable_end.fetch_min(offset, Ordering::AcqRel);
-        self.recovery_point.fetch_min(offset, Ordering::AcqRel);
+        self.publish_durability(writer);
         self.truncate_first_dirty_offset(offset);
         self.publish_end(writer, None);
     }

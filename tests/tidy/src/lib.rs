@@ -21,7 +21,7 @@ use std::sync::LazyLock;
 const FILE_LINES_MAX: usize = 600;
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
-const PURE: [&str; 15] = [
+const PURE: [&str; 16] = [
     "protocol-codec/src",
     "controller/src/state",
     "controller/src/image",
@@ -37,6 +37,7 @@ const PURE: [&str; 15] = [
     "broker/core/coordinator/src/share/partition",
     "broker/core/coordinator/src/transaction/machine",
     "storage/src/log/producer_state",
+    "storage/src/log/writer",
 ];
 
 /// Paths that pure code must not mention.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
 use protocol_codec::LeaderEpoch;
-use storage::log::role::ReplicaRole;
 use storage::{Log, TopicPartition};
 
 use crate::{PartitionKey, Tier};
@@ -25,13 +24,7 @@ impl LedPartition {
     /// Returns whether the log has the leader role in this epoch and its disk responds. A log keeps the follower role
     /// while it has to be reset to the end of the remote data.
     pub fn is_active(&self) -> bool {
-        !self.log.is_hung()
-            && match self.log.role() {
-                ReplicaRole::Leader { epoch } | ReplicaRole::Resigned { epoch } => {
-                    epoch == self.leader_epoch
-                }
-                ReplicaRole::Follower { .. } => false,
-            }
+        !self.log.is_hung() && self.log.leader_epoch() == Some(self.leader_epoch)
     }
 }
 

@@ -67,7 +67,10 @@ impl LogCopy {
                 recovery_point: above(log.recovery_point(), Offset::ZERO),
                 log_start_offset: above(log.stored_start_offset(), pass.version.first_base_offset),
                 first_dirty_offset: log.first_dirty_offset(),
-                high_watermark: above(writer.high_watermark.min(log.durable_end()), Offset::ZERO),
+                high_watermark: above(
+                    writer.commit.high_watermark().min(log.durable_end()),
+                    Offset::ZERO,
+                ),
             };
             (pass, prepared)
         };
@@ -193,13 +196,8 @@ impl LogCopy {
         if let Some((_, key)) = log.journal() {
             log.context().sync_queue.register(key, log);
         }
-        let state = &mut *frozen.writer;
-        let rolled = state.rolled.unsynced.iter_mut().chain(&mut state.rolled.unsealed);
-        for segment in rolled.chain([&mut state.active]) {
-            let base_offset = segment.base_offset();
-            if let Some(new) = frozen.segments.iter().rfind(|s| s.base_offset() == base_offset) {
-                *segment = Arc::clone(new);
-            }
+        if let Some(active) = frozen.segments.last() {
+            frozen.writer.active = Arc::clone(active);
         }
         let old = log.segments.swap(Arc::new(std::mem::take(&mut frozen.segments)));
         old.iter().for_each(|segment| segment.retire());

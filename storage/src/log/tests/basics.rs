@@ -313,18 +313,18 @@ fn retention_waits_for_running_fsync() {
         append(&log, &batch(2, number * 100));
     }
     let syncing = log.sync_lock.lock();
-    let plan = log.lock_writer().plan_sync();
+    let plan = log.lock_writer().begin_flush();
     let (done, is_done) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
         scope.spawn(|| done.send(log.delete_old_segments(1400).unwrap()).unwrap());
         let early = is_done.recv_timeout(std::time::Duration::from_millis(200));
         log.sync_files(&plan).unwrap();
-        log.publish_durable(plan).call(&log);
+        log.end_sync(plan.end).call(log.topic_partition());
         drop(syncing);
         assert!(early.is_err(), "segments were deleted during their fsync");
         assert_eq!(is_done.recv().unwrap(), 2);
     });
-    let unsealed = log.lock_writer().rolled.unsealed.len();
+    let unsealed = log.segments_in(log.lock_writer().durability.unsealed()).len();
     assert_eq!(unsealed, 0, "no index is written for a deleted segment");
 }
 

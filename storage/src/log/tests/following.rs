@@ -5,9 +5,8 @@ use std::sync::mpsc;
 use super::*;
 use crate::fs::Op;
 use crate::log::follow::FollowerAppendError;
-use crate::log::high_watermark::{CommitLimit, NotDurable};
-use crate::log::role::ReplicaRole;
 use crate::log::truncate::TruncateError;
+use crate::log::waiters::NotDurable;
 
 /// Creates a follower in epoch 0.
 fn follower(disk: &TestDisk) -> Arc<Log> {

@@ -1,7 +1,5 @@
 //! Violates each invariant that a log checks in release builds.
 
-use std::sync::atomic::Ordering;
-
 use super::*;
 use crate::log::replace::ReplaceError;
 use crate::log::retention::RetentionError;
@@ -33,8 +31,8 @@ fn assert_stopped(log: &Arc<Log>, expected: &str) {
 fn a_wrong_high_watermark_is_not_published() {
     for wrong in [1, 3] {
         let (_disk, log) = expired_log();
-        log.lock_writer().high_watermark = Offset(wrong);
-        log.set_committed(crate::CommitLimit::UpTo(Offset::ZERO));
+        log.lock_writer().commit.restart_at(Offset(wrong));
+        log.set_committed(CommitLimit::UpTo(Offset::ZERO));
         assert_stopped(&log, "high watermark");
     }
 }
@@ -43,8 +41,9 @@ fn a_wrong_high_watermark_is_not_published() {
 fn a_wrong_durable_end_is_not_published() {
     for wrong in [1, 3] {
         let (_disk, log) = expired_log();
-        let active = Arc::clone(&log.lock_writer().active);
-        log.publish_durable_end(log.lock_writer(), Offset(wrong), &active, 0).call(&log);
+        let mut end = log.lock_writer().begin_flush().end;
+        end.offset = Offset(wrong);
+        log.end_sync(end).call(log.topic_partition());
         assert_stopped(&log, "durable end offset");
     }
 }
@@ -63,7 +62,11 @@ fn retention_deletes_no_record_that_is_uncommitted_or_not_uploaded() {
         let (disk, log) = expired_log();
         let files = disk.names();
         let mut selected = log.deletable(&log.config(), 1_000.into()).unwrap();
-        log.high_watermark.store(high_watermark, Ordering::Release);
+        log.become_follower(LeaderEpoch(1));
+        let mut writer = log.lock_writer();
+        writer.commit.restart_at(high_watermark);
+        log.publish_high_watermark(&mut writer);
+        drop(writer);
         selected.remote_end = remote_end;
         assert!(matches!(log.delete(&selected, 1_000, 0), Err(RetentionError::Invariant(_))));
         assert_eq!(

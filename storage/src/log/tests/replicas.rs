@@ -7,7 +7,6 @@ use protocol_codec::records::control::EndTransactionMarker;
 use super::*;
 use crate::TransactionVersion;
 use crate::fs::PowerFailure;
-use crate::log::high_watermark::CommitLimit;
 use crate::log::transactions::EndTransaction;
 
 #[derive(Clone, Debug)]

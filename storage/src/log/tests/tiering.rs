@@ -1,5 +1,7 @@
 //! Tests of a tiered log: start offsets, local retention, exports and resets.
 
+use std::sync::atomic::Ordering;
+
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::fs::{PowerFailure, read_file};
-use crate::log::high_watermark::CommitLimit;
 
 /// Returns a committed log with the offsets 0 to 5 in segments at 0, 2 and 4.
 fn log_of_three_segments(disk: &TestDisk) -> Arc<Log> {

@@ -15,6 +15,7 @@ use crate::log::job::LogJob;
 use crate::log::leader_epoch_cache::{EpochEntry, LeaderEpochCache};
 use crate::log::producer_state::{ProducerStateManager, snapshot};
 use crate::log::writer::Writer;
+use crate::log::writer::durability::DirState;
 use crate::log::{Log, producers};
 use crate::segment::Segment;
 
@@ -57,7 +58,7 @@ impl Log {
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         let (fs, dir, offset) = (self.fs(), self.path(), writer.next_offset);
-        if writer.names.is_dir_missing() {
+        if writer.durability.dir() == DirState::Missing {
             retry_with_reserve(fs, self.dir(), || self.ensure_dir(writer))?;
         } else {
             // Diverged records after `offset` would look valid without the records before them, so they go first.

@@ -7,8 +7,8 @@ mod segments;
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op, PowerFailure};
-use crate::log::high_watermark::NotDurable;
 use crate::log::sync_queue::CommitPath;
+use crate::log::waiters::NotDurable;
 
 type AckReceiver = mpsc::Receiver<Result<i64, NotDurable>>;
 

@@ -70,7 +70,7 @@ fn open_log(manager: &Arc<LogManager>, assigned: usize) -> Result<Arc<Log>, Crea
 
 fn epoch_of(log: &Log) -> LeaderEpoch {
     match log.role() {
-        crate::log::role::ReplicaRole::Leader { epoch } => epoch,
+        crate::log::ReplicaRole::Leader { epoch, .. } => epoch,
         role => panic!("the log is not the leader: {role:?}"),
     }
 }
