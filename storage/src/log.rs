@@ -63,6 +63,7 @@ mod commit;
 pub(crate) mod copy;
 mod copying_leader;
 pub(crate) mod deferred_wakes;
+mod deleted_files;
 mod durable;
 pub mod export;
 mod finish_queue;
@@ -115,7 +116,7 @@ use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
@@ -131,15 +132,17 @@ use crate::lazy_box::LazyBox;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use checkpoint::CheckpointState;
-use leader_epoch_cache::{EpochEndOffset, EpochEntry};
+use cleaning::FirstDirtyOffset;
+use deleted_files::DeletedFiles;
+use leader_epoch_cache::EpochEndOffset;
 use lifecycle::Lifecycle;
 use location::{Location, Locations};
 use offsets::PublishedOffsets;
 use producer_state::ProducerStateEntry;
 use replication_view::{AtomicView, ReplicationView};
-use retention::DeletedFiles;
 use start::{LogStart, StartOffsets};
 use sync_queue::{QueueState, SyncQueue};
+use tick::ChangeFlag;
 use waiters::CommitWaiters;
 use writer::durability::DirState;
 use writer::{CountedProducers, Writer};
@@ -186,11 +189,9 @@ pub struct Log {
     segments: ArcSwap<Vec<Arc<Segment>>>,
     offsets: PublishedOffsets,
     start: LogStart,
-    /// The first offset not yet compacted, or -1 if the log has never been cleaned.
-    first_dirty_offset: AtomicI64,
+    first_dirty_offset: FirstDirtyOffset,
     view: AtomicView,
-    /// The log is in its directory's list of changed logs.
-    is_changed: AtomicBool,
+    is_changed: ChangeFlag,
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
     /// Taken before `sync_lock`.
     maintenance_lock: IoMutex<()>,
@@ -203,7 +204,7 @@ pub struct Log {
     waiters: Mutex<CommitWaiters>,
     queue_state: QueueState,
     lifecycle: Lifecycle,
-    deleted_files: Mutex<LazyBox<Vec<DeletedFiles>>>,
+    deleted_files: DeletedFiles,
     checkpointed: Mutex<LazyBox<CheckpointState>>,
 }
 
@@ -229,12 +230,8 @@ impl Log {
         log
     }
 
-    /// Sets the topic ID of a loaded log, from its `partition.metadata`.
-    pub fn identify(self: &Arc<Self>, topic_id: Uuid) {
-        self.set_topic_id(topic_id);
-    }
-
-    fn set_topic_id(self: &Arc<Self>, topic_id: Uuid) {
+    /// Sets the topic ID, unless the log has one. A loaded log gets it from its `partition.metadata`.
+    pub(crate) fn set_topic_id(self: &Arc<Self>, topic_id: Uuid) {
         if self.topic_id.set(topic_id).is_ok() && !topic_id.is_zero() {
             let key = PartitionKey { topic_id, partition: self.topic_partition.partition };
             self.context().sync_queue.register(key, self);
@@ -278,9 +275,9 @@ impl Log {
             segments: ArcSwap::from_pointee(segments),
             offsets: PublishedOffsets::new(&writer),
             start: LogStart::new(start),
-            first_dirty_offset: AtomicI64::new(-1),
+            first_dirty_offset: FirstDirtyOffset::default(),
             view: AtomicView::new(ReplicationView::default()),
-            is_changed: AtomicBool::new(false),
+            is_changed: ChangeFlag::default(),
             maintenance_lock: IoMutex::new(()),
             sync_lock: IoMutex::new(()),
             file_lock: IoMutex::new(()),
@@ -288,7 +285,7 @@ impl Log {
             waiters: Mutex::default(),
             queue_state: QueueState::default(),
             lifecycle: Lifecycle::default(),
-            deleted_files: Mutex::default(),
+            deleted_files: DeletedFiles::default(),
             checkpointed: Mutex::default(),
         }
     }
@@ -379,11 +376,6 @@ impl Log {
     /// Returns a copy of one producer's state, if there is any.
     pub fn producer(&self, producer_id: ProducerId) -> Option<ProducerStateEntry> {
         self.writer.lock().producers.entry(producer_id).cloned()
-    }
-
-    /// Returns the latest leader epoch and its start offset.
-    pub fn latest_epoch(&self) -> Option<EpochEntry> {
-        self.writer.lock().epochs.latest()
     }
 
     /// Returns the leader epoch of the batch at `offset`, if known.

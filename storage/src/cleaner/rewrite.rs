@@ -30,7 +30,8 @@ impl CompactionRun<'_> {
         }
         self.check_space(group)?;
         let interval = u64::try_from(work.config.index_interval_bytes).unwrap_or(0);
-        let (fs, dir) = (self.log.fs(), self.log.path_arc());
+        let fs = self.log.fs();
+        let dir = Arc::from(self.log.path());
         let original = (group.len() == 1).then_some(&**first);
         let mut cleaned = CleanedSegment::new(dir, first.base_offset(), interval, original);
         if group.len() > 1 {

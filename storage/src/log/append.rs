@@ -109,11 +109,17 @@ pub enum AppendError {
 
 /// The source of an append and the checks that apply to it.
 #[derive(Clone, Copy)]
-struct AppendSource<'a> {
+pub(super) struct AppendSource<'a> {
     kind: AppendOrigin,
     /// Set if the batch is a transaction marker.
     end: Option<&'a EndTransaction>,
     admission: Admission<'a>,
+}
+
+impl<'a> AppendSource<'a> {
+    pub(super) fn coordinator(end: Option<&'a EndTransaction>) -> Self {
+        Self { kind: AppendOrigin::Coordinator, end, admission: Verification::Off.into() }
+    }
 }
 
 impl Log {
@@ -164,25 +170,10 @@ impl Log {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
-        let (kind, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
-        let origin = AppendSource { kind, end: None, admission };
-        self.append(batch, origin, leader_epoch, acks, now_ms)
+        self.append(batch, AppendSource::coordinator(None), leader_epoch, acks, now_ms)
     }
 
-    pub(super) fn append_marker(
-        self: &Arc<Self>,
-        batch: &ValidatedBatch,
-        end: &EndTransaction,
-        leader_epoch: LeaderEpoch,
-        acks: RequiredAcks,
-        now_ms: i64,
-    ) -> Result<AppendInfo, AppendError> {
-        let (kind, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
-        let origin = AppendSource { kind, end: Some(end), admission };
-        self.append(batch, origin, leader_epoch, acks, now_ms)
-    }
-
-    fn append(
+    pub(super) fn append(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
         origin: AppendSource<'_>,

@@ -1,9 +1,8 @@
 //! The log's interface for the cleaner: dirtiness, producer state and the first dirty offset.
 
 use std::collections::HashMap;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use protocol_codec::{Offset, ProducerId};
 
@@ -52,6 +51,24 @@ pub(crate) struct LastRecord {
     pub(crate) producer_epoch: i16,
 }
 
+/// The first offset that has not been compacted, or -1. The cleaner sets it, a follower raises it, and a truncation
+/// lowers it. Each change is one atomic operation.
+#[derive(Debug)]
+pub(super) struct FirstDirtyOffset(AtomicI64);
+
+impl Default for FirstDirtyOffset {
+    fn default() -> Self {
+        Self(AtomicI64::new(-1))
+    }
+}
+
+impl FirstDirtyOffset {
+    /// Records a truncation to `offset`.
+    pub(super) fn truncate(&self, offset: Offset) {
+        self.0.fetch_min(offset.0, Ordering::AcqRel);
+    }
+}
+
 impl Log {
     /// Returns a snapshot of the segment list.
     pub(crate) fn segment_list(&self) -> Arc<Vec<Arc<Segment>>> {
@@ -67,25 +84,21 @@ impl Log {
         &*self.context().fs
     }
 
-    pub(crate) fn path_arc(&self) -> Arc<Path> {
-        Arc::clone(self.segment_dir().path())
-    }
-
     /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned and has never
     /// fetched compacted records.
     pub fn first_dirty_offset(&self) -> Option<Offset> {
-        Offset::from_wire(self.first_dirty_offset.load(Ordering::Acquire))
+        Offset::from_wire(self.first_dirty_offset.0.load(Ordering::Acquire))
     }
 
     /// Sets the first offset that has not been compacted.
     pub fn set_first_dirty_offset(&self, offset: Offset) {
-        self.first_dirty_offset.store(offset.0, Ordering::Release);
+        self.first_dirty_offset.0.store(offset.0, Ordering::Release);
     }
 
     /// Records that another replica may have been compacted, without declaring any record clean. The first upload to
     /// tiered storage depends on this, even after `cleanup.policy` has changed.
     pub fn mark_compacted(&self) {
-        self.first_dirty_offset.fetch_max(self.stored_start_offset().0, Ordering::AcqRel);
+        self.first_dirty_offset.0.fetch_max(self.stored_start_offset().0, Ordering::AcqRel);
     }
 
     /// Fsyncs the partition directory, so that deleted files do not reappear. Returns `false` if that fails or the log
@@ -98,11 +111,6 @@ impl Log {
         }
         let synced = self.sync_dir(self.path());
         synced.map_err(|(error, action)| self.handle_sync_error(&error, &action)).is_ok()
-    }
-
-    /// Lowers the first dirty offset after a truncation to `offset`.
-    pub(super) fn truncate_first_dirty_offset(&self, offset: Offset) {
-        self.first_dirty_offset.fetch_min(offset.0, Ordering::AcqRel);
     }
 
     /// Returns the state that the cleaner needs to select a log.

@@ -95,7 +95,7 @@ impl Log {
     }
 
     /// Closes the log for deletion: rejects appends, detaches it from its files and fails all waiters.
-    pub fn mark_deleted(self: &Arc<Self>) {
+    pub(crate) fn mark_deleted(self: &Arc<Self>) {
         {
             let _maintenance = self.maintenance_lock.lock();
             let _no_sync = self.sync_lock.lock();

@@ -17,6 +17,7 @@ use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::append::AppendError;
+use super::roll::RollPolicy;
 use super::truncate::TruncateError;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, Writer};
@@ -168,7 +169,8 @@ impl Log {
             writer.next_offset = first.base_offset;
         }
         self.roll_if_due(writer, config, &first, now_ms);
-        1 + self.count_fitting_after(&first, &writer.active, config, infos)
+        let policy = RollPolicy { partition: &self.topic_partition, config };
+        1 + policy.count_fitting_after(&first, &writer.active, infos)
     }
 
     /// Appends batches to the active segment with one write.

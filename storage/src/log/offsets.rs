@@ -73,7 +73,7 @@ impl Log {
 
     /// Returns the offset below which records, indexes and leader epochs are durable in the log's own files and need no
     /// recovery. It is stored in `recovery-point-offset-checkpoint`.
-    pub fn recovery_point(&self) -> Offset {
+    pub(crate) fn recovery_point(&self) -> Offset {
         self.offsets.recovery_point.load(Ordering::Acquire)
     }
 

@@ -23,10 +23,8 @@ use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::delay::Delay;
-use crate::files::names::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX,
-};
-use crate::segment::cleaned::{CleanedSegment, suffixed};
+use crate::files::names::{CLEANED_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX};
+use crate::segment::cleaned::CleanedSegment;
 use crate::segment::{Segment, SegmentError};
 use crate::{Violation, ensure_invariant};
 
@@ -178,7 +176,7 @@ impl Log {
                 // The producer snapshot at a base offset that no longer exists.
                 paths.push(producers::path_of_segment(segment));
             }
-            self.rename_to_deleted(paths, delay)?;
+            self.delete_later(paths, delay)?;
             if segment.base_offset() >= cleaned.next_offset() {
                 // The swap file does not cover this segment, so startup would load it again. It must then also find the
                 // later ones, or a lost tombstone could resurrect an older record.
@@ -202,27 +200,6 @@ impl Log {
         let new =
             Segment::existing(self.fs(), Arc::clone(self.segment_dir()), cleaned.base_offset())?;
         Ok(Arc::new(new))
-    }
-
-    pub(super) fn rename_to_deleted(
-        &self,
-        paths: impl IntoIterator<Item = PathBuf>,
-        delay: Delay,
-    ) -> io::Result<()> {
-        let mut renamed = Vec::new();
-        for path in paths {
-            let to = suffixed(&path, DELETED_SUFFIX);
-            match self.fs().rename(&path, &to) {
-                Ok(()) => renamed.push(to),
-                // The longer name may need a new directory block.
-                Err(error) if is_out_of_space(&error) => self.fs().remove_file(&path)?,
-                // Some files are optional, and the whole partition may be under deletion.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        self.delete_after(delay, renamed);
-        Ok(())
     }
 
     fn swap_segments(&self, writer: &mut WriterGuard<'_>, old: &[Arc<Segment>], new: Arc<Segment>) {

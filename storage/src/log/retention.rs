@@ -3,14 +3,10 @@
 //! A tiered log applies `local.retention.*` instead of `retention.*`, and only to uploaded segments. Its total
 //! retention is decided by the leader and arrives as a new log start offset (see `tiering.rs`).
 //!
-//! Files are first renamed to `*.deleted`, which hides them from a restart, and removed after `file.delete.delay.ms` so
-//! that slow readers can finish. On a full disk they are removed at once.
-//!
 //! The next segment's directory entry and the producer snapshot must be durable first. They are fsynced without the
 //! locks that appends and commits need. `storage/examples/retention_cost.rs` measures the cost.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -20,28 +16,17 @@ use thiserror::Error;
 
 use super::read::with_next_base;
 use super::tiering::RemoteAgreement;
-use super::{Log, Unwritable, producers};
+use super::{Log, Unwritable, deleted_files, producers};
 use crate::Violation;
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
-use crate::files::names::SEGMENT_SUFFIXES;
 use crate::fs::{remove_if_exists, replace_file};
-use crate::lazy_box::shared_default;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Segment, SegmentError};
 
 /// A timestamp is reported only if it is this far ahead, because records arrive after a retention check has read the clock.
 const FUTURE_WARNING_MS: i64 = 60_000;
-
-/// Files scheduled for deletion.
-#[derive(Debug)]
-pub(super) struct DeletedFiles {
-    delay: Delay,
-    paths: Vec<PathBuf>,
-}
-
-shared_default!(Vec<DeletedFiles>);
 
 /// The segments that retention has selected.
 #[derive(Debug)]
@@ -250,7 +235,9 @@ impl Log {
             };
         for segment in old {
             tracing::info!(log = %self.topic_partition, %segment, "Deleting segment");
-            let deleted = self.delete_later(segment, Delay::new(now_ms, delay_ms));
+            let paths = deleted_files::retire(self.fs(), segment);
+            let deleted =
+                paths.and_then(|paths| self.delete_later(paths, Delay::new(now_ms, delay_ms)));
             deleted.map_err(|source| self.retention_error(source))?;
             if keeps_checksums {
                 self.fs().sync_dir(self.path()).map_err(|source| self.retention_error(source))?;
@@ -470,51 +457,5 @@ impl Log {
             self.context().dir.take_offline(&reason);
         }
         RetentionError::Io { log: self.topic_partition.to_string(), source }
-    }
-
-    fn files_of(&self, segment: &Segment) -> io::Result<Vec<PathBuf>> {
-        let mut paths: Vec<PathBuf> =
-            SEGMENT_SUFFIXES.iter().map(|suffix| segment.path(suffix)).collect();
-        paths.push(producers::path_of_segment(segment));
-        let mut existing = Vec::new();
-        for path in paths {
-            if self.fs().exists(&path)? {
-                existing.push(path);
-            }
-        }
-        Ok(existing)
-    }
-
-    fn delete_later(&self, segment: &Segment, delay: Delay) -> io::Result<()> {
-        segment.retire();
-        self.rename_to_deleted(self.files_of(segment)?, delay)
-    }
-
-    pub(super) fn delete_after(&self, delay: Delay, paths: Vec<PathBuf>) {
-        self.deleted_files.lock().push(DeletedFiles { delay, paths });
-        self.mark_changed();
-    }
-
-    /// Removes the files whose delay has elapsed. A failure is logged, and the next startup removes the file.
-    pub(super) fn remove_deleted_files(&self, now_ms: i64) {
-        // On a full disk, free space matters more than slow readers.
-        let needs_space = self.dir().needs_space();
-        let is_due = |files: &mut DeletedFiles| files.delay.has_elapsed(now_ms) || needs_space;
-        let due: Vec<DeletedFiles> = match self.deleted_files.lock().allocated_mut() {
-            Some(deleted) => deleted.extract_if(.., is_due).collect(),
-            None => return,
-        };
-        for path in due.into_iter().flat_map(|files| files.paths) {
-            // Repeated compaction of a segment reuses these names, so the file may be gone already.
-            if let Err(error) = remove_if_exists(self.fs(), &path) {
-                tracing::warn!(path = %path.display(), %error, "Failed to remove a deleted file");
-            }
-        }
-    }
-
-    /// Removes a segment's files immediately.
-    pub(super) fn remove_files(&self, segment: &Segment) -> io::Result<()> {
-        segment.retire();
-        self.files_of(segment)?.iter().try_for_each(|path| self.fs().remove_file(path))
     }
 }

@@ -3,9 +3,10 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, TopicPartition};
 use storage_types::LogConfig;
 
+use super::deleted_files::remove_segment;
 use super::{Log, Unwritable, Writer};
 use crate::segment::{BatchInfo, Segment, relative};
 
@@ -28,70 +29,10 @@ impl Log {
         batch: &BatchInfo,
         now_ms: i64,
     ) {
-        if self.is_roll_due(&writer.active, config, batch, now_ms) {
+        let policy = RollPolicy { partition: &self.topic_partition, config };
+        if policy.is_due(&writer.active, batch, now_ms) {
             self.roll_locked(writer);
         }
-    }
-
-    fn is_roll_due(
-        &self,
-        active: &Segment,
-        config: &LogConfig,
-        batch: &BatchInfo,
-        now_ms: i64,
-    ) -> bool {
-        let size = active.size();
-        let size_max = u64::try_from(config.segment_bytes).unwrap_or(0);
-        if size > size_max.saturating_sub(batch.size)
-            || relative(active.base_offset(), batch.last_offset).is_none()
-        {
-            return true;
-        }
-        // If the records have no timestamps, use the wall clock.
-        let created_ms = active.created_ms(now_ms);
-        let waited_ms = match active.first_timestamp() {
-            Some(first) if first >= 0 => batch.max_timestamp.saturating_sub(first),
-            _ => now_ms.saturating_sub(created_ms),
-        };
-        size > 0 && waited_ms > self.max_span_ms(active, config)
-            || active.is_index_full(config.segment_index_bytes)
-    }
-
-    /// Returns the maximum time between a segment's first and last batch, after jitter.
-    fn max_span_ms(&self, active: &Segment, config: &LogConfig) -> i64 {
-        segment_ms(config).saturating_sub(self.jitter_ms(active.base_offset(), config))
-    }
-
-    /// Returns how many of the batches after `first` fit into the active segment without a roll.
-    pub(super) fn count_fitting_after(
-        &self,
-        first: &BatchInfo,
-        active: &Segment,
-        config: &LogConfig,
-        batches: impl Iterator<Item = BatchInfo>,
-    ) -> usize {
-        let mut size = active.size() + first.size;
-        let size_max = u64::try_from(config.segment_bytes).unwrap_or(0);
-        let begin = active.first_timestamp().unwrap_or(first.max_timestamp);
-        let latest = begin.saturating_add(self.max_span_ms(active, config));
-        let fits = |batch: &BatchInfo| {
-            size += batch.size;
-            size <= size_max
-                && relative(active.base_offset(), batch.last_offset).is_some()
-                && (begin < 0 || batch.max_timestamp <= latest)
-        };
-        batches.take_while(fits).count()
-    }
-
-    /// Returns the segment's jitter: a deterministic pseudorandom value below `segment.jitter.ms`.
-    pub(super) fn jitter_ms(&self, base_offset: Offset, config: &LogConfig) -> i64 {
-        let range = config.segment_jitter_ms.min(config.segment_ms);
-        if range <= 0 {
-            return 0;
-        }
-        let mut hasher = DefaultHasher::new();
-        (&self.topic_partition, base_offset).hash(&mut hasher);
-        (hasher.finish() % range.unsigned_abs()) as i64
     }
 
     pub(super) fn roll_locked(self: &Arc<Self>, writer: &mut Writer) {
@@ -106,7 +47,7 @@ impl Log {
         if old.size() == 0 {
             // The empty segment's base offset will never be used.
             segments.pop();
-            if let Err(error) = self.remove_files(&old) {
+            if let Err(error) = remove_segment(self.fs(), &old) {
                 tracing::warn!(segment = %old, %error, "Failed to remove an empty segment");
             }
         } else {
@@ -118,6 +59,69 @@ impl Log {
         self.publish_end(writer, None);
         // Flush the old segment and its indexes in the background.
         self.context().sync_queue.push(self);
+    }
+}
+
+/// The limits for the segments of one partition.
+pub(super) struct RollPolicy<'a> {
+    pub(super) partition: &'a TopicPartition,
+    pub(super) config: &'a LogConfig,
+}
+
+impl RollPolicy<'_> {
+    /// Returns whether `batch` must not go into the `active` segment.
+    fn is_due(&self, active: &Segment, batch: &BatchInfo, now_ms: i64) -> bool {
+        let size = active.size();
+        let size_max = u64::try_from(self.config.segment_bytes).unwrap_or(0);
+        if size > size_max.saturating_sub(batch.size)
+            || relative(active.base_offset(), batch.last_offset).is_none()
+        {
+            return true;
+        }
+        // If the records have no timestamps, use the wall clock.
+        let created_ms = active.created_ms(now_ms);
+        let waited_ms = match active.first_timestamp() {
+            Some(first) if first >= 0 => batch.max_timestamp.saturating_sub(first),
+            _ => now_ms.saturating_sub(created_ms),
+        };
+        size > 0 && waited_ms > self.max_span_ms(active)
+            || active.is_index_full(self.config.segment_index_bytes)
+    }
+
+    /// Returns the maximum time between a segment's first and last batch, after jitter.
+    fn max_span_ms(&self, active: &Segment) -> i64 {
+        segment_ms(self.config).saturating_sub(self.jitter_ms(active.base_offset()))
+    }
+
+    /// Returns how many of the batches after `first` fit into the active segment without a roll.
+    pub(super) fn count_fitting_after(
+        &self,
+        first: &BatchInfo,
+        active: &Segment,
+        batches: impl Iterator<Item = BatchInfo>,
+    ) -> usize {
+        let mut size = active.size() + first.size;
+        let size_max = u64::try_from(self.config.segment_bytes).unwrap_or(0);
+        let begin = active.first_timestamp().unwrap_or(first.max_timestamp);
+        let latest = begin.saturating_add(self.max_span_ms(active));
+        let fits = |batch: &BatchInfo| {
+            size += batch.size;
+            size <= size_max
+                && relative(active.base_offset(), batch.last_offset).is_some()
+                && (begin < 0 || batch.max_timestamp <= latest)
+        };
+        batches.take_while(fits).count()
+    }
+
+    /// Returns the segment's jitter: a deterministic pseudorandom value below `segment.jitter.ms`.
+    pub(super) fn jitter_ms(&self, base_offset: Offset) -> i64 {
+        let range = self.config.segment_jitter_ms.min(self.config.segment_ms);
+        if range <= 0 {
+            return 0;
+        }
+        let mut hasher = DefaultHasher::new();
+        (self.partition, base_offset).hash(&mut hasher);
+        (hasher.finish() % range.unsigned_abs()) as i64
     }
 }
 

@@ -1,15 +1,20 @@
-//! Test helpers that treat a log as the only replica of its partition.
+//! Test helpers that inspect a log, or treat it as the only replica of its partition.
 
 use std::sync::Arc;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
+use super::leader_epoch_cache::EpochEntry;
 use super::truncate::TruncateError;
 use super::{CommitLimit, Log, ReplicaRole};
 
 impl Log {
     pub(crate) fn role(&self) -> ReplicaRole {
         self.writer.lock().commit.role()
+    }
+
+    pub(crate) fn latest_epoch(&self) -> Option<EpochEntry> {
+        self.writer.lock().epochs.latest()
     }
 
     pub(crate) fn lead_alone(self: &Arc<Self>, epoch: i32) -> Arc<Self> {

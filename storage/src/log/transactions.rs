@@ -15,7 +15,7 @@ use protocol_codec::records::{BatchHeader, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 use storage_types::AbortedTxn;
 
-use super::append::{AppendError, AppendInfo, RequiredAcks};
+use super::append::{AppendError, AppendInfo, AppendSource, RequiredAcks};
 use super::read::{LogSlices, ReadEnd, ReadError};
 use super::{Log, Writer, producers};
 use crate::fs::Fs;
@@ -54,11 +54,6 @@ impl Log {
     pub fn blocking_producer(&self, offset: Offset) -> Option<ProducerId> {
         let (first, producer_id) = self.writer.lock().producers.first_undecided()?;
         (first <= offset).then_some(producer_id)
-    }
-
-    /// Returns whether any transaction has no marker yet.
-    pub fn has_open_transaction(&self) -> bool {
-        self.blocking_producer(Offset::MAX).is_some()
     }
 
     /// Like [`Log::read`], for `read_committed` consumers.
@@ -175,7 +170,7 @@ impl Log {
         let batch = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
         let batch = ValidatedBatch::internal(&batch);
         let batch = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
-        self.append_marker(&batch, end, leader_epoch, acks, now_ms)
+        self.append(&batch, AppendSource::coordinator(Some(end)), leader_epoch, acks, now_ms)
     }
 
     /// Loads the active segment's transaction index, so that an entry can be added.

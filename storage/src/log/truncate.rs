@@ -284,7 +284,7 @@ impl Log {
         writer.durability.truncate(writer.end());
         writer.transactions_checked_in = None;
         self.publish_durability(writer);
-        self.truncate_first_dirty_offset(offset);
+        self.first_dirty_offset.truncate(offset);
         self.publish_end(writer, None);
     }
 

@@ -163,7 +163,7 @@ impl LogManager {
                 entry.topic_id = Some(topic_id);
                 let dir = self.dirs.get(entry.dir).ok_or(CreateLogError::AllOffline)?;
                 match partition_metadata::adopt(dir.fs(), entry.log.path(), topic_id) {
-                    Ok(()) => entry.log.identify(topic_id),
+                    Ok(()) => entry.log.set_topic_id(topic_id),
                     // The log then fsyncs its own files, because startup would skip its journal entries.
                     Err(error) => {
                         tracing::warn!(%partition, %error, "Cannot write partition.metadata");

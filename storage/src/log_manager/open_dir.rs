@@ -246,7 +246,7 @@ impl DirLoader<'_> {
         match Log::open(self.dir.context.clone(), &open) {
             Ok((log, recovery)) => {
                 if let Some(topic_id) = topic_id {
-                    log.identify(topic_id);
+                    log.set_topic_id(topic_id);
                 }
                 log.confirm_start(
                     self.confirmed_starts.get(partition).copied().unwrap_or_default(),

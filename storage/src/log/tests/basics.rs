@@ -166,10 +166,11 @@ fn jitter_is_bounded_and_deterministic() {
     })
     .create();
     let config = log.config();
-    let jitter = log.jitter_ms(Offset(0), &config);
+    let policy = roll::RollPolicy { partition: log.topic_partition(), config: &config };
+    let jitter = policy.jitter_ms(Offset(0));
     assert!((0..500).contains(&jitter));
-    assert_eq!(jitter, log.jitter_ms(Offset(0), &config));
-    assert!((1..20).any(|base| log.jitter_ms(Offset(base), &config) != jitter));
+    assert_eq!(jitter, policy.jitter_ms(Offset(0)));
+    assert!((1..20).any(|base| policy.jitter_ms(Offset(base)) != jitter));
 }
 
 #[test]

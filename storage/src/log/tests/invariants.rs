@@ -79,8 +79,8 @@ fn retention_deletes_no_record_that_is_uncommitted_or_not_uploaded() {
 #[test]
 fn a_compacted_segment_with_other_offsets_replaces_nothing() {
     let (_disk, log) = expired_log();
-    let moved = CleanedSegment::new(log.path_arc(), Offset(1), 0, None);
-    let mut longer = CleanedSegment::new(log.path_arc(), Offset::ZERO, 0, None);
+    let moved = CleanedSegment::new(Arc::from(log.path()), Offset(1), 0, None);
+    let mut longer = CleanedSegment::new(Arc::from(log.path()), Offset::ZERO, 0, None);
     assert!(longer.index_batch(batch(2, 0).header()));
     for cleaned in [moved, longer] {
         let replaced = log.replace_segments(&log.segment_list()[..1], &cleaned, 0, 0);

@@ -8,6 +8,7 @@ use super::*;
 use crate::RemoteRange;
 use crate::files::names;
 use crate::fs::PowerFailure;
+use crate::log::leader_epoch_cache::EpochEntry;
 use crate::log::producer_state::TransactionVersion;
 use crate::log::retention::DeleteRecordsError;
 use crate::log::truncate::TruncateError;

@@ -14,6 +14,7 @@ use super::TruncateError;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
+use crate::log::deleted_files::remove_segment;
 use crate::log::recover::saved_tail::SavedTail;
 use crate::segment::Segment;
 
@@ -86,7 +87,7 @@ impl Log {
                 loss.kept.move_file(self.fs(), &segment.path(LOG_SUFFIX), segment.size())
             })?;
         }
-        self.remove_files(segment)
+        remove_segment(self.fs(), segment)
     }
 
     pub(super) fn report_loss(

@@ -99,7 +99,7 @@ pub(super) fn append(
 fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
     let (partition, offsets) = (&leader.partition, &accepted.offsets);
     let now_ms = leader.shared.node.clock.wall_ms();
-    if accepted.skipped > 0 && leader.log.has_open_transaction() {
+    if accepted.skipped > 0 && leader.log.blocking_producer(Offset::MAX).is_some() {
         abort_deleted_transactions(leader, accepted, now_ms)?;
     }
     if accepted.records.is_empty() {
