@@ -1,8 +1,8 @@
 //! The log of one partition (Kafka's `UnifiedLog`): a sequence of segments, of which the last is active.
 //!
 //! All methods take `&self`. Appends are serialized by one short lock, under which offsets are assigned, the producer
-//! state is checked, the batch is written with one `pwritev`, and the new end is published. Readers never take that
-//! lock: the segment list is a snapshot and the offsets are atomics.
+//! state is checked, the batch is written with one `pwritev`, and the new end is published. Readers of records never
+//! take that lock. "The state of a log" in docs/internals/storage.md lists the owner of each fact and the lock order.
 //!
 //! Invariants:
 //!
@@ -12,20 +12,32 @@
 //! - There is at least one segment, base offsets increase, and only the active segment may be empty.
 //! - Nothing is written after a failed fsync, or a failed write that could not be undone (see [`LogDir`]).
 //!
+//! These files define the state:
+//!
+//! | file | contents |
+//! |---|---|
+//! | `writer.rs` | the state under the writer lock: the role, the high watermark and durability |
+//! | `producer_state.rs` | idempotent and transactional producer state |
+//! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
+//! | `offsets.rs`, `log_end.rs`, `atomic_offset.rs` | the offsets that are readable without a lock |
+//! | `start.rs` | the offsets that determine where the log starts |
+//! | `lifecycle.rs` | whether the log is open, closed, failed or deleted |
+//! | `replication_view.rs` | the state of the other replicas |
+//! | `waiters.rs` | the callbacks that wait for a commit |
+//!
+//! These files define the operations:
+//!
 //! | file | contents |
 //! |---|---|
 //! | `append.rs`, `follow.rs` | appending as leader and as follower |
 //! | `copying_leader.rs` | a leader that appends the batches of another cluster |
 //! | `read.rs` | reading by offset |
-//! | `log_end.rs` | the log end, readable without a lock |
-//! | `atomic_offset.rs` | an offset that threads share |
-//! | `transactions.rs` | last stable offset, aborted transactions, markers |
+//! | `transactions.rs` | aborted transactions and markers |
 //! | `lag.rs` | the lag of a reader |
 //! | `timestamps.rs` | offset lookup by timestamp |
 //! | `roll.rs` | rolling a new segment |
-//! | `role.rs` | leader or follower role, and its epoch |
-//! | `replication_view.rs` | the state of the other replicas |
-//! | `high_watermark.rs` | the high watermark and its waiters |
+//! | `role.rs` | changing the role |
+//! | `high_watermark.rs` | committing records, and waiting for that |
 //! | `durable.rs` | durability by fsyncing the log's own files |
 //! | `finish_queue.rs` | writing indexes and leader epochs without delaying commits |
 //! | `commit.rs` | durability of many logs at once, through the journal or their segments |
@@ -38,8 +50,7 @@
 //! | `recover.rs`, `leftovers.rs`, `producers.rs` | loading and recovery |
 //! | `job.rs` | the changes that run on the job queue of the log directory |
 //! | `truncate.rs` | truncation |
-//! | `retention.rs` | retention and file deletion |
-//! | `start.rs` | the offsets that determine where the log starts |
+//! | `retention.rs`, `deleted_files.rs` | retention; removing the files of segments |
 //! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
@@ -50,9 +61,6 @@
 //! | `close.rs` | clean shutdown and deletion |
 //! | `copy.rs`, `location.rs` | moving to another log directory |
 //! | `invariants.rs` | the checks of the offsets in release builds |
-//! | `writer.rs` | the state under the writer lock |
-//! | `producer_state.rs` | idempotent and transactional producer state |
-//! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
 
 pub mod append;
 mod atomic_offset;
