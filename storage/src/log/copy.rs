@@ -103,7 +103,7 @@ pub(crate) struct LogCopy {
     next: usize,
     /// The distance at the end of the previous pass.
     last_remaining: u64,
-    /// The value that this copy last stored in [`Locations::peer`].
+    /// The value that this copy last passed to [`Locations::set_peer`].
     peer: Option<usize>,
 }
 

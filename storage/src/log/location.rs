@@ -15,7 +15,7 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::segment::lazy_files::SegmentDir;
 
 /// An index that refers to no log directory.
-pub(super) const NO_DIR: usize = usize::MAX;
+const NO_DIR: usize = usize::MAX;
 
 /// A partition directory, and the shared state of its log directory.
 #[derive(Debug)]
@@ -27,14 +27,14 @@ pub(super) struct Location {
 /// The possible locations of a log, in the order of `log.dirs`.
 #[derive(Debug)]
 pub(super) struct Locations {
-    pub(super) all: Box<[Location]>,
+    all: Box<[Location]>,
     /// [`NO_DIR`] until the first move is complete.
-    pub(super) current: AtomicUsize,
+    current: AtomicUsize,
     /// The other directory of a switch, whose disk can also block the writer lock. It stays set while it is hung, so
     /// that no change overtakes those that were deferred.
-    pub(super) peer: AtomicUsize,
+    peer: AtomicUsize,
     /// Incremented at the start and the end of a switch, so it is odd while the files are being renamed.
-    pub(super) switches: AtomicU64,
+    switches: AtomicU64,
 }
 
 impl Locations {
@@ -49,6 +49,36 @@ impl Locations {
             peer: AtomicUsize::new(NO_DIR),
             switches: AtomicU64::new(0),
         }
+    }
+
+    pub(super) fn get(&self, index: usize) -> Option<&Location> {
+        self.all.get(index)
+    }
+
+    /// Treats a hang of the directory `peer` as a hang of the log. The caller holds the writer lock.
+    pub(super) fn set_peer(&self, peer: usize) {
+        self.peer.store(peer, Ordering::SeqCst);
+    }
+
+    /// Undoes [`Locations::set_peer`]. Returns `false` and does nothing while `peer` is hung.
+    pub(super) fn release_peer(&self, peer: usize) -> bool {
+        if self.get(peer).is_some_and(|location| location.context.dir.is_hung()) {
+            return false;
+        }
+        // A later move may have set another directory.
+        let _ = self.peer.compare_exchange(peer, NO_DIR, Ordering::SeqCst, Ordering::SeqCst);
+        true
+    }
+
+    /// Marks the start or the end of a switch. The caller holds the writer lock from the one to the other.
+    pub(super) fn toggle_switch(&self) {
+        self.switches.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Makes `destination` the current location and `source` the peer, during a switch.
+    pub(super) fn switch(&self, source: usize, destination: usize) {
+        self.set_peer(source);
+        self.current.store(destination, Ordering::SeqCst);
     }
 }
 

@@ -7,7 +7,6 @@
 //! if the log has merely grown since then.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
 use protocol_codec::Offset;
@@ -16,7 +15,7 @@ use super::{CopyError, LogCopy, LogVersion, TAIL_BYTES_MAX};
 use crate::files::names::base_offset;
 use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
-use crate::log::location::{Locations, NO_DIR};
+use crate::log::location::Locations;
 use crate::log::producers::SNAPSHOT_SUFFIX;
 use crate::log::recover::saved_tail::CUT_INFIX;
 use crate::log::start::file::{START_OFFSETS_FILE, StoredOffsets};
@@ -135,7 +134,7 @@ impl LogCopy {
     ) -> Result<Option<FrozenLog<'a>>, CopyError> {
         let closed = || Unwritable::Closed(log.topic_partition.clone());
         let locations: &Locations = log.locations.get().ok_or_else(closed)?;
-        let destination = locations.all.get(self.destination).ok_or_else(closed)?;
+        let destination = locations.get(self.destination).ok_or_else(closed)?;
         if !self.catch_up(prepared)? {
             return Ok(None);
         }
@@ -152,7 +151,7 @@ impl LogCopy {
         if !is_prepared || is_far_behind || log.is_hung() {
             return Ok(None);
         }
-        locations.peer.store(self.destination, Ordering::SeqCst);
+        locations.set_peer(self.destination);
         self.peer = Some(self.destination);
         self.start_pass(pass)?;
         self.complete_pass()?;
@@ -170,7 +169,7 @@ impl LogCopy {
             let dir = Arc::clone(&destination.segment_dir);
             segments.push(Arc::new(copy.segment.copied_to(log.fs(), dir, copy.is_sealed)?));
         }
-        locations.switches.fetch_add(1, Ordering::SeqCst);
+        locations.toggle_switch();
         Ok(Some(FrozenLog {
             log,
             locations,
@@ -190,9 +189,8 @@ impl LogCopy {
             journal.remove(key);
             log.context().sync_queue.unregister(key, log);
         }
-        frozen.locations.peer.store(self.source, Ordering::SeqCst);
+        frozen.locations.switch(self.source, self.destination);
         self.peer = Some(self.source);
-        frozen.locations.current.store(self.destination, Ordering::SeqCst);
         if let Some((_, key)) = log.journal() {
             log.context().sync_queue.register(key, log);
         }
@@ -208,19 +206,14 @@ impl LogCopy {
 
     /// Stops treating a hang of the other directory as a hang of the log. Returns `false` while it is hung.
     pub(crate) fn release_peer(&mut self) -> bool {
-        let Some((peer, locations)) = self.peer.zip(self.log.locations.get()) else { return true };
-        if locations.all.get(peer).is_some_and(|location| location.context.dir.is_hung()) {
-            return false;
-        }
-        // A later move may have set another directory.
-        let _ = locations.peer.compare_exchange(peer, NO_DIR, Ordering::SeqCst, Ordering::SeqCst);
-        self.peer = None;
-        true
+        let locations = self.log.locations.get();
+        self.peer.take_if(|peer| locations.is_none_or(|locations| locations.release_peer(*peer)));
+        self.peer.is_none()
     }
 }
 
 impl Drop for FrozenLog<'_> {
     fn drop(&mut self) {
-        self.locations.switches.fetch_add(1, Ordering::SeqCst);
+        self.locations.toggle_switch();
     }
 }
