@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use controller::state::schedule::{DELIVER_DELAY_MS, DELIVER_TO, REQUIRED_CONFIGS};
+use protocol_codec::records::RecordView;
 use storage_types::{CleanupPolicy, Compaction, LogConfig, TimestampType};
 
 use crate::reader::Reader;
@@ -18,6 +19,15 @@ pub const TOPIC_KEYS: [&str; 3] = [DELIVER_TO, DELIVER_DELAY_MS, DELIVER_MAX_DEL
 /// The topic configs that are fixed at creation. The delivery state is a cursor over delivery times, so the time of a
 /// stored record must never change.
 pub const IMMUTABLE_TOPIC_KEYS: [&str; 2] = [DELIVER_TO, DELIVER_DELAY_MS];
+
+/// The header with the key of the delivered record, if it differs from the key that identifies the schedule.
+pub const DELIVER_KEY: &str = "barnabas-deliver-key";
+
+/// Returns the key that `record` of a schedule topic has in the target topic. The checks of both topics need it.
+pub fn delivered_key<'a>(record: &RecordView<'a>) -> Option<&'a [u8]> {
+    let header = record.headers.filter(|header| header.key == DELIVER_KEY.as_bytes()).last();
+    header.map_or(record.key, |header| header.value)
+}
 
 /// The topic configs by name.
 type TopicConfigs<'a> = BTreeMap<&'a str, &'a str>;

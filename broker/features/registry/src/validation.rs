@@ -13,7 +13,7 @@ use broker_component::{
     Component, ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicExtension,
 };
 use broker_config::registry::{NameStrategy, ValidationConfig, ValidationMode};
-use broker_schedule::delivered_key;
+use broker_config::schedule::delivered_key;
 use broker_schema::wire::{KEY_HEADER, VALUE_HEADER};
 use controller::image::configs::{ConfigResource, DELIVER_TO, ResourceConfigs};
 use controller::{BoxFuture, MetadataDelta, MetadataImage};

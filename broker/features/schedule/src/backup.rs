@@ -4,6 +4,7 @@
 //! record without a key gets a key from its old offset, and each delivery time becomes absolute. Since all records then
 //! have keys, a replay can start again after any failure. A progress record marks its end.
 
+use broker_config::schedule::delivered_key;
 use bytes::Bytes;
 use node_common::blocking;
 use protocol_codec::records::{
@@ -20,7 +21,6 @@ use crate::format::{
 };
 use crate::reader::{CHUNK_BYTES, find_progress, for_each_record, may_be_progress, read_committed};
 use crate::scheduler::{SchedulePartition, Scheduler};
-use crate::target::delivered_key;
 
 /// The timestamp of replayed records. No record is due before its timestamp, so the current time would reorder the
 /// overdue ones.

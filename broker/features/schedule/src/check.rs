@@ -2,6 +2,7 @@
 
 use broker_component::Rejection;
 use broker_config::ScheduleConfig;
+use broker_config::schedule::delivered_key;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{BatchView, RecordView, ValidatedBatch};
@@ -11,7 +12,7 @@ use crate::format::{
     DELAY_MS, DELIVER_AT, DELIVER_KEY, OFFSET_KEY_PREFIX, RESERVED_PREFIX, RequestedTime,
 };
 use crate::reader::DECOMPRESSED_BYTES_MAX;
-use crate::target::{Target, delivered_key};
+use crate::target::Target;
 
 /// As seconds, these are the years 2001 to 2286. As milliseconds, they would be delivered immediately.
 const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;

@@ -3,6 +3,7 @@
 //! The compaction filter and the delivery both use these rules. They must never change, because a [`Progress`] record refers
 //! to other records by their delivery time.
 
+pub use broker_config::schedule::DELIVER_KEY;
 mod progress;
 
 use std::io::Write;
@@ -18,8 +19,6 @@ pub use progress::{Finished, InFlight, Position, Progress, ProgressError};
 pub const DELIVER_AT: &str = "barnabas-deliver-at";
 /// The header with the delay, in decimal milliseconds after the broker has appended the record.
 pub const DELAY_MS: &str = "barnabas-delay-ms";
-/// The header with the key of the delivered record, if it differs from the key that identifies the schedule.
-pub const DELIVER_KEY: &str = "barnabas-deliver-key";
 /// The header of a delivered record with the time for which it was scheduled, in the format of [`DELIVER_AT`].
 pub const SCHEDULED_FOR: &str = "barnabas-scheduled-for";
 /// The header of a delivered record with its source, as `topic/partition/offset`.

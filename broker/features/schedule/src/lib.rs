@@ -36,4 +36,4 @@ pub use error::DeliveryError;
 pub use extension::ScheduleExtension;
 pub use leader::{BeforeDelivery, DelayedDelivery, Leader, ProducerIds};
 pub use scheduler::{PendingRecord, SchedulePartition, Scheduler, Status};
-pub use target::{Target, delivered_key};
+pub use target::Target;

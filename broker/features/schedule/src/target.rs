@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use broker_config::BrokerConfig;
+use broker_config::schedule::delivered_key;
 use bytes::Bytes;
 use controller::MetadataImage;
 use protocol_codec::records::{
@@ -113,12 +114,6 @@ pub(crate) fn delivered_size(record: &RecordView<'_>, source: &TopicPartition) -
         + len(record.key)
         + len(record.value)
         + headers.sum::<usize>()
-}
-
-/// Returns the key of `record` in the target topic.
-pub fn delivered_key<'a>(record: &RecordView<'a>) -> Option<&'a [u8]> {
-    let header = record.headers.filter(|header| header.key == DELIVER_KEY.as_bytes()).last();
-    header.map_or(record.key, |header| header.value)
 }
 
 /// Appends `record` in its delivered form. All timestamps are zero until [`stamp`] sets them.
