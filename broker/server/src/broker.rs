@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use broker_client::{PeerSecurity, Security};
+use broker_component::TopicBackup;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
@@ -233,6 +234,11 @@ impl Broker {
     /// Returns this broker's part of the schema registry.
     pub fn registry(&self) -> &Arc<Registry> {
         &self.registry
+    }
+
+    /// Returns the backups that features supply for their topics.
+    pub(crate) fn topic_backups(&self) -> Vec<Arc<dyn TopicBackup>> {
+        vec![self.registry.clone()]
     }
 
     /// Returns the progress of this broker in rejoining its ISRs.

@@ -12,12 +12,11 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
-use broker_client::json_api::registry::Position;
 use broker_client::json_api::tier::{GroupOffsets, TopicOffsets};
+use broker_component::{TopicBackup, TopicContents};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::view::GroupView;
 use broker_coordinator::share::coordinator::ShareCoordinator;
-use broker_registry::Registry;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
 use broker_tier::owner::OwnerState;
@@ -27,9 +26,9 @@ use futures_util::future::join_all;
 
 use self::relay::Peers;
 use crate::error::RestoreError;
+use crate::feature_topics;
 use crate::format::{self, HighWatermarks};
 use crate::node::{CONCURRENT_REQUESTS_MAX, time_ms, topic_defaults};
-use crate::schemas::{self, Schemas};
 
 /// The number of backups that are kept of the metadata and of each series. The older ones replace a corrupt backup.
 const BACKUPS_KEPT: usize = 3;
@@ -38,7 +37,8 @@ const BACKUPS_KEPT: usize = 3;
 #[derive(Default)]
 struct Uploaded {
     metadata: Option<BackupPosition>,
-    schemas: Option<Position>,
+    /// The version of the contents of each feature's topic.
+    topics: BTreeMap<&'static str, Bytes>,
     /// The epoch and a hash of the contents of each series.
     offsets: BTreeMap<Series, (u64, u64)>,
 }
@@ -59,15 +59,20 @@ struct Snapshot {
 pub(crate) fn start_backups(
     tier: &Arc<Tier>,
     groups: Coordinators,
-    registry: Arc<Registry>,
+    features: Vec<Arc<dyn TopicBackup>>,
     peers: Peers,
 ) {
     tier.supervise("backup", move |tier| {
-        run(tier, groups.clone(), registry.clone(), peers.clone())
+        run(tier, groups.clone(), features.clone(), peers.clone())
     });
 }
 
-async fn run(tier: Arc<Tier>, groups: Coordinators, registry: Arc<Registry>, peers: Peers) {
+async fn run(
+    tier: Arc<Tier>,
+    groups: Coordinators,
+    features: Vec<Arc<dyn TopicBackup>>,
+    peers: Peers,
+) {
     let (mut uploaded, mut last_owner) = (Uploaded::default(), None);
     loop {
         let interval = tier.tier_config().backup_interval;
@@ -83,10 +88,15 @@ async fn run(tier: Arc<Tier>, groups: Coordinators, registry: Arc<Registry>, pee
         let metadata = back_up_metadata(&tier, owner, &mut uploaded).await.err();
         let metadata = metadata.map(|error| format!("the metadata backup failed: {error}"));
         let offsets = back_up_offsets(&tier, &groups, &peers, owner, &mut uploaded).await.err();
-        let offsets = offsets.map(|error| format!("the backup of the offsets failed: {error}"));
-        let schemas = back_up_schemas(&tier, &registry, &peers, owner, &mut uploaded).await.err();
-        let offsets = offsets
-            .or_else(|| schemas.map(|error| format!("the backup of the schemas failed: {error}")));
+        let mut offsets = offsets.map(|error| format!("the backup of the offsets failed: {error}"));
+        for feature in &features {
+            if let Err(error) = back_up_topic(&tier, feature, &peers, owner, &mut uploaded).await {
+                offsets.get_or_insert(format!(
+                    "the backup of the {} failed: {error}",
+                    feature.description()
+                ));
+            }
+        }
         for error in metadata.iter().chain(&offsets) {
             tier.record_error(None, error);
         }
@@ -134,9 +144,9 @@ async fn back_up_metadata(
     {
         // These go first, because only the remaining metadata backup triggers another attempt.
         let offsets = list_offsets(tier.bucket()).await?;
-        let needed = schemas::newest(&offsets, kept.generation);
+        let is_needed = |key: &OffsetsKey| matches!(&key.series, Series::Topic(topic) if feature_topics::newest(&offsets, topic, kept.generation) == Some(key));
         let offsets =
-            offsets.iter().filter(|key| key.generation < kept.generation && Some(*key) != needed);
+            offsets.iter().filter(|key| key.generation < kept.generation && !is_needed(key));
         delete(tier, offsets.map(OffsetsKey::to_string).collect()).await?;
     }
     delete(tier, old.iter().map(MetadataKey::to_string).collect()).await?;
@@ -160,21 +170,26 @@ async fn back_up_offsets(
     upload_or_relay(tier, peers, owner, snapshots, uploaded).await
 }
 
-async fn back_up_schemas(
+async fn back_up_topic(
     tier: &Arc<Tier>,
-    registry: &Arc<Registry>,
+    feature: &Arc<dyn TopicBackup>,
     peers: &Peers,
     owner: BucketOwner,
     uploaded: &mut Uploaded,
 ) -> Result<(), RestoreError> {
     // Unlike the leader epoch, this index also orders the leaders of a recreated topic.
     let epoch = tier.image().last_applied.index;
-    let exported = registry.export(uploaded.schemas).await.map_err(RestoreError::Internal)?;
-    let Some((records, end)) = exported else { return Ok(()) };
-    let contents = [Schemas { end_offset: end.offset, records }];
-    let snapshot = tier.blocking(move || Snapshot::new(Series::Schemas, epoch, &contents)).await?;
+    let previous = uploaded.topics.get(feature.topic()).cloned();
+    let exported = feature.clone().export(previous).await.map_err(RestoreError::Internal)?;
+    let Some(TopicContents { version, end_offset, data }) = exported else { return Ok(()) };
+    let series = Series::Topic(feature.topic().into());
+    let encode = move || {
+        format::encode_topic(end_offset, &data)
+            .map(|bytes| Snapshot::of_bytes(series, epoch, bytes))
+    };
+    let snapshot = tier.blocking(encode).await?;
     upload_or_relay(tier, peers, owner, vec![snapshot], uploaded).await?;
-    uploaded.schemas = Some(end);
+    uploaded.topics.insert(feature.topic(), version);
     Ok(())
 }
 
@@ -211,7 +226,7 @@ async fn upload_all(
         let uploads: Vec<_> = chunk.iter().map(|new| upload(tier, owner, &keys, new)).collect();
         for (new, result) in chunk.iter().zip(join_all(uploads).await) {
             match result {
-                Ok(()) => _ = uploaded.offsets.insert(new.series, (new.epoch, new.hash)),
+                Ok(()) => _ = uploaded.offsets.insert(new.series.clone(), (new.epoch, new.hash)),
                 Err(error) => {
                     // The upload may have been applied, so a return to the previous contents is a change too.
                     uploaded.offsets.remove(&new.series);
@@ -231,7 +246,7 @@ async fn upload(
 ) -> Result<(), RestoreError> {
     let first = OffsetsKey {
         generation: owner.generation,
-        series: new.series,
+        series: new.series.clone(),
         epoch: new.epoch,
         sequence: 1,
         time_ms: time_ms(tier),
@@ -249,7 +264,7 @@ fn next_in_series(
     is_empty: bool,
 ) -> Option<(OffsetsKey, Vec<String>)> {
     let is_same =
-        |key: &&OffsetsKey| (key.generation, key.series) == (first.generation, first.series);
+        |key: &&OffsetsKey| key.generation == first.generation && key.series == first.series;
     let series: Vec<&OffsetsKey> = keys.iter().filter(is_same).collect();
     let sequence = match series.last() {
         None if is_empty => return None,
@@ -287,10 +302,14 @@ impl Snapshot {
         epoch: u64,
         items: &[impl serde::Serialize],
     ) -> Result<Self, RestoreError> {
-        let bytes = format::encode(&items)?;
+        let snapshot = Self::of_bytes(series, epoch, format::encode(&items)?);
+        Ok(Self { is_empty: items.is_empty(), ..snapshot })
+    }
+
+    fn of_bytes(series: Series, epoch: u64, bytes: Bytes) -> Self {
         let mut hasher = DefaultHasher::new();
         hasher.write(&bytes);
-        Ok(Self { series, epoch, bytes, hash: hasher.finish(), is_empty: items.is_empty() })
+        Self { series, epoch, bytes, hash: hasher.finish(), is_empty: false }
     }
 }
 

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use broker_component::Component;
+use broker_component::{Component, TopicBackup};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::share::coordinator::ShareCoordinator;
-use broker_registry::Registry;
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::{Link, NodeContext};
 use broker_schedule::Scheduler;
@@ -24,7 +23,7 @@ pub struct Backups {
     pub groups: GroupCoordinator,
     pub shares: ShareCoordinator,
     pub scheduler: Arc<Scheduler>,
-    pub registry: Arc<Registry>,
+    pub features: Vec<Arc<dyn TopicBackup>>,
     pub gate: Arc<RestoreGate>,
 }
 
@@ -36,7 +35,7 @@ impl Component for Backups {
             start_backups(
                 &self.tier,
                 (self.groups.clone(), self.shares.clone()),
-                self.registry.clone(),
+                self.features.clone(),
                 peers,
             );
             start_schedule_backups(&self.tier, self.scheduler.clone());

@@ -70,8 +70,8 @@ pub enum RestoreError {
     Offsets { group: String, reason: String },
     #[error("the pending records of {partition} could not be restored: {reason}")]
     Schedule { partition: String, reason: String },
-    #[error("the schema registry could not be restored: {0}")]
-    Schemas(String),
+    #[error("the {description} could not be restored: {reason}")]
+    FeatureTopic { description: &'static str, reason: String },
     #[error(transparent)]
     Delivery(#[from] broker_schedule::DeliveryError),
     #[error("{}", .0.message.as_deref().unwrap_or("the controller rejected the change"))]

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! All integers are little-endian. The attachment of a metadata backup is a snapshot of the image. That of a schedule
-//! partition is the value of a progress record, followed by record batches. Other backups have none.
+//! partition is the value of a progress record, followed by record batches. That of a feature's topic is the feature's
+//! data. Other backups have none.
 
 use std::collections::BTreeMap;
 
@@ -82,6 +83,22 @@ pub(crate) fn decode_schedule(key: &str, bytes: &Bytes) -> Result<(Progress, Byt
     let (progress, batches) = parts.ok_or_else(|| corrupt(key, "it is truncated".to_owned()))?;
     let progress = Progress::decode(progress).map_err(|error| corrupt(key, error.to_string()))?;
     Ok((progress, bytes.slice_ref(batches)))
+}
+
+#[derive(Serialize, Deserialize)]
+struct TopicHeader {
+    end_offset: i64,
+}
+
+/// Encodes the backup of a feature's topic.
+pub(crate) fn encode_topic(end_offset: i64, data: &[u8]) -> Result<Bytes, RestoreError> {
+    encode_with(&TopicHeader { end_offset }, data)
+}
+
+/// Returns the end offset and the data of the backup of a feature's topic with this key.
+pub(crate) fn decode_topic(key: &str, bytes: &Bytes) -> Result<(i64, Bytes), RestoreError> {
+    let (header, data): (TopicHeader, _) = split(key, bytes)?;
+    Ok((header.end_offset, bytes.slice_ref(data)))
 }
 
 fn encode_with(value: &impl Serialize, attachment: &[u8]) -> Result<Bytes, RestoreError> {

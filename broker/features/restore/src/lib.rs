@@ -12,7 +12,7 @@
 //! | `access.rs` | restores configs, quotas, users and ACLs |
 //! | `offsets.rs` | restores committed offsets |
 //! | `schedule_backup.rs`, `schedules.rs` | back up and restore schedule topics |
-//! | `schemas.rs` | restores the schema registry |
+//! | `feature_topics.rs` | restores the topics for which features supply a backup |
 //! | `shares.rs` | copies and restores the start offsets of share groups |
 //! | `transactions.rs` | finds the transactions that were not uploaded completely |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
@@ -21,6 +21,7 @@ mod access;
 mod backup;
 mod component;
 mod error;
+mod feature_topics;
 mod format;
 mod gate;
 mod node;
@@ -29,7 +30,6 @@ mod plan;
 mod restore;
 mod schedule_backup;
 mod schedules;
-mod schemas;
 mod shares;
 mod source;
 mod transactions;

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker_client::Client;
+use broker_component::TopicBackup;
 use broker_config::describe::{Overrides, topic_subset};
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
-use broker_registry::Registry;
 use broker_schedule::Scheduler;
 use broker_tier::Tier;
 use controller::BoxFuture;
@@ -29,7 +29,7 @@ pub struct Node<'a> {
     pub tier: &'a Arc<Tier>,
     pub groups: &'a GroupCoordinator,
     pub scheduler: &'a Scheduler,
-    pub registry: &'a Arc<Registry>,
+    pub features: Vec<Arc<dyn TopicBackup>>,
     /// Returns the connection to another broker.
     pub client_for: &'a (dyn Fn(BrokerId) -> Option<Client> + Sync),
     /// Sends a request to the coordinator of a share partition.

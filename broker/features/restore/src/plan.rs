@@ -14,9 +14,7 @@ use controller::features::mirror::image::{MirrorState, MirrorTopic};
 use controller::features::tier::image::{ManifestPointer, PartitionId};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::topics::TopicImage;
-use node_common::internal_topics::{
-    OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
-};
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol_codec::{LeaderEpoch, ProducerId};
 
 use crate::error::RestoreError;
@@ -160,7 +158,7 @@ impl Inputs<'_> {
             name: topic.name.to_string(),
             is_tiered: self.backup.image.is_tiered(&topic.name),
             is_schedule: self.backup.image.is_schedule(&topic.name),
-            is_registry: is_registry(&self.backup.image, topic),
+            backed_up_contents: backed_up_contents(self.backup, topic).map(str::to_owned),
             partitions: partitions.len(),
             replication_factor: factor,
             previous_replication_factor: previous,
@@ -176,7 +174,7 @@ impl Inputs<'_> {
             configs,
             replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
             partitions,
-            mirror: mirror_state(&self.backup.image, topic),
+            mirror: mirror_state(self.backup, topic),
         })
     }
 
@@ -284,18 +282,20 @@ impl Inputs<'_> {
 
 /// Returns the state of a restored mirror topic. It cannot resume, because it may have been promoted after the backup,
 /// and because a restore aborts incomplete transactions. A stopped topic becomes an ordinary one, because its log may
-/// end before its cutover point. So do a schedule topic and `_schemas`, to which the restore has to write.
-fn mirror_state(backup: &MetadataImage, topic: &TopicImage) -> Option<MirrorTopic> {
-    let is_written = backup.is_schedule(&topic.name) || is_registry(backup, topic);
-    let previous = backup.mirrors.read_only(&topic.id).filter(|_| !is_written)?;
+/// end before its cutover point. So do a schedule topic and a feature's topic, to which the restore has to write.
+fn mirror_state(backup: &Backup, topic: &TopicImage) -> Option<MirrorTopic> {
+    let is_written =
+        backup.image.is_schedule(&topic.name) || backed_up_contents(backup, topic).is_some();
+    let previous = backup.image.mirrors.read_only(&topic.id).filter(|_| !is_written)?;
     let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
                   mirror to copy it again.";
     let state = MirrorState::Failed { reason: reason.into() };
     Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
 }
 
-fn is_registry(backup: &MetadataImage, topic: &TopicImage) -> bool {
-    &*topic.name == SCHEMAS_TOPIC && crate::schemas::are_restored(backup)
+fn backed_up_contents(backup: &Backup, topic: &TopicImage) -> Option<&'static str> {
+    let feature = backup.feature_topics.iter().find(|feature| feature.topic() == &*topic.name)?;
+    Some(feature.description())
 }
 
 /// Returns the highest number of replicas that a partition has once its reassignment is complete.

@@ -24,7 +24,7 @@ use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
 use crate::plan::{self, Inputs};
 use crate::source::{Backup, read_backup, read_manifests};
-use crate::{access, offsets, schedules, schemas, transactions};
+use crate::{access, feature_topics, offsets, schedules, transactions};
 
 /// A command ends with the topic that reaches this number of partitions. It bounds the size of a metadata log entry.
 const PARTITIONS_PER_COMMAND: usize = 2000;
@@ -48,7 +48,7 @@ pub async fn restore(
         return Err(RestoreError::OtherUrl { configured, requested });
     }
     let before = tier.image();
-    let backup = read_and_check(tier).await?;
+    let backup = read_and_check(node).await?;
     let was_read_only = before.tier.is_read_only();
     if before.tier.restoring.is_some() && was_read_only != (mode == RestoreMode::ReadOnly) {
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
@@ -79,10 +79,11 @@ pub async fn restore(
     Ok(report)
 }
 
-async fn read_and_check(tier: &Tier) -> Result<Backup, RestoreError> {
+async fn read_and_check(node: &Node<'_>) -> Result<Backup, RestoreError> {
+    let tier = node.tier;
     let started = tier.image().tier.restoring.clone();
     check_not_owner(tier, &tier.image())?;
-    let backup = read_backup(tier.bucket(), started.as_deref()).await?;
+    let backup = read_backup(tier.bucket(), &node.features, started.as_deref()).await?;
     // A concurrent restore may have completed meanwhile, and another marker would fence this very cluster.
     let image = tier.image();
     check_not_owner(tier, &image)?;
@@ -125,7 +126,9 @@ async fn preview(
     transactions::find_incomplete(tier.bucket(), &backup.image, &topics, &mut report.warnings)
         .await?;
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
-    schemas::read(tier.bucket(), backup, &mut report).await?;
+    for feature in &backup.feature_topics {
+        feature_topics::read(tier.bucket(), backup, &**feature, &mut report).await?;
+    }
     access::deleted_users(&backup.image, current, &tier.config(), operator, &mut report.warnings);
     Ok(report)
 }
@@ -137,7 +140,7 @@ async fn execute(
 ) -> Result<RestoreReport, RestoreError> {
     let (tier, controller) = (&**node.tier, node.tier.controller());
     let owner = if is_read_only { BucketOwner::READ_ONLY } else { fence(tier).await? };
-    let backup = &read_and_check(tier).await?;
+    let backup = &read_and_check(node).await?;
     let begin = RestoreStep::Begin {
         backup: backup.key.to_string().into(),
         next_producer_id: plan::next_producer_id(backup, owner.generation),
@@ -177,7 +180,7 @@ async fn execute(
     report.warnings.extend(offsets::restore(node, &groups, generation).await?);
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
     schedules::wait(node, &report).await?;
-    schemas::restore(node, backup, generation, &mut report).await?;
+    feature_topics::restore(tier.bucket(), backup, generation, &mut report).await?;
     access::restore_users(controller, &backup.image).await?;
 
     if !is_read_only && read_markers(tier.bucket()).await?.last() != Some(&owner) {

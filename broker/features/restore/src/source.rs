@@ -3,9 +3,11 @@
 mod complete;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use broker_bucket::Bucket;
 use broker_client::json_api::tier::GroupOffsets;
+use broker_component::TopicBackup;
 use broker_tier::backup::{MetadataKey, Series, list_metadata, list_offsets};
 use controller::MetadataImage;
 use controller::features::tier::image::{ManifestPointer, PartitionId};
@@ -22,6 +24,8 @@ pub(crate) struct Backup {
     pub(crate) key: MetadataKey,
     pub(crate) owner_check_interval_ms: u64,
     pub(crate) image: MetadataImage,
+    /// The features whose topics the restore writes to.
+    pub(crate) feature_topics: Vec<Arc<dyn TopicBackup>>,
     pub(crate) topic_defaults: TopicDefaults,
     pub(crate) groups: Vec<GroupOffsets>,
     /// The time of the newest backup in `groups`.
@@ -44,6 +48,7 @@ pub(crate) struct Manifests {
 /// Reads the newest backup, or the one with the key `started` that an earlier attempt began to restore.
 pub(crate) async fn read_backup(
     bucket: &Bucket,
+    features: &[Arc<dyn TopicBackup>],
     started: Option<&str>,
 ) -> Result<Backup, RestoreError> {
     let url = || bucket.url().to_owned();
@@ -59,9 +64,13 @@ pub(crate) async fn read_backup(
         return Err(RestoreError::BackupDeleted { key: name });
     }
     let (image, header) = format::decode_metadata(&name, &bucket.get(&name).await?)?;
+    // A tiered topic is restored like any other.
+    let is_restored =
+        |it: &&Arc<dyn TopicBackup>| it.is_used(&image) && !image.is_tiered(it.topic());
     let mut backup = Backup {
         key,
         owner_check_interval_ms: header.owner_check_interval_ms,
+        feature_topics: features.iter().filter(is_restored).cloned().collect(),
         image,
         topic_defaults: header.topic_defaults,
         groups: Vec::new(),
@@ -75,8 +84,8 @@ pub(crate) async fn read_backup(
 async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), RestoreError> {
     let mut newest = BTreeMap::new();
     for key in list_offsets(bucket).await? {
-        if key.generation == backup.key.generation && key.series != Series::Schemas {
-            newest.insert(key.series, key);
+        if key.generation == backup.key.generation && !matches!(key.series, Series::Topic(_)) {
+            newest.insert(key.series.clone(), key);
         }
     }
     let mut downloads = Vec::new();
@@ -91,7 +100,7 @@ async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), Restor
                 backup.groups.extend(format::decode::<Vec<GroupOffsets>>(&name, &bytes)?);
                 backup.offsets_time_ms = backup.offsets_time_ms.max(Some(key.time_ms));
             }
-            Series::Schemas => {}
+            Series::Topic(_) => {}
             Series::HighWatermarks(_) => {
                 for (topic_id, index, offset) in format::decode::<HighWatermarks>(&name, &bytes)? {
                     let known = backup.high_watermarks.entry((topic_id, index)).or_default();

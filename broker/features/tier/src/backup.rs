@@ -11,6 +11,7 @@
 pub mod schedule;
 
 use std::fmt;
+use std::sync::Arc;
 
 use broker_bucket::{Bucket, BucketError};
 use controller::features::tier::image::BackupPosition;
@@ -45,7 +46,7 @@ pub struct OffsetsKey {
 }
 
 /// The source of a backup of offsets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Series {
     /// The committed offsets in this partition of `__consumer_offsets`.
     Groups(i32),
@@ -53,8 +54,8 @@ pub enum Series {
     Shares(i32),
     /// The high watermarks of the partitions that this broker leads.
     HighWatermarks(i32),
-    /// The records of the schema registry. The epoch is the uploader's index in the metadata log.
-    Schemas,
+    /// The contents of this topic of a feature. The epoch is the uploader's index in the metadata log.
+    Topic(Arc<str>),
 }
 
 impl MetadataKey {
@@ -78,7 +79,7 @@ impl OffsetsKey {
         let series = match series.split_once('-')? {
             ("groups", shard) => Series::Groups(shard.parse().ok()?),
             ("shares", shard) => Series::Shares(shard.parse().ok()?),
-            ("schemas", "0") => Series::Schemas,
+            ("topic", name) => Series::Topic(name.into()),
             ("broker", id) => Series::HighWatermarks(id.parse().ok()?),
             _ => return None,
         };
@@ -104,13 +105,13 @@ impl fmt::Display for MetadataKey {
 impl fmt::Display for OffsetsKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { generation, series, epoch, sequence, time_ms } = self;
-        let (kind, number) = match series {
+        let (kind, name): (_, &dyn fmt::Display) = match series {
             Series::Groups(shard) => ("groups", shard),
             Series::Shares(shard) => ("shares", shard),
             Series::HighWatermarks(id) => ("broker", id),
-            Series::Schemas => ("schemas", &0),
+            Series::Topic(name) => ("topic", name),
         };
-        write!(f, "{OFFSETS_PREFIX}{generation}/{kind}-{number}/{epoch}-{sequence}-{time_ms}")
+        write!(f, "{OFFSETS_PREFIX}{generation}/{kind}-{name}/{epoch}-{sequence}-{time_ms}")
     }
 }
 

@@ -63,7 +63,7 @@ async fn execute_authorized(
         tier,
         groups: broker.groups(),
         scheduler: broker.scheduler(),
-        registry: broker.registry(),
+        features: broker.topic_backups(),
         client_for: &|id| broker.inter_broker_client(id),
         change_share: &|key, request| {
             let context = broker.share_context().clone();

@@ -41,7 +41,7 @@ pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn 
             groups: broker.groups().clone(),
             shares: broker.shares().coordinator().clone(),
             scheduler: broker.scheduler().clone(),
-            registry: broker.registry().clone(),
+            features: broker.topic_backups(),
             gate: gate.clone(),
         }));
     }

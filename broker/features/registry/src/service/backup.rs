@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use broker_client::json_api::registry::{PeerRequest, Position, TextRecord};
+use broker_component::{TopicBackup, TopicContents};
+use bytes::Bytes;
+use controller::{BoxFuture, MetadataImage};
 use node_common::blocking;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 
 use super::Registry;
 use super::gaps::{RESTORE_GAP, WRITER_KEY, skip};
@@ -15,13 +19,59 @@ use crate::store::Store;
 /// The size at which a request of a restore ends.
 const REQUEST_BYTES: usize = 512 << 10;
 
+/// The data is the JSON of the records, and the version is the JSON of their end [`Position`].
+impl TopicBackup for Registry {
+    fn topic(&self) -> &'static str {
+        SCHEMAS_TOPIC
+    }
+
+    fn description(&self) -> &'static str {
+        "schemas"
+    }
+
+    fn is_used(&self, image: &MetadataImage) -> bool {
+        super::topic::is_in_use(image)
+    }
+
+    fn export(
+        self: Arc<Self>,
+        previous: Option<Bytes>,
+    ) -> BoxFuture<Result<Option<TopicContents>, String>> {
+        Box::pin(async move {
+            let text = |error: serde_json::Error| error.to_string();
+            let previous = previous
+                .map(|version| serde_json::from_slice(&version))
+                .transpose()
+                .map_err(text)?;
+            let Some((records, end)) = self.read_records(previous).await? else { return Ok(None) };
+            Ok(Some(TopicContents {
+                version: serde_json::to_vec(&end).map_err(text)?.into(),
+                end_offset: end.offset,
+                data: blocking::allow(|| serde_json::to_vec(&records)).map_err(text)?.into(),
+            }))
+        })
+    }
+
+    fn restore(
+        self: Arc<Self>,
+        data: Option<Bytes>,
+        lost_clusters: i32,
+    ) -> BoxFuture<Result<(), String>> {
+        Box::pin(async move {
+            let records = data.map(|data| blocking::allow(|| serde_json::from_slice(&data)));
+            let records = records.transpose().map_err(|error| error.to_string())?;
+            self.write_records(records.unwrap_or_default(), lost_clusters).await
+        })
+    }
+}
+
 impl Registry {
     /// Returns all committed records and their end. Returns `None` if the registry is disabled, this broker does not
     /// lead the topic, or the log still ends at `previous`.
     ///
     /// # Errors
     /// The reason that the log cannot be read.
-    pub async fn export(
+    async fn read_records(
         self: &Arc<Self>,
         previous: Option<Position>,
     ) -> Result<Option<(Vec<TextRecord>, Position)>, String> {
@@ -61,7 +111,7 @@ impl Registry {
     ///
     /// # Errors
     /// The reason that a write has failed.
-    pub async fn restore(
+    async fn write_records(
         self: &Arc<Self>,
         records: Vec<TextRecord>,
         lost_clusters: i32,

@@ -43,7 +43,7 @@ pub(super) async fn send_all(
                 tracing::debug!(broker = id.0, %error, "Failed to relay a backup of offsets");
                 break;
             }
-            uploaded.offsets.insert(new.series, (new.epoch, new.hash));
+            uploaded.offsets.insert(new.series.clone(), (new.epoch, new.hash));
             snapshots.pop();
         }
     }
@@ -51,7 +51,8 @@ pub(super) async fn send_all(
 }
 
 async fn send(client: &Client, owner: BucketOwner, new: &Snapshot) -> Result<(), String> {
-    let Snapshot { series, epoch, is_empty, .. } = *new;
+    let Snapshot { epoch, is_empty, .. } = *new;
+    let series = new.series.clone();
     let key = OffsetsKey { generation: owner.generation, series, epoch, sequence: 0, time_ms: 0 };
     let backup =
         RelayedBackup { key: key.to_string(), contents: STANDARD.encode(&new.bytes), is_empty };

@@ -39,6 +39,7 @@ fn backup(groups: Vec<GroupOffsets>) -> Backup {
     Backup {
         key: MetadataKey { generation: 1, term: 1, index: 1, time_ms: 0 },
         owner_check_interval_ms: 1000,
+        feature_topics: Vec::new(),
         image: image(&[topic("my.orders", ORDERS), ending_at(100)]),
         topic_defaults: TopicDefaults::new(),
         groups,

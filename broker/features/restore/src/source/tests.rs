@@ -172,7 +172,7 @@ async fn a_thousand_partitions_need_sixteen_round_trips() {
 async fn a_resumed_restore_keeps_its_backup_unless_another_cluster_took_over() {
     let store = FaultyBackend::new();
     let bucket = store.bucket();
-    assert!(matches!(read_backup(&bucket, None).await, Err(RestoreError::NoBackup { .. })));
+    assert!(matches!(read_backup(&bucket, &[], None).await, Err(RestoreError::NoBackup { .. })));
 
     let metadata = format::encode_metadata(&image(1), &format::MetadataHeader::default()).unwrap();
     let offsets = |group: &str| {
@@ -184,16 +184,22 @@ async fn a_resumed_restore_keeps_its_backup_unless_another_cluster_took_over() {
     store.insert("offsets/1/groups-1/9-9-0", offsets("previous generation"));
     store.insert("offsets/2/groups-0/1-9-0", offsets("former coordinator"));
     store.insert("offsets/2/groups-0/2-8-0", offsets("newest"));
-    let backup = read_backup(&bucket, None).await.unwrap();
+    let backup = read_backup(&bucket, &[], None).await.unwrap();
     assert_eq!(backup.key.index, 10);
     assert_eq!(backup.groups.iter().map(|it| &*it.group).collect::<Vec<_>>(), ["newest"]);
 
     let started = Some("metadata/2-1-9-0");
-    assert_eq!(read_backup(&bucket, started).await.unwrap().key.index, 9);
+    assert_eq!(read_backup(&bucket, &[], started).await.unwrap().key.index, 9);
     store.remove("metadata/2-1-9-0");
-    assert!(matches!(read_backup(&bucket, started).await, Err(RestoreError::BackupDeleted { .. })));
+    assert!(matches!(
+        read_backup(&bucket, &[], started).await,
+        Err(RestoreError::BackupDeleted { .. })
+    ));
     store.insert("metadata/3-1-1-0", metadata);
-    assert!(matches!(read_backup(&bucket, started).await, Err(RestoreError::TakenOver { .. })));
+    assert!(matches!(
+        read_backup(&bucket, &[], started).await,
+        Err(RestoreError::TakenOver { .. })
+    ));
 }
 
 #[test]

@@ -127,12 +127,11 @@ pub struct RestoreReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicReport {
     pub name: String,
-    /// A topic with none of these three flags is restored without records.
+    /// A topic that is not tiered, is no schedule topic and has no backed up contents is restored without records.
     pub is_tiered: bool,
     pub is_schedule: bool,
-    /// Whether the records come from the backup of the schema registry.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_registry: bool,
+    /// The contents that a feature restores from its own backup, such as "schemas".
+    pub backed_up_contents: Option<String>,
     pub partitions: usize,
     pub replication_factor: usize,
     pub previous_replication_factor: usize,
