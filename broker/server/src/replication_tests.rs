@@ -1,6 +1,6 @@
 //! The tests of replication that need a running node. In most of them, the test acts as the follower of a real leader.
 
-mod leader_tasks;
+mod schedule;
 
 use std::pin::pin;
 use std::sync::{Arc, mpsc};

@@ -137,7 +137,7 @@ fn pure_code_has_no_side_effects() {
     );
 }
 
-/// Delayed delivery reaches this code only through its topic extension and its leader task.
+/// Delayed delivery reaches this code only through its topic extension and its component.
 #[test]
 fn the_data_path_does_not_mention_schedule_topics() {
     let terms = [

@@ -1,18 +1,15 @@
 //! The extension points through which a feature plugs into a node.
 //!
-//! A feature implements [`Component`] to take part in startup, metadata updates, metrics and shutdown. If it works on the
-//! partitions that the broker leads, it implements [`LeaderTask`], and [`LeaderTasks`] is its component. If it
+//! A feature implements [`Component`] to take part in startup, metadata updates, metrics and shutdown. If it
 //! restricts the records of a topic or changes their compaction, it implements [`TopicExtension`]. If its state is in a topic that
 //! must survive the loss of the cluster, it implements [`TopicBackup`].
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod component;
-mod leader_tasks;
 mod topic_backup;
 mod topic_extension;
 
 pub use component::{Component, Components};
-pub use leader_tasks::{LeaderTask, LeaderTasks};
 pub use topic_backup::{TopicBackup, TopicContents};
 pub use topic_extension::{
     ProduceCheck, ProduceChecks, ProducedBatch, Rejection, TopicExtension, apply_extensions,

@@ -8,6 +8,8 @@ use protocol_codec::{LeaderEpoch, Uuid};
 use storage::Log;
 
 /// Storage outside the brokers that holds the older records of partitions. A `key` is a topic ID and a partition index.
+///
+/// Tiered storage is the only implementation. It depends on replication, so this trait keeps the dependency one-way.
 pub trait RemoteLog: Debug + Send + Sync {
     /// Returns whether an out-of-sync follower should skip the remote records although its leader may still have them.
     fn should_skip(&self, key: (Uuid, i32), log: &Log) -> bool;

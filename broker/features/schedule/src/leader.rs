@@ -4,24 +4,19 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_component::LeaderTask;
 use broker_replication::Partition;
 use broker_replication::inter_broker::{LocalProducer, produce_batch};
 use broker_replication::node::NodeContext;
 use broker_replication::produce_wait::DelayedProduce;
 use bytes::Bytes;
-use controller::image::configs::ConfigResource;
-use controller::image::topics::TopicImage;
-use controller::state::schedule::DELIVER_TO;
-use controller::{BoxFuture, MetadataImage};
+use controller::BoxFuture;
 use node_common::blocking;
-use node_common::prometheus::exposition::Exposition;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
-use storage::{RequiredAcks, TopicPartition};
+use storage::RequiredAcks;
 use tokio::sync::Notify;
 
-use crate::{DeliveryError, Host, SchedulePartition, Scheduler, Target, deliver, metrics};
+use crate::{DeliveryError, Host, SchedulePartition, Scheduler, Target, deliver};
 
 /// How long a write waits for followers before it is reported as failed and repeated.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +28,7 @@ pub type ProducerIds = Arc<dyn Fn() -> BoxFuture<Result<i64, ErrorCode>> + Send 
 pub type BeforeDelivery =
     Box<dyn Fn(Leader, Arc<SchedulePartition>) -> BoxFuture<()> + Send + Sync>;
 
-/// The leader task of schedule topics.
+/// The parts of a broker that the delivery tasks use.
 pub struct DelayedDelivery {
     pub node: Arc<NodeContext>,
     pub scheduler: Arc<Scheduler>,
@@ -65,17 +60,10 @@ impl Leader {
     }
 }
 
-impl LeaderTask for DelayedDelivery {
-    fn applies_to(&self, topic: &TopicImage, image: &MetadataImage) -> bool {
-        image.configs.value(&ConfigResource::topic(topic.name.clone()), DELIVER_TO).is_some()
-    }
-
-    /// A clock that is ahead would deliver records early.
-    fn ready(&self) -> BoxFuture<()> {
-        Box::pin(self.node.clock_checked.clone().cancelled_owned())
-    }
-
-    fn elected(
+impl DelayedDelivery {
+    /// Returns the task for one leader epoch, which may be dropped at any await. `None` skips the partition until its
+    /// next change, for example if its log is offline.
+    pub(crate) fn task(
         self: Arc<Self>,
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
@@ -97,14 +85,6 @@ impl LeaderTask for DelayedDelivery {
             }
             deliver(leader, self.scheduler.clone(), state).await;
         }))
-    }
-
-    fn resigned(&self, partition: &TopicPartition) {
-        self.scheduler.remove(partition);
-    }
-
-    fn collect(&self, out: &mut Exposition) {
-        metrics::collect(&self.scheduler, self.node.clock.estimate_ms(), out);
     }
 }
 

@@ -12,13 +12,15 @@
 //! | `reader.rs` | reading the schedule log |
 //! | `scheduler.rs` | the limits and the status of all partitions of a broker |
 //! | `delivery.rs` | the task of one partition |
-//! | `leader.rs` | starting that task on the leader, and its access to the broker |
+//! | `component.rs` | starting and aborting that task on the leader |
+//! | `leader.rs` | the task's access to the broker |
 //! | `metrics.rs` | the metrics |
 //! | `backup.rs` | copying the log for a backup, and replaying the copy |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod backup;
 mod check;
+mod component;
 mod delivery;
 mod error;
 mod extension;
@@ -31,6 +33,7 @@ mod scheduler;
 mod target;
 
 pub use backup::{BackupCursor, Replay};
+pub use component::ScheduleComponent;
 pub use delivery::{Host, deliver};
 pub use error::DeliveryError;
 pub use extension::ScheduleExtension;

@@ -5,11 +5,11 @@ mod coordinators;
 use std::sync::Arc;
 
 use broker_balancer::BalancerComponent;
-use broker_component::{Component, LeaderTasks, TopicExtension};
+use broker_component::{Component, TopicExtension};
 use broker_registry::validation::Validation;
 use broker_replication::inter_broker::LocalProducer;
 use broker_restore::{Backups, restore_schedules};
-use broker_schedule::{DelayedDelivery, ScheduleExtension};
+use broker_schedule::{DelayedDelivery, ScheduleComponent, ScheduleExtension};
 use controller::BoxFuture;
 
 use self::coordinators::Coordinators;
@@ -28,7 +28,7 @@ pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn 
     let (node, replicas) = (broker.node(), broker.replicas());
     let mut list: Vec<Arc<dyn Component>> = vec![
         Arc::new(Coordinators(broker.clone())),
-        Arc::new(LeaderTasks::new(delayed_delivery(broker), replicas.clone())),
+        Arc::new(ScheduleComponent::new(delayed_delivery(broker), replicas.clone())),
         Arc::new(Tasks(broker.clone(), background::report_directories)),
         Arc::new(BalancerComponent::new(node.clone(), replicas.logs().clone())),
         Arc::new(Tasks(broker.clone(), background::start_replication)),
@@ -52,9 +52,9 @@ pub(super) fn list(broker: &Arc<Broker>, validation: Validation) -> Vec<Arc<dyn 
     list
 }
 
-fn delayed_delivery(broker: &Arc<Broker>) -> Arc<DelayedDelivery> {
+fn delayed_delivery(broker: &Arc<Broker>) -> DelayedDelivery {
     let own = broker.clone();
-    Arc::new(DelayedDelivery {
+    DelayedDelivery {
         node: broker.node().clone(),
         scheduler: broker.scheduler().clone(),
         local: local_producer(broker),
@@ -63,7 +63,7 @@ fn delayed_delivery(broker: &Arc<Broker>) -> Arc<DelayedDelivery> {
             Box::pin(async move { next_producer_id(&broker).await })
         }),
         restore: broker.tier().cloned().map(restore_schedules),
-    })
+    }
 }
 
 /// Returns a function that passes the broker's own Produce requests to its handler.

@@ -16,6 +16,8 @@ pub type IsObsolete = Box<dyn Fn(&BatchHeader, &RecordView<'_>) -> bool + Send +
 ///
 /// A *state record* in the log itself defines which records are obsolete. The results must depend only on the arguments
 /// and on immutable configs, so that all replicas discard the same records.
+///
+/// The only implementation is in a feature that depends on storage, so this trait keeps the dependency one-way.
 pub trait CompactionFilter: Any + Debug + Send + Sync {
     /// Appends the key under which the keyless record at `offset` is compacted to `key`, which is empty.
     fn implicit_key(&self, offset: Offset, key: &mut Vec<u8>);

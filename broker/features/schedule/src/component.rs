@@ -1,16 +1,15 @@
-//! The supervisor that runs one task for each partition that this broker leads, and for each leader epoch.
+//! The component that runs one delivery task for each schedule partition that this broker leads, and for each leader epoch.
 //!
 //! A task is aborted shortly after its epoch has ended. Its writes must therefore name the epoch, so that the log rejects
 //! the late ones.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use broker_component::Component;
 use broker_replication::{Partition, ReplicaManager};
 use controller::image::configs::ConfigResourceType;
-use controller::image::topics::TopicImage;
 use controller::{BoxFuture, MetadataDelta, MetadataImage};
 use node_common::prometheus::exposition::Exposition;
 use node_common::task::spawn;
@@ -20,39 +19,14 @@ use storage::TopicPartition;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::Component;
+use crate::{DelayedDelivery, metrics};
 
-/// The work of a feature on each partition that this broker leads.
-pub trait LeaderTask: Send + Sync {
-    /// Returns whether the partitions of `topic` need a task. It is called when the topic is created or its configs change.
-    fn applies_to(&self, topic: &TopicImage, image: &MetadataImage) -> bool;
-
-    /// Waits until the first task may start. The startup of the broker does not wait for it.
-    fn ready(&self) -> BoxFuture<()> {
-        Box::pin(async {})
-    }
-
-    /// Returns the task for one leader epoch, which may be dropped at any await. A task that returns or panics is not
-    /// restarted in that epoch. `None` skips the partition until its next change, for example if its log is offline.
-    fn elected(
-        self: Arc<Self>,
-        partition: &Arc<Partition>,
-        epoch: LeaderEpoch,
-    ) -> Option<BoxFuture<()>>;
-
-    /// Releases the state of a partition whose task has been aborted. It precedes the partition's next
-    /// [`LeaderTask::elected`], and is not called for a shutdown.
-    fn resigned(&self, _partition: &TopicPartition) {}
-
-    /// See [`Component::collect`].
-    fn collect(&self, _out: &mut Exposition) {}
-}
-
-/// The component that supervises a [`LeaderTask`]. It has no timer, and only the selected topics wake it.
-pub struct LeaderTasks {
-    feature: Arc<dyn LeaderTask>,
+/// Starts and aborts the delivery tasks. It has no timer, and only schedule topics wake it.
+#[derive(Debug)]
+pub struct ScheduleComponent {
+    delivery: Arc<DelayedDelivery>,
     replicas: Arc<ReplicaManager>,
-    /// The IDs of the topics that the feature applies to.
+    /// The IDs of the schedule topics.
     selected: Mutex<BTreeSet<Uuid>>,
     changed: Notify,
     is_stopped: AtomicBool,
@@ -60,15 +34,21 @@ pub struct LeaderTasks {
 
 type Running = BTreeMap<TopicPartition, (Arc<Partition>, LeaderEpoch, JoinHandle<()>)>;
 
-impl LeaderTasks {
-    /// Creates the supervisor. It starts no task.
-    pub fn new(feature: Arc<dyn LeaderTask>, replicas: Arc<ReplicaManager>) -> Self {
-        let (selected, changed, is_stopped) = Default::default();
-        Self { feature, replicas, selected, changed, is_stopped }
+impl ScheduleComponent {
+    /// Creates the component. It starts no task.
+    pub fn new(delivery: DelayedDelivery, replicas: Arc<ReplicaManager>) -> Self {
+        Self {
+            delivery: Arc::new(delivery),
+            replicas,
+            selected: Mutex::default(),
+            changed: Notify::new(),
+            is_stopped: AtomicBool::new(false),
+        }
     }
 
     async fn run(self: Arc<Self>) {
-        self.feature.ready().await;
+        // A clock that is ahead would deliver records early.
+        self.delivery.node.clock_checked.cancelled().await;
         let mut running = Running::new();
         loop {
             self.changed.notified().await;
@@ -87,7 +67,7 @@ impl LeaderTasks {
                 && partition.leadership().epoch == *epoch;
             if !is_current {
                 task.abort();
-                self.feature.resigned(name);
+                self.delivery.scheduler.remove(name);
             }
             is_current
         });
@@ -96,7 +76,7 @@ impl LeaderTasks {
             if leadership.leader == Some(self.replicas.context().node_id)
                 && selected.contains(&partition.topic_id())
                 && !running.contains_key(name)
-                && let Some(task) = self.feature.clone().elected(partition, leadership.epoch)
+                && let Some(task) = self.delivery.clone().task(partition, leadership.epoch)
             {
                 running.insert(name.clone(), (partition.clone(), leadership.epoch, spawn(task)));
             }
@@ -104,7 +84,7 @@ impl LeaderTasks {
     }
 }
 
-impl Component for LeaderTasks {
+impl Component for ScheduleComponent {
     fn on_start(self: Arc<Self>) -> BoxFuture<()> {
         Box::pin(async move {
             spawn(self.run());
@@ -121,7 +101,7 @@ impl Component for LeaderTasks {
         let configs =
             delta.configs_changed.keys().filter(|it| it.kind == ConfigResourceType::Topic);
         for topic in created.chain(configs.filter_map(|it| image.topics.by_name(&it.name))) {
-            is_changed |= if self.feature.applies_to(topic, image) {
+            is_changed |= if image.is_schedule(&topic.name) {
                 selected.insert(topic.id)
             } else {
                 selected.remove(&topic.id)
@@ -133,17 +113,11 @@ impl Component for LeaderTasks {
     }
 
     fn collect(&self, out: &mut Exposition) {
-        self.feature.collect(out);
+        metrics::collect(&self.delivery.scheduler, self.delivery.node.clock.estimate_ms(), out);
     }
 
     fn on_drain(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
         self.changed.notify_one();
-    }
-}
-
-impl fmt::Debug for LeaderTasks {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LeaderTasks").field("selected", &self.selected).finish_non_exhaustive()
     }
 }
