@@ -1,4 +1,4 @@
-//! Request handlers: one file per API, named after its messages.
+//! Request handlers: one file per API, named after its messages. `json_api.rs` registers the private APIs of features.
 //!
 //! A handler is `pub async fn handle(broker: &Broker, context: &RequestContext, request: api::Request) ->
 //! api::Response`. The codec omits the fields that a version lacks, so handlers check the version only where its
@@ -16,9 +16,7 @@ pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
 pub(crate) mod authorized_operations;
-pub(crate) mod balancer;
 pub(crate) mod by_topic;
-pub(crate) mod console;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod create_acls;
@@ -60,6 +58,7 @@ pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
 pub(crate) mod initialize_share_group_state;
 pub(crate) mod join_group;
+mod json_api;
 pub(crate) mod leave_group;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
@@ -68,7 +67,6 @@ pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 mod marker_state;
 pub(crate) mod metadata;
-pub(crate) mod mirror;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
@@ -82,12 +80,10 @@ pub(crate) mod quorum_messages;
 mod read_only;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
-pub(crate) mod registry;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
-pub(crate) mod schedule;
 pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
@@ -99,10 +95,11 @@ pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod submit;
 pub(crate) mod sync_group;
-pub(crate) mod tier;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 pub(crate) mod write_share_group_state;
 pub(crate) mod write_txn_markers;
+
+pub(crate) use json_api::{balancer, console, mirror, registry, schedule, tier};

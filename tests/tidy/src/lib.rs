@@ -193,7 +193,8 @@ fn codec_and_storage_deny_panics() {
     assert!(workspace_lints.contains("unwrap_used = \"deny\""));
 }
 
-/// Each API has a schema, a handler and a test file that are named after it.
+/// Each API has a schema, a handler and a test file that are named after it. A private JSON API is registered instead
+/// of having a file in `handlers`.
 #[test]
 fn every_served_api_has_its_three_files() {
     let dispatch = read("broker/server/src/api.rs");
@@ -209,11 +210,13 @@ fn every_served_api_has_its_three_files() {
         ("broker/server/src/handlers", "rs"),
         ("tests/tests/it/api", "rs"),
     ];
+    let json_apis = read("broker/server/src/handlers/json_api.rs");
     let mut missing = Vec::new();
     for module in modules {
+        let is_registered = json_apis.contains(&format!("\n    {module} => "));
         for (dir, extension) in locations {
             let path = format!("{dir}/{module}.{extension}");
-            if !workspace().join(&path).is_file() {
+            if !(workspace().join(&path).is_file() || is_registered && dir.ends_with("handlers")) {
                 missing.push(path);
             }
         }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use broker_client::json_api::balancer::BalancerRequest;
+use broker_replication::error_mapping::ToErrorCode as _;
 use controller::command::CallBalancer;
 use controller::{ApiError, ControllerError, ControllerHandle};
 use serde::{Deserialize, Serialize};
@@ -31,30 +32,22 @@ pub(crate) enum Reply {
     Failed(ControllerError),
 }
 
-/// The reason why a request has no response.
-#[derive(Debug)]
-pub enum CallError {
-    /// The balancer rejected the request.
-    Rejected(ApiError),
-    /// The request did not reach the balancer, or its change was not committed.
-    Controller(ControllerError),
-}
-
 /// Sends an authorized request to the balancer, and returns its JSON response.
 ///
 /// # Errors
 /// The balancer rejects the request, or there is no active controller.
-pub async fn forward(
+pub(crate) async fn forward(
     controller: &ControllerHandle,
     request: BalancerRequest,
-) -> Result<String, CallError> {
+) -> Result<String, ApiError> {
+    let failed = |error: ControllerError| ApiError::new(error.error_code(), error.to_string());
     let mut call = Call::Request(request, None);
     // A ticket expires after a few seconds, and the balancer then responds with the information that it has.
     loop {
-        match send(controller, &call).await.map_err(CallError::Controller)? {
+        match send(controller, &call).await.map_err(failed)? {
             Reply::Done(response) => return Ok(response),
-            Reply::Rejected(error) => return Err(CallError::Rejected(error)),
-            Reply::Failed(error) => return Err(CallError::Controller(error)),
+            Reply::Rejected(error) => return Err(error),
+            Reply::Failed(error) => return Err(failed(error)),
             Reply::Pending(pending) => {
                 if let Call::Request(_, ticket) = &mut call {
                     *ticket = Some(pending);

@@ -8,6 +8,7 @@
 //! - `runner` connects the machine to the controller, and `reporter` sends it the disk usage of each broker.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+mod api;
 mod call;
 mod component;
 mod machine;
@@ -19,5 +20,5 @@ mod runner;
 mod tests;
 mod usage;
 
-pub use self::call::{CallError, forward};
+pub use self::api::BalancerApi;
 pub use self::component::BalancerComponent;

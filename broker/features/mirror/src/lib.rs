@@ -16,10 +16,12 @@
 //! | `rewind.rs` | preparing groups and transactions for a failback |
 //! | `check.rs` | the dry run |
 //! | `sync.rs` | the tasks that one broker runs for each mirror |
+//! | `api.rs` | the permissions of the Mirror API |
 //! | `service.rs` | the component, and the requests of the Mirror API |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod acls;
+mod api;
 mod check;
 mod checkpoint;
 mod configs;
@@ -37,5 +39,6 @@ mod submit;
 mod sync;
 mod topics;
 
+pub use api::MirrorApi;
 pub use context::{CreateTopic, SummarizeShare};
 pub use service::Mirroring;

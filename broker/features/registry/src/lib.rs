@@ -3,6 +3,7 @@
 //! docs/internals/schema-registry.md explains the design.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+mod api;
 mod cpu_limit;
 mod decide;
 pub mod error;
@@ -14,4 +15,5 @@ pub mod store;
 pub mod subject;
 pub mod validation;
 
+pub use api::RegistryApi;
 pub use service::Registry;

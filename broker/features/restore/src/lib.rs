@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `api.rs` | the Tier API |
 //! | `component.rs` | starts the tasks |
 //! | `backup.rs` | the task that uploads backups |
 //! | `format.rs` | the format of a backup; `broker_tier::backup` defines the keys |
@@ -18,6 +19,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod access;
+mod api;
 mod backup;
 mod component;
 mod error;
@@ -34,11 +36,9 @@ mod shares;
 mod source;
 mod transactions;
 
-pub use self::backup::relay::store_backup;
+pub use self::api::TierApi;
 pub use self::component::Backups;
 pub use self::error::RestoreError;
 pub use self::gate::{RestoreGate, RestorePending, waits_for_restore};
 pub use self::node::Node;
-pub use self::offsets::commit_offsets;
-pub use self::restore::restore;
-pub use self::schedules::{is_schedule_restored, restore_schedules};
+pub use self::schedules::restore_schedules;

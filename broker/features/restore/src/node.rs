@@ -31,11 +31,11 @@ pub struct Node<'a> {
     pub scheduler: &'a Scheduler,
     pub features: Vec<Arc<dyn TopicBackup>>,
     /// Returns the connection to another broker.
-    pub client_for: &'a (dyn Fn(BrokerId) -> Option<Client> + Sync),
+    pub client_for: Box<dyn Fn(BrokerId) -> Option<Client> + Send + Sync + 'a>,
     /// Sends a request to the coordinator of a share partition.
-    pub change_share: &'a (dyn Fn(ShareKey, StateRequest) -> ShareChange + Sync),
+    pub change_share: Box<dyn Fn(ShareKey, StateRequest) -> ShareChange + Send + Sync + 'a>,
     /// Starts creating an internal topic.
-    pub create_topic: &'a (dyn Fn(&str) + Sync),
+    pub create_topic: Box<dyn Fn(&str) + Send + Sync + 'a>,
 }
 
 impl fmt::Debug for Node<'_> {

@@ -163,7 +163,7 @@ async fn send(
 
 /// Commits offsets on this broker's coordinator and returns one error code per element. It accepts them only during a
 /// restore, because it does not check the ACLs of groups.
-pub async fn commit_offsets(node: &Node<'_>, commits: &[GroupOffsets]) -> Vec<i16> {
+pub(crate) async fn commit_offsets(node: &Node<'_>, commits: &[GroupOffsets]) -> Vec<i16> {
     let image = node.tier.image();
     let mut results = Vec::new();
     for commit in commits {

@@ -34,7 +34,7 @@ const PARTITIONS_PER_COMMAND: usize = 2000;
 /// # Errors
 /// [`RestoreError::Incomplete`] if the bucket or the cluster may have been changed. After any other error, both are
 /// unchanged.
-pub async fn restore(
+pub(crate) async fn restore(
     node: &Node<'_>,
     url: &str,
     dry_run: bool,

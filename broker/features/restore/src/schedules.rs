@@ -115,7 +115,7 @@ async fn download(bucket: &Bucket, key: &ScheduleKey) -> Result<(Progress, Bytes
 ///
 /// # Errors
 /// The reason that the last attempt has failed, or that this broker does not lead the partition.
-pub fn is_schedule_restored(
+pub(crate) fn is_schedule_restored(
     scheduler: &Scheduler,
     topic: &str,
     index: i32,

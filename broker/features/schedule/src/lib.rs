@@ -14,10 +14,12 @@
 //! | `delivery.rs` | the task of one partition |
 //! | `component.rs` | starting and aborting that task on the leader |
 //! | `leader.rs` | the task's access to the broker |
+//! | `api.rs` | the Schedule API |
 //! | `metrics.rs` | the metrics |
 //! | `backup.rs` | copying the log for a backup, and replaying the copy |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+mod api;
 mod backup;
 mod check;
 mod component;
@@ -32,6 +34,7 @@ mod reader;
 mod scheduler;
 mod target;
 
+pub use api::ScheduleApi;
 pub use backup::{BackupCursor, Replay};
 pub use component::ScheduleComponent;
 pub use delivery::{Host, deliver};

@@ -66,7 +66,10 @@ async fn send(client: &Client, owner: BucketOwner, new: &Snapshot) -> Result<(),
 ///
 /// # Errors
 /// The backup is malformed, this cluster does not own the bucket with its generation, or a request failed.
-pub async fn store_backup(tier: &Arc<Tier>, backup: RelayedBackup) -> Result<(), RestoreError> {
+pub(crate) async fn store_backup(
+    tier: &Arc<Tier>,
+    backup: RelayedBackup,
+) -> Result<(), RestoreError> {
     let (Some(key), Ok(bytes)) =
         (OffsetsKey::parse(&backup.key), STANDARD.decode(&backup.contents))
     else {

@@ -4,44 +4,52 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker_client::json_api::console::{ConsoleAction, ConsoleRequest, Identity};
-use broker_client::json_api::{JsonResponse as _, encode_body, parse_request};
+use broker_client::json_api::{JsonResponse as _, encode_body};
+use broker_component::{BodyGuard, Caller, JsonApi};
 use broker_replication::inter_broker::client_on;
 use broker_replication::node::Link;
-use broker_security::context::{ConnectionInfo, RequestContext};
+use broker_security::Operation;
+use broker_security::context::ConnectionInfo;
+use bytes::Bytes;
 use controller::ApiError;
-use protocol_codec::messages::console::{Request, Response};
+use protocol_codec::messages::console::Request;
 use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use tokio::time::timeout;
 
 use crate::broker::Broker;
 
-/// The size limit of a request, which allows for thousands of groups.
-const BODY_BYTES_MAX: usize = 256 << 10;
-
 /// The longest wait for a broker to confirm its proof.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) async fn handle(
-    broker: &Broker,
-    context: &RequestContext,
-    request: Request,
-) -> Response {
-    let result = execute(broker, &context.connection, &request.body).await;
-    Response::from_result(result.and_then(|identity| encode_body(&identity)))
+/// The Console API of any broker. It is part of the server, because it changes the principal of its connection.
+pub(super) struct ConsoleApi<'a>(pub(super) &'a Broker);
+
+impl JsonApi for ConsoleApi<'_> {
+    type Request = ConsoleRequest;
+
+    // The limit allows for thousands of groups.
+    const GUARDS: &'static [BodyGuard] =
+        &[BodyGuard::Size(256 << 10, "give the user fewer groups")];
+
+    /// The dispatcher has checked `ClusterAction`.
+    fn operation(_: &ConsoleRequest) -> Option<Operation> {
+        None
+    }
+
+    async fn execute(
+        &self,
+        caller: &dyn Caller,
+        request: ConsoleRequest,
+    ) -> Result<Bytes, ApiError> {
+        encode_body(&execute(self.0, &caller.context().connection, request).await?)
+    }
 }
 
 async fn execute(
     broker: &Broker,
     connection: &ConnectionInfo,
-    body: &[u8],
+    request: ConsoleRequest,
 ) -> Result<Option<Identity>, ApiError> {
-    if body.len() > BODY_BYTES_MAX {
-        return Err(ApiError::invalid(format!(
-            "the request has {} bytes, but the limit is {BODY_BYTES_MAX}; give the user fewer groups",
-            body.len()
-        )));
-    }
-    let request = parse_request::<ConsoleRequest>(body)?;
     if !is_broker(broker, connection, &request).await {
         let message = "only a registered and reachable broker may send this request, on the inter-broker listener";
         return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, message));

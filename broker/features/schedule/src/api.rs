@@ -1,14 +1,14 @@
-//! Schedule: describes the delayed delivery of the partitions that this broker leads. Kafka has no such API.
+//! The Schedule API, which describes the delayed delivery of the partitions that this broker leads.
 
 use std::sync::Arc;
 
+use broker_client::json_api::encode_body;
 use broker_client::json_api::schedule::{
     Backlog, BrokerPending, BrokerTopic, KEY_BYTES_MAX, Key, PENDING_RECORDS_MAX, PartitionStatus,
     PendingRecord, ScheduleRequest,
 };
-use broker_client::json_api::{JsonResponse as _, encode_body, parse_request};
-use broker_schedule::{SchedulePartition, Scheduler};
-use broker_security::context::RequestContext;
+use broker_component::{BodyGuard, Caller, JsonApi};
+use broker_replication::node::NodeContext;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
 use controller::ApiError;
@@ -16,64 +16,72 @@ use controller::image::configs::ConfigResource;
 use controller::image::topics::TopicImage;
 use controller::state::schedule::DELIVER_TO;
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::schedule::{Request, Response};
 
-use crate::broker::Broker;
-use crate::handlers::submit::denied;
+use crate::{SchedulePartition, Scheduler};
 
-/// A body is parsed before its authorization, so its size is limited. A valid one has at most one topic name.
-const BODY_BYTES_MAX: usize = 1024;
-
-pub(crate) async fn handle(
-    broker: &Broker,
-    context: &RequestContext,
-    request: Request,
-) -> Response {
-    Response::from_result(execute(broker, context, &request.body).await)
+/// The Schedule API of any broker.
+#[derive(Debug)]
+pub struct ScheduleApi<'a> {
+    pub node: &'a NodeContext,
+    pub scheduler: &'a Scheduler,
 }
 
-async fn execute(
-    broker: &Broker,
-    context: &RequestContext,
-    body: &[u8],
-) -> Result<Bytes, ApiError> {
-    let image = broker.image();
-    let find = |operation, name: &str| {
-        if !broker.allows(context, operation, Resource::Topic(name)) {
-            return Err(denied(Resource::Topic(name)));
-        }
-        let missing = format!("there is no topic {name}");
-        image.topics.by_name(name).ok_or(ApiError::new(ErrorCode::UnknownTopicOrPartition, missing))
-    };
-    let (led, now_ms) = (broker.scheduler().partitions(), broker.clock().estimate_ms());
-    let describe = |topic: &Arc<TopicImage>| {
-        let target = image.configs.value(&ConfigResource::topic(topic.name.clone()), DELIVER_TO)?;
-        Some(BrokerTopic {
-            topic: topic.name.to_string(),
-            partition_count: topic.partition_count(),
-            target: target.to_string(),
-            target_partition_count: image.topics.by_name(target).map(|it| it.partition_count()),
-            partitions: of_topic(&led, &topic.name)
-                .iter()
-                .filter_map(|it| status(it, now_ms))
-                .collect(),
-        })
-    };
-    match parse_request::<ScheduleRequest>(body.get(..BODY_BYTES_MAX).unwrap_or(body))? {
-        ScheduleRequest::Status { topic: Some(name) } => {
-            encode_body(&describe(find(Operation::Describe, &name)?).as_slice())
-        }
-        ScheduleRequest::Status { topic: None } => {
-            let mut topics: Vec<BrokerTopic> = image.topics.iter().filter_map(describe).collect();
-            topics.retain(|it| {
-                broker.is_visible(context, Operation::Describe, Resource::Topic(&it.topic))
-            });
-            encode_body(&topics)
-        }
-        ScheduleRequest::Pending { topic, limit } => {
-            let partitions = of_topic(&led, &find(Operation::Read, &topic)?.name);
-            let limit = limit.min(PENDING_RECORDS_MAX);
-            encode_body(&pending(broker.scheduler(), partitions, limit).await?)
+impl JsonApi for ScheduleApi<'_> {
+    type Request = ScheduleRequest;
+
+    const GUARDS: &'static [BodyGuard] = &[BodyGuard::Size(1024, "name at most one valid topic")];
+
+    fn operation(_: &ScheduleRequest) -> Option<Operation> {
+        None
+    }
+
+    async fn execute(
+        &self,
+        caller: &dyn Caller,
+        request: ScheduleRequest,
+    ) -> Result<Bytes, ApiError> {
+        let image = self.node.image();
+        let find = |operation, name: &str| {
+            caller.authorize(operation, Resource::Topic(name))?;
+            let missing = format!("there is no topic {name}");
+            image
+                .topics
+                .by_name(name)
+                .ok_or(ApiError::new(ErrorCode::UnknownTopicOrPartition, missing))
+        };
+        let led = self.scheduler.partitions();
+        let now_ms = self.node.clock.estimate_ms();
+        let describe = |topic: &Arc<TopicImage>| {
+            let target =
+                image.configs.value(&ConfigResource::topic(topic.name.clone()), DELIVER_TO)?;
+            Some(BrokerTopic {
+                topic: topic.name.to_string(),
+                partition_count: topic.partition_count(),
+                target: target.to_string(),
+                target_partition_count: image.topics.by_name(target).map(|it| it.partition_count()),
+                partitions: of_topic(&led, &topic.name)
+                    .iter()
+                    .filter_map(|it| status(it, now_ms))
+                    .collect(),
+            })
+        };
+        match request {
+            ScheduleRequest::Status { topic: Some(name) } => {
+                encode_body(&describe(find(Operation::Describe, &name)?).as_slice())
+            }
+            ScheduleRequest::Status { topic: None } => {
+                let mut topics: Vec<BrokerTopic> =
+                    image.topics.iter().filter_map(describe).collect();
+                topics.retain(|it| {
+                    caller.is_visible(Operation::Describe, Resource::Topic(&it.topic))
+                });
+                encode_body(&topics)
+            }
+            ScheduleRequest::Pending { topic, limit } => {
+                let partitions = of_topic(&led, &find(Operation::Read, &topic)?.name);
+                let limit = limit.min(PENDING_RECORDS_MAX);
+                encode_body(&pending(self.scheduler, partitions, limit).await?)
+            }
         }
     }
 }

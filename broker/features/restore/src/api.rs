@@ -1,0 +1,89 @@
+//! The Tier API, which operates tiered storage and the restore.
+
+mod status;
+
+use broker_client::json_api::encode_body;
+use broker_client::json_api::tier::TierRequest;
+use broker_component::{BodyGuard, Caller, JsonApi};
+use broker_security::Operation;
+use broker_security::standard::Requester;
+use bytes::Bytes;
+use controller::ApiError;
+use protocol_codec::ErrorCode;
+
+use crate::backup::relay::store_backup;
+use crate::error::RestoreError;
+use crate::node::Node;
+use crate::offsets::commit_offsets;
+use crate::restore::restore;
+use crate::schedules::is_schedule_restored;
+
+/// The Tier API of any broker. It has no [`Node`] if the broker has no bucket.
+#[derive(Debug)]
+pub struct TierApi<'a>(pub Option<Node<'a>>);
+
+impl JsonApi for TierApi<'_> {
+    type Request = TierRequest;
+
+    const GUARDS: &'static [BodyGuard] = &[BodyGuard::Describe];
+
+    fn operation(request: &TierRequest) -> Option<Operation> {
+        Some(match request {
+            TierRequest::Status | TierRequest::Probe => Operation::Describe,
+            TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
+            TierRequest::RestoreOffsets(_)
+            | TierRequest::StoreBackup(_)
+            | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
+        })
+    }
+
+    async fn execute(&self, caller: &dyn Caller, request: TierRequest) -> Result<Bytes, ApiError> {
+        let node = match &self.0 {
+            Some(node) => node,
+            None if request == TierRequest::Status => return Ok(Bytes::from_static(b"null")),
+            None => return Err(invalid(RestoreError::Disabled)),
+        };
+        let tier = node.tier;
+        match request {
+            TierRequest::Status => {
+                let mut status = status::describe(tier);
+                if let (Some(cause), Some(reason)) =
+                    (&mut status.suspended, caller.pending_restore())
+                {
+                    *cause = format!("{cause}. In addition, {reason}");
+                }
+                encode_body(&status)
+            }
+            TierRequest::Probe => encode_body(&tier.probe().await),
+            TierRequest::StoreBackup(backup) => {
+                store_backup(tier, backup).await.map_err(invalid)?;
+                encode_body(&())
+            }
+            TierRequest::Verify { topic, partition, offset } => {
+                encode_body(&status::verify(tier, &topic, partition, offset).await?)
+            }
+            TierRequest::Restore { url, dry_run, mode } => {
+                let connection = &caller.context().connection;
+                let groups = connection.groups();
+                let operator = Requester {
+                    principal: connection.principal(),
+                    groups: &groups,
+                    address: connection.peer.ip(),
+                };
+                let report = restore(node, &url, dry_run, mode, operator).await;
+                encode_body(&report.map_err(invalid)?)
+            }
+            TierRequest::IsScheduleRestored { topic, partition } => {
+                let result = is_schedule_restored(node.scheduler, &topic, partition);
+                encode_body(&result.map_err(invalid)?)
+            }
+            TierRequest::RestoreOffsets(commits) => {
+                encode_body(&commit_offsets(node, &commits).await)
+            }
+        }
+    }
+}
+
+fn invalid(reason: impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, reason.to_string())
+}
