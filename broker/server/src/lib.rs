@@ -11,6 +11,8 @@
 pub mod api;
 mod auto_topics;
 pub mod broker;
+#[cfg(test)]
+mod client_tests;
 pub mod connection;
 mod consumer_read;
 mod controller_authorizer;

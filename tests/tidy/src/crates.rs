@@ -6,7 +6,7 @@ use super::dependencies::manifest;
 use super::{assert_no_offenders, read};
 
 /// The directory of each crate, and the earlier crates that it may use. It may also use all crates that those may use.
-/// Names omit the prefix `broker-`. Dev-dependencies are exempt.
+/// Names omit the prefix `broker-`. Dev-dependencies only have to follow the order of the folders.
 const ALLOWED: &[(&str, &str)] = &[
     ("controller/crates/protobuf-build", ""),
     ("protocol-codec", ""),
@@ -91,14 +91,20 @@ fn reachable() -> BTreeMap<String, BTreeSet<&'static str>> {
     graph
 }
 
-/// Returns the crates of the workspace that a manifest uses although [`ALLOWED`] does not let it.
-fn violations(manifest: &str) -> Vec<String> {
-    let (graph, user) = (reachable(), package_name(manifest));
+/// Returns the short names in those tables of dependencies whose names `is_selected` accepts.
+fn dependencies(manifest: &str, is_selected: fn(&str) -> bool) -> impl Iterator<Item = &str> {
     let tables = manifest.split("\n[").filter_map(|table| table.split_once("]\n"));
     tables
-        .filter(|(name, _)| name.ends_with("dependencies") && !name.ends_with("dev-dependencies"))
+        .filter(move |(name, _)| name.ends_with("dependencies") && is_selected(name))
         .flat_map(|(_, entries)| entries.lines())
         .filter_map(|entry| entry.trim_start_matches("broker-").split(['.', ' ']).next())
+}
+
+/// Returns the crates of the workspace that a manifest uses although [`ALLOWED`] does not let it.
+fn violations(manifest: &str) -> Vec<String> {
+    let graph = reachable();
+    let user = package_name(manifest);
+    dependencies(manifest, |table| !table.ends_with("dev-dependencies"))
         .filter(|used| graph.contains_key(*used) && !graph[&user].contains(*used))
         .map(|used| format!("{user} uses {used}"))
         .collect()
@@ -130,6 +136,33 @@ fn the_table_allows_no_forbidden_dependency() {
             }
         }
     }
+}
+
+/// Returns the line of `members` in the workspace's manifest that lists the crate in `directory`.
+fn layer(directory: &str) -> usize {
+    let workspace = read("Cargo.toml");
+    let (_, members) = workspace.split_once("\nmembers = [\n").unwrap();
+    let (parent, _) = directory.rsplit_once('/').unwrap_or_default();
+    let patterns = [format!("\"{directory}\""), format!("\"{parent}/*\"")];
+    let mut lines = members.lines().take_while(|line| *line != "]");
+    let layer = lines.position(|line| patterns.iter().any(|pattern| line.contains(pattern)));
+    layer.unwrap_or_else(|| panic!("{directory} is not a member of the workspace"))
+}
+
+#[test]
+fn folders_form_no_cycle_even_in_tests() {
+    let layers: BTreeMap<_, _> = directories()
+        .map(|directory| (package_name(&manifest(directory)), layer(directory)))
+        .collect();
+    let mut offenders = Vec::new();
+    for manifest in directories().map(manifest) {
+        let user = package_name(&manifest);
+        let used = dependencies(&manifest, |_| true);
+        let later =
+            used.filter(|used| layers.get(*used).is_some_and(|layer| *layer > layers[&user]));
+        offenders.extend(later.map(|used| format!("{user} uses {used}")));
+    }
+    assert_no_offenders("these crates use a later line of `members` in Cargo.toml", &offenders);
 }
 
 #[test]

@@ -1,9 +1,8 @@
-//! Tests of the client against an in-process node and against misbehaving peers.
+//! Tests of the client against misbehaving peers. Those against a node are in the server's `client_tests.rs`.
 
 use std::net::SocketAddr;
 
-use broker_server::run::testing::TestNode;
-use protocol_codec::messages::{api_versions, describe_cluster, metadata};
+use protocol_codec::messages::{api_versions, metadata};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -35,25 +34,6 @@ async fn respond_to(stream: &mut TcpStream, request: &[u8]) {
     let response =
         frame::encode_response::<api_versions::Request>(buffer, 0, correlation_id, &response);
     stream.write_all(&response.unwrap().buf).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn many_requests_share_a_connection() {
-    let node = TestNode::start(&[]).await;
-    let client = Client::connect(address(node.address()), ClientConfig::default());
-    let mut calls = tokio::task::JoinSet::new();
-    for version in (0..=2).cycle().take(500) {
-        let client = client.clone();
-        calls.spawn(async move {
-            client.call(version, &api_versions::Request::default()).await.unwrap().api_keys.len()
-        });
-    }
-    let api_counts = calls.join_all().await;
-    assert!(api_counts.iter().all(|apis| *apis == api_counts[0]), "{api_counts:?}");
-    assert_eq!(*client.link().borrow(), ConnectionState::Connected);
-    let cluster = client.call(0, &describe_cluster::Request::default()).await.unwrap();
-    assert_eq!(cluster.brokers.len(), 1);
-    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
