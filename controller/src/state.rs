@@ -44,7 +44,6 @@ pub(crate) mod producer_ids;
 pub(crate) mod random;
 pub(crate) mod reassignments;
 pub mod schedule;
-mod schema_losses;
 pub(crate) mod scram;
 pub mod topic_name;
 pub(crate) mod unclean_recovery;
@@ -55,7 +54,6 @@ pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use feature::{Decided, Feature, Proposal};
 pub use internal_topics::{registered_replication_factor, replication_factor_feature};
 pub use log_reports::LogReports;
-pub use schema_losses::possible_schema_losses;
 
 #[cfg(test)]
 mod tests;
@@ -171,7 +169,6 @@ pub fn decide<C: Decide>(
     for feature in context.features {
         feature.observe(image, decided, &mut records);
     }
-    schema_losses::count_recovery(image, &mut records);
     CommandDecision { records, outcome, budget }
 }
 

@@ -75,6 +75,9 @@ pub struct PartitionRegistration {
     pub leader_recovery_state: i8,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
+    /// An upper bound for the number of events in which the partition has lost committed records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub possible_losses: i32,
 }
 
 impl PartitionRegistration {
@@ -152,6 +155,7 @@ impl PartitionRegistration {
             ),
             leader_epoch: change.leader.map_or(self.leader_epoch, |_| self.leader_epoch.next()),
             partition_epoch: self.partition_epoch + 1,
+            possible_losses: self.possible_losses.saturating_add(change.is_possible_loss.into()),
         }
     }
 }

@@ -160,6 +160,7 @@ fn partition_registration(partition: PartitionRecord) -> PartitionRegistration {
         leader_recovery_state: partition.leader_recovery_state,
         leader_epoch: LeaderEpoch(partition.leader_epoch),
         partition_epoch: partition.partition_epoch,
+        possible_losses: 0,
     }
 }
 
@@ -177,6 +178,7 @@ fn partition_change(change: PartitionChangeRecord) -> PartitionChange {
         directories: change.directories,
         eligible_leader_replicas: change.eligible_leader_replicas.map(broker_ids),
         last_known_elr: change.last_known_elr.map(broker_ids),
+        is_possible_loss: false,
     }
 }
 

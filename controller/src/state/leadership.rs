@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::{BrokerId, Uuid};
 
+use super::DecisionContext;
 use super::partition_update::{PartitionUpdate, await_recovery};
-use super::{DecisionContext, schema_losses};
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{
@@ -48,11 +47,14 @@ pub(super) fn apply_event(
             && partition.replicas == [id]
         {
             // The only replica stays the leader. If it may have lost records, it gets a new leader epoch.
-            if event == BrokerEvent::UncleanRestart(id) && partition.leader == Some(id) {
-                out.push(bump_leader_epoch(topic, partition_id, id));
-            }
-            if event == BrokerEvent::UncleanRestart(id) && &*topic.name == SCHEMAS_TOPIC {
-                schema_losses::count_if(image, out, |_, _| true);
+            if event == BrokerEvent::UncleanRestart(id) {
+                out.push(MetadataRecord::PartitionChange(PartitionChange {
+                    topic_id: topic.id,
+                    partition_id,
+                    leader: partition.leader.map(Some),
+                    is_possible_loss: true,
+                    ..PartitionChange::default()
+                }));
             }
             continue;
         }
@@ -176,15 +178,5 @@ pub(super) fn partitions(
 ) -> impl Iterator<Item = (&Arc<TopicImage>, i32, &Arc<PartitionRegistration>)> {
     image.topics.iter().flat_map(|topic| {
         topic.numbered_partitions().map(move |(id, partition)| (topic, id, partition))
-    })
-}
-
-/// Returns a record that increments the leader epoch without changing the leader.
-fn bump_leader_epoch(topic: &TopicImage, partition_id: i32, leader: BrokerId) -> MetadataRecord {
-    MetadataRecord::PartitionChange(PartitionChange {
-        topic_id: topic.id,
-        partition_id,
-        leader: Some(Some(leader)),
-        ..PartitionChange::default()
     })
 }

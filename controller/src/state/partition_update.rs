@@ -124,6 +124,8 @@ impl<'a> PartitionUpdate<'a> {
             last_known_elr: changed(self.last_known_elr, &current.last_known_elr),
             leader_recovery_state: (self.leader_recovery_state != current.leader_recovery_state)
                 .then_some(self.leader_recovery_state),
+            is_possible_loss: current.leader.is_none()
+                && self.leader.is_some_and(|id| !current.is_in_isr_or_elr(id)),
         };
         let nothing = PartitionChange { topic_id, partition_id, ..PartitionChange::default() };
         Ok((change != nothing).then_some(change))

@@ -53,7 +53,7 @@ fn resource() -> impl Strategy<Value = ConfigResource> {
 
 fn partition() -> impl Strategy<Value = PartitionRegistration> {
     let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids());
-    let numbers = (optional_id(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000);
+    let numbers = (optional_id(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000, 0..3);
     (replicas, numbers).prop_map(|(lists, numbers)| PartitionRegistration {
         replicas: lists.0,
         directories: lists.1,
@@ -66,13 +66,18 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
         leader_recovery_state: numbers.1,
         leader_epoch: LeaderEpoch(numbers.2),
         partition_epoch: numbers.3,
+        possible_losses: numbers.4,
     })
 }
 
 fn change() -> impl Strategy<Value = PartitionChange> {
     let lists = vec(option::of(ids()), 6);
-    let others =
-        (option::of(optional_id()), option::of(any::<i8>()), option::of(vec(uuid(), 0..3)));
+    let others = (
+        option::of(optional_id()),
+        option::of(any::<i8>()),
+        option::of(vec(uuid(), 0..3)),
+        any::<bool>(),
+    );
     (uuid(), any::<i32>(), lists, others).prop_map(|(topic_id, partition_id, lists, others)| {
         let mut lists = lists.into_iter();
         let mut next = || lists.next().flatten();
@@ -88,6 +93,7 @@ fn change() -> impl Strategy<Value = PartitionChange> {
             leader: others.0,
             leader_recovery_state: others.1,
             directories: others.2,
+            is_possible_loss: others.3,
         }
     })
 }

@@ -34,7 +34,7 @@ pub(super) const RESTORE_GAP: i32 = TAKEOVER_GAP + EPOCH_CYCLE * EPOCH_GAP;
 pub(super) struct Writer {
     pub(super) topic_id: Uuid,
     pub(super) epoch: i32,
-    /// See [`controller::state::possible_schema_losses`].
+    /// See [`controller::image::topics::PartitionRegistration::possible_losses`].
     pub(super) losses: i32,
 }
 

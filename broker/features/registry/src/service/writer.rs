@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use broker_replication::Partition;
 use broker_replication::produce_wait::DelayedProduce;
-use controller::state::possible_schema_losses;
 use node_common::blocking;
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
@@ -40,11 +39,15 @@ impl Registry {
         // The epoch is that of the image, so that the catch-up reads from this broker.
         let state = image.topics.by_id(&partition.topic_id()).and_then(|topic| topic.partition(0));
         let state = state.ok_or("its leader has changed")?;
-        let (epoch, losses) = (state.leader_epoch, possible_schema_losses(state));
+        let epoch = state.leader_epoch;
         let (log, _) = partition.leader_log(Some(epoch))?;
         self.replay().await.map_err(|error| error.message)?;
         let mut replayed = self.tail.replayed();
-        let writer = Writer { topic_id: partition.topic_id(), epoch: epoch.0, losses };
+        let writer = Writer {
+            topic_id: partition.topic_id(),
+            epoch: epoch.0,
+            losses: state.possible_losses,
+        };
         let mut records = begin_epoch(writer, &mut replayed)?;
         let outcome = blocking::allow(|| decide(&replayed.store));
         if outcome.records.is_empty() {
