@@ -49,10 +49,8 @@ pub mod topic_name;
 pub(crate) mod unclean_recovery;
 
 pub use alter_configs::{ResolvedChange, resolve_change};
-pub use brokers::unset_min_isr_feature;
 pub use delete_topics::{UNKNOWN_ID, UNKNOWN_NAME};
 pub use feature::{Decided, Feature, Proposal};
-pub use internal_topics::{registered_replication_factor, replication_factor_feature};
 pub use log_reports::LogReports;
 
 #[cfg(test)]

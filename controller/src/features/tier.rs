@@ -15,7 +15,6 @@ use crate::features::tier::image::{
     is_true,
 };
 use crate::image::MetadataImage;
-use crate::image::brokers::BrokerFeature;
 use crate::image::configs::ConfigResourceType;
 use crate::image::record::MetadataRecord;
 use crate::state::brokers::RegisterBroker;
@@ -49,11 +48,6 @@ pub struct StartAdvance {
     pub leader_epoch: LeaderEpoch,
     /// At most the high watermark, which only the leader can check. A value below the current one is ignored.
     pub start_offset: Offset,
-}
-
-/// Returns the entry with which a broker registers that it has a bucket.
-pub fn bucket_feature() -> BrokerFeature {
-    BrokerFeature { name: "barnabas.bucket".into(), min_supported: 0, max_supported: 0 }
 }
 
 /// The result for one element of a command: the record to write, if anything changes.
@@ -305,7 +299,7 @@ fn check_topic_configs(
     if !is_tiered(proposed) || is_tiered(existing) {
         return Ok(());
     }
-    let message = if image.brokers.iter().any(|broker| has_bucket(&broker.features)) {
+    let message = if image.brokers.iter().any(|broker| broker.settings.has_bucket) {
         brokers_without_bucket(image).map(|reason| format!("{TIERING_DISABLED} {reason}"))
     } else {
         Some(TIERING_DISABLED.to_owned())
@@ -339,7 +333,7 @@ fn apply_disabling(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
 
 /// Rejects a broker without a bucket while a topic is tiered. As a leader, it could not serve the remote records.
 fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result<(), ApiError> {
-    if has_bucket(&request.features) {
+    if request.settings.has_bucket {
         return Ok(());
     }
     let Some(topic) = image.topics.iter().find(|topic| image.is_tiered(&topic.name)) else {
@@ -355,13 +349,9 @@ fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result
     ))
 }
 
-fn has_bucket(features: &[BrokerFeature]) -> bool {
-    features.contains(&bucket_feature())
-}
-
 /// Returns a message if any registered broker, even a fenced one, has no bucket.
 pub(super) fn brokers_without_bucket(image: &MetadataImage) -> Option<String> {
-    let broker = image.brokers.iter().find(|broker| !has_bucket(&broker.features))?;
+    let broker = image.brokers.iter().find(|broker| !broker.settings.has_bucket)?;
     Some(format!(
         "Broker {} has no barnabas.tier.url. Restart it with that config, or unregister it if it \
          was removed.",

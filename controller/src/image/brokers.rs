@@ -1,12 +1,13 @@
 //! The registered brokers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
-use super::ApplyError;
+use super::{ApplyError, is_default};
 use crate::features::balancer::image::{BrokerMark, BrokerMarks, DrainOptions};
 use crate::image::record::BrokerRegistrationChange;
 
@@ -36,6 +37,22 @@ pub struct BrokerRegistration {
     pub in_controlled_shutdown: bool,
     /// The IDs of the broker's online log directories.
     pub log_dirs: Vec<Uuid>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings: BrokerSettings,
+}
+
+/// The static configs of a broker on which decisions depend. The active controller may be a node with other configs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct BrokerSettings {
+    /// Whether the broker has a bucket for tiered storage.
+    pub has_bucket: bool,
+    /// Whether the broker sets `barnabas.registry.listeners`.
+    pub has_registry: bool,
+    /// Whether the broker is not a controller and does not set `min.insync.replicas`.
+    pub inherits_min_isr: bool,
+    /// The configured replication factors of the internal topics that the broker uses, by topic name.
+    pub replication_factors: BTreeMap<Arc<str>, usize>,
 }
 
 impl Default for BrokerRegistration {
@@ -50,6 +67,7 @@ impl Default for BrokerRegistration {
             fenced: false,
             in_controlled_shutdown: false,
             log_dirs: Vec::new(),
+            settings: BrokerSettings::default(),
         }
     }
 }

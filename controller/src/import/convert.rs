@@ -11,7 +11,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, StrBytes};
 
 use super::ReplayError;
 use crate::acl::AclBinding;
-use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
+use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
@@ -116,6 +116,7 @@ fn registration(broker: RegisterBrokerRecord) -> BrokerRegistration {
         fenced: broker.fenced,
         in_controlled_shutdown: broker.in_controlled_shutdown,
         log_dirs: broker.log_dirs,
+        settings: BrokerSettings::default(),
     }
 }
 

@@ -10,7 +10,7 @@ use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
 use super::{Decide, Decision, DecisionContext, Flags, Proposal, checked_broker, internal_topics};
 use crate::error::ApiError;
-use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
+use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
 use crate::image::configs::{ConfigResource, ConfigsImage};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::topics::{LOST_DIRECTORY, PartitionRegistration, UNASSIGNED_DIRECTORY};
@@ -26,12 +26,6 @@ pub struct ReplicaDirectory {
     pub directory: Uuid,
 }
 
-/// Returns the entry with which a broker registers that it does not set `min.insync.replicas`. It has the form of a
-/// feature that is never finalized, so older releases ignore it.
-pub fn unset_min_isr_feature() -> BrokerFeature {
-    BrokerFeature { name: "barnabas.min.isr.unset".into(), min_supported: 0, max_supported: 0 }
-}
-
 /// A broker's registration request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegisterBroker {
@@ -41,6 +35,7 @@ pub struct RegisterBroker {
     pub incarnation_id: Uuid,
     pub endpoints: Vec<BrokerEndpoint>,
     pub features: Vec<BrokerFeature>,
+    pub settings: BrokerSettings,
     pub rack: Option<Arc<str>>,
     pub log_dirs: Vec<Uuid>,
     /// The broker epoch at the last shutdown, if the broker is known to have lost no data since. Without it, the broker
@@ -59,6 +54,7 @@ impl Default for RegisterBroker {
             incarnation_id: Uuid::ZERO,
             endpoints: Vec::new(),
             features: Vec::new(),
+            settings: BrokerSettings::default(),
             rack: None,
             log_dirs: Vec::new(),
             previous_broker_epoch: None,
@@ -115,6 +111,7 @@ impl Decide for RegisterBroker {
             fenced: true,
             in_controlled_shutdown: false,
             log_dirs: self.log_dirs.clone(),
+            settings: self.settings.clone(),
         }));
         out.extend(inherited_min_isr(image, self, context));
         Ok(epoch)
@@ -129,9 +126,7 @@ fn inherited_min_isr(
     context: &DecisionContext<'_>,
 ) -> Option<MetadataRecord> {
     let resource = ConfigResource::default_broker();
-    if !request.features.contains(&unset_min_isr_feature())
-        || image.configs.value(&resource, MIN_ISR).is_some()
-    {
+    if !request.settings.inherits_min_isr || image.configs.value(&resource, MIN_ISR).is_some() {
         return None;
     }
     let min_isr = context.rules.election(&ConfigsImage::default(), "").min_insync_replicas;

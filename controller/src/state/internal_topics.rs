@@ -8,22 +8,9 @@ use protocol_codec::BrokerId;
 
 use super::{DecisionContext, reassignments};
 use crate::image::MetadataImage;
-use crate::image::brokers::{BrokerFeature, BrokerRegistration};
+use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
-
-/// The prefix of the entries of a broker registration that hold the replication factor of an internal topic.
-const FACTOR_PREFIX: &str = "barnabas.replicas.";
-
-/// Returns the entry with which a broker registers its configured replication factor of an internal topic. It has the
-/// form of a feature that is never finalized, so older releases ignore it.
-pub fn replication_factor_feature(topic: &str, factor: usize) -> BrokerFeature {
-    BrokerFeature {
-        name: format!("{FACTOR_PREFIX}{topic}").into(),
-        min_supported: 0,
-        max_supported: i16::try_from(factor).unwrap_or(i16::MAX),
-    }
-}
 
 /// Returns the replication factor to which an internal topic grows, or `None` for other topics. It is a broker config,
 /// so a dedicated controller uses the highest value that a broker has registered.
@@ -44,13 +31,11 @@ fn target_factor(
 }
 
 /// Returns the highest replication factor that a broker has registered for `topic`.
-pub fn registered_replication_factor(image: &MetadataImage, topic: &str) -> Option<usize> {
+fn registered_replication_factor(image: &MetadataImage, topic: &str) -> Option<usize> {
     image
         .brokers
         .iter()
-        .flat_map(|broker| broker.features.iter())
-        .filter(|feature| feature.name.strip_prefix(FACTOR_PREFIX) == Some(topic))
-        .filter_map(|feature| usize::try_from(feature.max_supported).ok())
+        .filter_map(|broker| broker.settings.replication_factors.get(topic).copied())
         .max()
 }
 

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, Uuid};
 
 use crate::acl::AclBinding;
-use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
+use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, VoterOverride};
@@ -115,7 +115,17 @@ fn broker() -> impl Strategy<Value = BrokerRegistration> {
     let ids = (id_below(5), any::<i64>(), uuid(), vec(uuid(), 0..3));
     let rest =
         (vec(endpoint, 0..3), vec(feature, 0..3), option::of(text()), any::<bool>(), any::<bool>());
-    (ids, rest).prop_map(|(ids, rest)| BrokerRegistration {
+    let settings =
+        (any::<[bool; 3]>(), vec((text(), 0..5_usize), 0..3)).prop_map(|(flags, factors)| {
+            BrokerSettings {
+                has_bucket: flags[0],
+                has_registry: flags[1],
+                inherits_min_isr: flags[2],
+                replication_factors: factors.into_iter().collect(),
+            }
+        });
+    (ids, rest, settings).prop_map(|(ids, rest, settings)| BrokerRegistration {
+        settings,
         id: ids.0,
         epoch: ids.1,
         incarnation_id: ids.2,

@@ -9,7 +9,6 @@ use std::time::Duration;
 use broker_bucket::BucketError;
 use bytes::Bytes;
 use controller::MetadataImage;
-use controller::features::tier::bucket_feature;
 use controller::features::tier::image::{BackupPosition, BucketOwner};
 use protocol_codec::BrokerId;
 use tokio::time::Instant;
@@ -49,7 +48,7 @@ pub struct BackupAge {
 /// Returns the active brokers that have a bucket, by ID. Brokers without one can join while no topic is tiered.
 pub fn brokers_with_bucket(image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
     let active = image.brokers.iter().filter(|broker| broker.is_active());
-    active.filter(|broker| broker.features.contains(&bucket_feature())).map(|broker| broker.id)
+    active.filter(|broker| broker.settings.has_bucket).map(|broker| broker.id)
 }
 
 impl Tier {

@@ -12,9 +12,9 @@ use controller::command::{
     AlterConfigs, AnyCommand, AnyOutcome, Bootstrap, BrokerHeartbeat, BrokerIntent, CommitPointers,
     ConfigChange, ConfigOperation, ConfigOperations, CreateTopics, NewTopic, RegisterBroker,
 };
-use controller::features::tier::bucket_feature;
 use controller::features::tier::image::ManifestPointer;
 use controller::forward::ForwardResponse;
+use controller::image::brokers::BrokerSettings;
 use controller::image::configs::ConfigResource;
 use controller::manual::ManualPublisher;
 use controller::{
@@ -191,7 +191,7 @@ fn register(controller: &TestController) {
     controller.submit(RegisterBroker {
         broker_id: NODE,
         incarnation_id: Uuid::ONE,
-        features: vec![bucket_feature()],
+        settings: BrokerSettings { has_bucket: true, ..BrokerSettings::default() },
         log_dirs: controller.logs.online_directory_ids(),
         ..RegisterBroker::default()
     });

@@ -35,8 +35,8 @@ use broker_security::authenticator::Authenticator;
 use broker_security::kerberos::{self, KerberosError};
 use broker_security::tls::{NodeTls, TlsError};
 use controller::command::RegisterBroker;
-use controller::image::brokers::BrokerFeature;
-use controller::state::{features, replication_factor_feature, unset_min_isr_feature};
+use controller::image::brokers::{BrokerFeature, BrokerSettings};
+use controller::state::features;
 use controller::{ApiError, ControllerError, QuorumStatus};
 use node_common::address::Address;
 use node_common::broker_epoch::BrokerEpoch;
@@ -444,7 +444,8 @@ impl Node {
             cluster_id: self.broker.identity().cluster_id().cloned(),
             incarnation_id: storage::random_id::random_uuid().map_err(StartError::Random)?,
             endpoints: self.sockets.endpoints.clone(),
-            features: supported_features(&config),
+            features: supported_features(),
+            settings: registered_settings(&config),
             rack: config.rack.as_deref().map(Into::into),
             log_dirs: self.logs.online_directory_ids(),
             // The partition logs of a restored node are as old as its metadata.
@@ -484,25 +485,26 @@ fn catch_up_delay_reason(quorum: &QuorumStatus, unknown: Option<&Principal>) -> 
     }
 }
 
-fn supported_features(config: &BrokerConfig) -> Vec<BrokerFeature> {
-    let has_bucket = config.tier.is_some();
+fn supported_features() -> Vec<BrokerFeature> {
     let feature = |feature: &features::SupportedFeature| BrokerFeature {
         name: feature.name.into(),
         min_supported: feature.min,
         max_supported: feature.max,
     };
-    let own = has_bucket.then(controller::features::tier::bucket_feature);
-    let factor = |topic: &str| {
-        config
-            .internal_replication_factor(topic)
-            .map(|factor| replication_factor_feature(topic, factor))
-    };
+    features::SUPPORTED.iter().map(feature).collect()
+}
+
+fn registered_settings(config: &BrokerConfig) -> BrokerSettings {
+    let has_registry = !config.registry.listeners.is_empty();
+    let factor = |topic: &str| Some((topic.into(), config.internal_replication_factor(topic)?));
     let topics = [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC];
-    let schemas = config.internal_replication_factor(OFFSETS_TOPIC);
-    let schemas = schemas.filter(|_| !config.registry.listeners.is_empty());
-    let schemas = schemas.map(|factor| replication_factor_feature(SCHEMAS_TOPIC, factor));
-    let factors = topics.into_iter().filter_map(factor).chain(schemas);
-    let inherits = !config.roles.is_controller() && !config.is_explicit("min.insync.replicas");
-    let min_isr = inherits.then(unset_min_isr_feature);
-    features::SUPPORTED.iter().map(feature).chain(own).chain(factors).chain(min_isr).collect()
+    let schemas = config.internal_replication_factor(OFFSETS_TOPIC).filter(|_| has_registry);
+    let schemas = schemas.map(|factor| (SCHEMAS_TOPIC.into(), factor));
+    BrokerSettings {
+        has_bucket: config.tier.is_some(),
+        has_registry,
+        inherits_min_isr: !config.roles.is_controller()
+            && !config.is_explicit("min.insync.replicas"),
+        replication_factors: topics.into_iter().filter_map(factor).chain(schemas).collect(),
+    }
 }

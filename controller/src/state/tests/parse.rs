@@ -344,7 +344,7 @@ fn register(words: &[&str], image: &MetadataImage) -> RegisterBroker {
             ("repeated", _) => {
                 request.incarnation_id = image.brokers.get(broker_id).unwrap().incarnation_id;
             }
-            ("bucket", _) => request.features.push(crate::features::tier::bucket_feature()),
+            ("bucket", _) => request.settings.has_bucket = true,
             ("rack", rack) => request.rack = Some(rack.into()),
             ("dirs", dirs) => {
                 request.log_dirs = dirs.split(',').map(|dir| directory(number(dir))).collect();

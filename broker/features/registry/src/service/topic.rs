@@ -4,7 +4,6 @@ use broker_config::BrokerConfig;
 use broker_config::describe::{Overrides, topic_subset};
 use controller::command::{ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
-use controller::state::registered_replication_factor;
 use controller::{ApiError, MetadataImage};
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use node_common::java_text;
@@ -14,7 +13,7 @@ const POLICY: &str = "cleanup.policy";
 
 /// Returns whether a registered broker sets `barnabas.registry.listeners`.
 pub fn is_in_use(image: &MetadataImage) -> bool {
-    registered_replication_factor(image, SCHEMAS_TOPIC).is_some()
+    image.brokers.iter().any(|broker| broker.settings.has_registry)
 }
 
 /// Checks an action that would lose schemas, such as "deleted", on the topic `name`.
