@@ -10,6 +10,8 @@ use imbl::{OrdMap, OrdSet};
 use protocol_codec::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::is_default;
+
 use super::ApplyError;
 use crate::acl::AclBinding;
 
@@ -45,6 +47,10 @@ pub struct DelegationToken {
     pub issue_timestamp_ms: i64,
     pub max_timestamp_ms: i64,
     pub expiration_timestamp_ms: i64,
+    /// Whether the requester authenticated as a user in the JAAS configuration, usually with SASL/PLAIN. The controller
+    /// does not see that configuration, so each broker checks that the user still exists.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_from_jaas_user: bool,
 }
 
 /// The maximum number of deleted credentials to remember. Dropping one matters only if its user is still in the
@@ -54,11 +60,6 @@ const REMOVED_MAX: usize = 100_000;
 /// The estimated memory of a delegation token, and of each principal in it, apart from the principals' names.
 const TOKEN_OVERHEAD_BYTES: usize = 224;
 const PRINCIPAL_OVERHEAD_BYTES: usize = 48;
-
-/// Starts the ID of a token whose requester is a user in the JAAS configuration. The controller does not see that
-/// configuration, so each broker checks that the user still exists. The ID carries the mark because the record format has
-/// no field for it. Other IDs are base64 and never contain a dot.
-pub(crate) const JAAS_TOKEN_PREFIX: &str = "jaas.";
 
 /// All access control entries by id.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -240,11 +241,6 @@ impl DelegationToken {
     /// Returns whether the token is past its expiry time or its maximum lifetime.
     pub fn is_expired(&self, now_ms: i64) -> bool {
         self.max_timestamp_ms < now_ms || self.expiration_timestamp_ms < now_ms
-    }
-
-    /// Returns whether the requester authenticated as a user in the JAAS configuration, usually with SASL/PLAIN.
-    pub fn is_from_jaas_user(&self) -> bool {
-        self.token_id.starts_with(JAAS_TOKEN_PREFIX)
     }
 
     /// Returns whether `principal` is the owner or a renewer, which may renew and expire the token.

@@ -238,5 +238,6 @@ fn delegation_token(token: &DelegationTokenRecord) -> DelegationToken {
         issue_timestamp_ms: token.issue_timestamp,
         max_timestamp_ms: token.max_timestamp,
         expiration_timestamp_ms: token.expiration_timestamp,
+        is_from_jaas_user: false,
     }
 }

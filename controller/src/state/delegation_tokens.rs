@@ -13,7 +13,7 @@ use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
-use crate::image::security::{DelegationToken, JAAS_TOKEN_PREFIX};
+use crate::image::security::DelegationToken;
 
 /// The prefix of the principals that authenticate with SCRAM.
 const USER_PREFIX: &str = "User:";
@@ -69,34 +69,27 @@ impl Decide for CreateDelegationToken {
     }
 
     fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
-        let prefix = match self.requester_credential {
-            RequesterCredential::Scram(mechanism) => {
-                // A request that was in flight when its user was deleted must not leave a token behind.
-                let user = self.requester.strip_prefix(USER_PREFIX);
-                if user.and_then(|user| image.scram.get(user, mechanism)).is_none() {
-                    let code = ErrorCode::DelegationTokenRequestNotAllowed;
-                    return Err(ApiError::new(
-                        code,
-                        "The requester's SCRAM credential was deleted.",
-                    ));
-                }
-                ""
+        if let RequesterCredential::Scram(mechanism) = self.requester_credential {
+            // A request that was in flight when its user was deleted must not leave a token behind.
+            let user = self.requester.strip_prefix(USER_PREFIX);
+            if user.and_then(|user| image.scram.get(user, mechanism)).is_none() {
+                let code = ErrorCode::DelegationTokenRequestNotAllowed;
+                return Err(ApiError::new(code, "The requester's SCRAM credential was deleted."));
             }
-            RequesterCredential::Jaas => JAAS_TOKEN_PREFIX,
-            RequesterCredential::External => "",
-        };
+        }
         let now = context.now_ms;
         let lifetime_ms_max = context.rules.overrides().token_max_lifetime_ms.unwrap_or(i64::MAX);
         let max_timestamp_ms = now.saturating_add(self.max_lifetime_ms.min(lifetime_ms_max));
         let period_ms = limit_period(self.expiry_time_ms, context);
         let token = DelegationToken {
-            token_id: format!("{prefix}{}", SeededRandom::new(context.seed).topic_id()).into(),
+            token_id: SeededRandom::new(context.seed).topic_id().to_string().into(),
             owner: self.owner.clone(),
             requester: self.requester.clone(),
             renewers: self.renewers.clone(),
             issue_timestamp_ms: now,
             max_timestamp_ms,
             expiration_timestamp_ms: max_timestamp_ms.min(now.saturating_add(period_ms)),
+            is_from_jaas_user: self.requester_credential == RequesterCredential::Jaas,
         };
         check_share(image, &token, context)?;
         out.push(MetadataRecord::DelegationToken(token.clone()));

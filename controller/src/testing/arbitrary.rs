@@ -174,8 +174,8 @@ fn scram() -> impl Strategy<Value = ScramCredential> {
 }
 
 fn token() -> impl Strategy<Value = DelegationToken> {
-    (text(), text(), text(), vec(text(), 0..3), any::<[i64; 3]>()).prop_map(|fields| {
-        DelegationToken {
+    (text(), text(), text(), vec(text(), 0..3), any::<[i64; 3]>(), any::<bool>()).prop_map(
+        |fields| DelegationToken {
             token_id: fields.0,
             owner: fields.1,
             requester: fields.2,
@@ -183,8 +183,9 @@ fn token() -> impl Strategy<Value = DelegationToken> {
             issue_timestamp_ms: fields.4[0],
             max_timestamp_ms: fields.4[1],
             expiration_timestamp_ms: fields.4[2],
-        }
-    })
+            is_from_jaas_user: fields.5,
+        },
+    )
 }
 
 /// Generates a security or quota record.

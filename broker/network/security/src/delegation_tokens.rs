@@ -71,7 +71,7 @@ pub(super) fn is_orphaned(
     image: &MetadataImage,
     config: &SaslConfig,
 ) -> bool {
-    if !token.is_from_jaas_user() {
+    if !token.is_from_jaas_user {
         return false;
     }
     let user = Principal::parse_or_user(&token.requester).name;

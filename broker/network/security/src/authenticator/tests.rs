@@ -98,6 +98,7 @@ impl Fixture {
             issue_timestamp_ms: 0,
             max_timestamp_ms: 100_000,
             expiration_timestamp_ms,
+            is_from_jaas_user: false,
         }));
         BASE64_STANDARD.encode(TokenSecret::from_sasl(&self.config).unwrap().hmac(id))
     }
