@@ -151,8 +151,9 @@ impl ChangeDecision<'_> {
         }
         for acl in missing {
             acl.validate(self.image)?;
-            let id = mirror.acl_id(self.random.topic_id());
-            let entry = AccessControlEntry { id, binding: acl.clone() };
+            let id = self.random.topic_id();
+            let entry =
+                AccessControlEntry { id, binding: acl.clone(), origin: Some(mirror.acl_origin()) };
             self.out.push(MetadataRecord::AccessControlEntry(entry));
         }
         Ok(())
@@ -161,9 +162,10 @@ impl ChangeDecision<'_> {
     fn remove_acls(&mut self, name: &str, ids: &[Uuid]) -> Result<(), ApiError> {
         let (mirror, image) = (self.acl_owner(name)?, self.image);
         if !image.mirrors.has_begun_cutover(name) {
-            let owned: BTreeSet<Uuid> =
-                ids.iter().copied().filter(|id| mirror.owns_acl(*id)).collect();
-            let found = image.acls.iter().map(|entry| entry.id).filter(|id| owned.contains(id));
+            let ids: BTreeSet<&Uuid> = ids.iter().collect();
+            let found =
+                image.acls.iter().filter(|entry| ids.contains(&entry.id) && mirror.owns_acl(entry));
+            let found = found.map(|entry| entry.id);
             self.out.extend(found.map(|id| MetadataRecord::RemoveAccessControlEntry { id }));
         }
         Ok(())

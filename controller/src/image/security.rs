@@ -21,6 +21,17 @@ use crate::acl::AclBinding;
 pub struct AccessControlEntry {
     pub id: Uuid,
     pub binding: AclBinding,
+    /// The mirror that copied the ACL, and may remove it again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: Option<AclOrigin>,
+}
+
+/// Identifies a mirror. A mirror that is created again with the same name and source continues to own its ACLs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AclOrigin {
+    pub mirror: Arc<str>,
+    pub source_cluster_id: Arc<str>,
 }
 
 /// A user's SCRAM credential for one mechanism (RFC 5802).
@@ -122,7 +133,7 @@ impl FromIterator<AclBinding> for AclsImage {
     fn from_iter<I: IntoIterator<Item = AclBinding>>(bindings: I) -> Self {
         let entry = |(number, binding): (u128, AclBinding)| {
             let id = Uuid::from_bytes(number.to_be_bytes());
-            (id, Arc::new(AccessControlEntry { id, binding }))
+            (id, Arc::new(AccessControlEntry { id, binding, origin: None }))
         };
         Self { by_id: (1..).zip(bindings).map(entry).collect() }
     }

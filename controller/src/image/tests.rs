@@ -212,6 +212,7 @@ fn config_resource_codes_match_kafka() {
 fn acls_credentials_and_quotas_can_be_removed() {
     let id = Uuid::from_bytes([5; 16]);
     let acl = AccessControlEntry {
+        origin: None,
         id,
         binding: AclBinding { resource_name: "t".into(), ..AclBinding::default() },
     };

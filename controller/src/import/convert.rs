@@ -203,7 +203,7 @@ fn acl(entry: &AccessControlEntryRecord) -> AccessControlEntry {
         operation: entry.operation,
         permission_type: entry.permission_type,
     };
-    AccessControlEntry { id: entry.id, binding }
+    AccessControlEntry { id: entry.id, binding, origin: None }
 }
 
 fn scram(credential: &UserScramCredentialRecord) -> ScramCredential {

@@ -64,7 +64,7 @@ pub(crate) fn create(
         let result = check(image, acl);
         if result.is_ok() && existing.insert(acl) {
             let id = random.topic_id();
-            let entry = AccessControlEntry { id, binding: acl.clone() };
+            let entry = AccessControlEntry { id, binding: acl.clone(), origin: None };
             out.push(MetadataRecord::AccessControlEntry(entry));
         }
         results.push(result);

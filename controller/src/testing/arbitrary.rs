@@ -158,7 +158,7 @@ fn acl() -> impl Strategy<Value = AccessControlEntry> {
             operation: codes[2],
             permission_type: codes[3],
         };
-        AccessControlEntry { id, binding }
+        AccessControlEntry { id, binding, origin: None }
     })
 }
 

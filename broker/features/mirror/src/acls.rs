@@ -92,7 +92,7 @@ fn revoked<'a>(
     let (mut stale, kept): (Vec<&AccessControlEntry>, Vec<_>) =
         local.iter().copied().partition(|it| {
             it.binding.permission_type == ALLOW
-                && mirror.owns_acl(it.id)
+                && mirror.owns_acl(it)
                 && !source.contains(&it.binding)
         });
     if is_open {
@@ -208,7 +208,8 @@ mod tests {
         let [own, other] =
             ["own", "other"].map(|name| Mirror { name: name.into(), ..Mirror::default() });
         let entry = |owner: &Mirror, user: &str, topic: &str, permission_type| AccessControlEntry {
-            id: owner.acl_id(Uuid::ZERO),
+            id: Uuid::ZERO,
+            origin: Some(owner.acl_origin()),
             binding: AclBinding {
                 principal: user.into(),
                 resource_name: topic.into(),

@@ -9,6 +9,7 @@ use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 pub use crate::features::balancer::image::PartitionId;
+use crate::image::security::{AccessControlEntry, AclOrigin};
 
 /// Returns whether a topic config concerns only this cluster's copy of the topic. Clients may change such a config
 /// on a mirror topic, and a mirror never removes it.
@@ -48,17 +49,14 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    /// Returns whether this mirror created the ACL with this ID.
-    pub fn owns_acl(&self, id: Uuid) -> bool {
-        self.acl_id(id) == id
+    /// Returns whether this mirror created `entry`.
+    pub fn owns_acl(&self, entry: &AccessControlEntry) -> bool {
+        entry.origin == Some(self.acl_origin())
     }
 
-    /// Replaces the first half of a random ID with the mark of this mirror. The mark is stored, so it must not change.
-    pub fn acl_id(&self, random: Uuid) -> Uuid {
-        let hash = |text: &str| u128::from(crc32c::crc32c(text.as_bytes()));
-        let mark = (hash(&self.name) << 96) | (hash(&self.source_cluster_id) << 64);
-        let rest = u128::from_be_bytes(*random.as_bytes()) & u128::from(u64::MAX);
-        Uuid::from_bytes((mark | rest).to_be_bytes())
+    /// Returns the origin of the ACLs that this mirror creates.
+    pub fn acl_origin(&self) -> AclOrigin {
+        AclOrigin { mirror: self.name.clone(), source_cluster_id: self.source_cluster_id.clone() }
     }
 }
 
