@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 use crate::features::balancer::image::{
-    BalancerRecord, BrokerMark, MoveReason, PartitionId, QueuedMove,
+    BalancerRecord, BrokerMark, ManualTopic, MoveReason, PartitionId, QueuedMove,
 };
 use crate::image::MetadataImage;
 use crate::image::controllers::VoterOverride;
@@ -83,8 +83,8 @@ impl Decide for Balance {
                     let is_change = image.balancer.manual_topics.contains_key(&topic_id)
                         != is_manual
                         && image.topics.by_id(&topic_id).is_some();
-                    let reassigned_ms = is_manual.then_some(0);
-                    Ok(is_change.then_some(BalancerRecord::ManualTopic { topic_id, reassigned_ms }))
+                    let manual = is_manual.then(ManualTopic::default);
+                    Ok(is_change.then_some(BalancerRecord::ManualTopic { topic_id, manual }))
                 }
                 BalancerChange::Move(partition, ref change) => {
                     change_move(image, partition, change, context, out)
@@ -195,7 +195,7 @@ impl Feature for Balancing {
             let assigned: BTreeSet<_> = assigned.map(|topic| &topic.name).collect();
             let results = results.iter().filter(|topic| assigned.contains(&topic.name));
             let created = results.filter_map(|topic| topic.result.as_ref().ok());
-            records.extend(created.map(|topic| manual(topic.topic_id, 0)));
+            records.extend(created.map(|topic| manual(topic.topic_id, None)));
         }
         if let Some((request, results)) = decided.get::<CreatePartitions>()
             && !request.validate_only
@@ -207,7 +207,7 @@ impl Feature for Balancing {
                 .filter(|topic| topic.result.is_ok() && assigned.contains(&topic.name));
             let ids = extended.filter_map(|topic| Some(image.topics.by_name(&topic.name)?.id));
             let ids = ids.filter(|id| !image.balancer.manual_topics.contains_key(id));
-            records.extend(ids.map(|id| manual(id, 0)));
+            records.extend(ids.map(|id| manual(id, None)));
         }
         if let Some((request, results)) = decided.get::<AlterPartitionReassignments>() {
             let mut reassigned = BTreeSet::new();
@@ -223,14 +223,14 @@ impl Feature for Balancing {
                 }
                 reassigned.extend(requested.replicas.as_ref().map(|_| topic.id));
             }
-            records.extend(reassigned.into_iter().map(|id| manual(id, decided.now_ms)));
+            records.extend(reassigned.into_iter().map(|id| manual(id, Some(decided.now_ms))));
         }
         out.extend(records.into_iter().map(MetadataRecord::Balancer));
     }
 }
 
-fn manual(topic_id: Uuid, reassigned_ms: i64) -> BalancerRecord {
-    BalancerRecord::ManualTopic { topic_id, reassigned_ms: Some(reassigned_ms) }
+fn manual(topic_id: Uuid, reassigned_ms: Option<i64>) -> BalancerRecord {
+    BalancerRecord::ManualTopic { topic_id, manual: Some(ManualTopic { reassigned_ms }) }
 }
 
 /// Returns whether a registering broker joins a cluster that already has partitions. The initial controllers belong to

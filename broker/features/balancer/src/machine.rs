@@ -213,11 +213,14 @@ impl Balancer {
         if remaining_ms > 0 {
             return Some(FillHold::Delay(remaining_ms));
         }
-        let is_recent =
-            |wall_ms: &i64| *wall_ms > 0 && self.now.wall_ms - wall_ms < EXTERNAL_HOLD_MS;
+        let is_recent = |wall_ms: i64| self.now.wall_ms - wall_ms < EXTERNAL_HOLD_MS;
         let is_external = history.reassigning.iter().any(|id| !balancer.moves.contains_key(id))
             || history.external_ms.is_some_and(|ms| self.now.ms - ms < EXTERNAL_HOLD_MS)
-            || balancer.manual_topics.values().any(is_recent);
+            || balancer
+                .manual_topics
+                .values()
+                .filter_map(|topic| topic.reassigned_ms)
+                .any(is_recent);
         let is_moving = self.moves.running + self.moves.queued > 0;
         is_external.then_some(FillHold::External).or(is_moving.then_some(FillHold::Moving))
     }

@@ -74,13 +74,21 @@ pub struct QueuedMove {
     pub reason: MoveReason,
 }
 
+/// The mark of a topic whose replicas an operator chose.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ManualTopic {
+    /// The time of the last AlterPartitionReassignments request in ms since the Unix epoch, if there was one.
+    pub reassigned_ms: Option<i64>,
+}
+
 /// A change to the [`BalancerImage`]. `None` removes the entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum BalancerRecord {
     Broker { broker_id: BrokerId, mark: Option<BrokerMark> },
     Move { partition: PartitionId, queued: Option<QueuedMove> },
-    ManualTopic { topic_id: Uuid, reassigned_ms: Option<i64> },
+    ManualTopic { topic_id: Uuid, manual: Option<ManualTopic> },
     Paused(bool),
 }
 
@@ -89,9 +97,8 @@ pub enum BalancerRecord {
 pub struct BalancerImage {
     /// The queue, which includes the running moves.
     pub moves: OrdMap<PartitionId, QueuedMove>,
-    /// The topics whose replicas an operator chose. The value is the time of the last AlterPartitionReassignments
-    /// request in ms since the Unix epoch, or 0 if there was none.
-    pub manual_topics: OrdMap<Uuid, i64>,
+    /// The topics whose replicas an operator chose.
+    pub manual_topics: OrdMap<Uuid, ManualTopic>,
     pub is_paused: bool,
 }
 
@@ -102,8 +109,8 @@ impl BalancerImage {
             BalancerRecord::Move { partition, queued } => {
                 set(&mut self.moves, *partition, queued.clone());
             }
-            BalancerRecord::ManualTopic { topic_id, reassigned_ms } => {
-                set(&mut self.manual_topics, *topic_id, *reassigned_ms);
+            BalancerRecord::ManualTopic { topic_id, manual } => {
+                set(&mut self.manual_topics, *topic_id, *manual);
             }
             BalancerRecord::Paused(is_paused) => self.is_paused = *is_paused,
         }
@@ -126,9 +133,9 @@ impl BalancerImage {
             partition: *partition,
             queued: Some(queued.clone()),
         });
-        let manual = self.manual_topics.iter().map(|(id, ms)| BalancerRecord::ManualTopic {
+        let manual = self.manual_topics.iter().map(|(id, manual)| BalancerRecord::ManualTopic {
             topic_id: *id,
-            reassigned_ms: Some(*ms),
+            manual: Some(*manual),
         });
         brokers
             .chain(moves)

@@ -115,7 +115,11 @@ impl History {
         let removed = old.replicas.iter().filter(|broker| !new.has_replica(**broker));
         self.replica_removed_ms.extend(removed.map(|broker| (*broker, now_ms)));
         // The controller itself adds replicas to internal topics, which does not mark them as reassigned.
-        let is_by_tool = image.balancer.manual_topics.get(&id.0).is_some_and(|ms| *ms > 0);
+        let is_by_tool = image
+            .balancer
+            .manual_topics
+            .get(&id.0)
+            .is_some_and(|topic| topic.reassigned_ms.is_some());
         if is_by_tool && old.is_reassigning() && !previous.balancer.moves.contains_key(&id) {
             self.external_ms = Some(now_ms);
         }
