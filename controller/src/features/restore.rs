@@ -68,8 +68,8 @@ pub struct RestoredPartition {
 /// One atomic step of a restore. Repeating a step has no effect and succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restore {
-    /// The marker that fences the previous cluster.
-    pub owner: BucketOwner,
+    /// The marker that fences the previous cluster, or `None` for a read-only restore.
+    pub owner: Option<BucketOwner>,
     pub step: RestoreStep,
 }
 
@@ -87,7 +87,7 @@ impl Decide for Restore {
     /// Writes the records of a step, or none if it fails.
     fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
         let Self { owner, step } = self;
-        let is_owner = image.tier.confirmed_owner() == Some(*owner);
+        let is_owner = image.tier.is_attached() && image.tier.confirmed_owner() == *owner;
         let is_running = is_owner && image.tier.restoring.is_some();
         let result = match step {
             RestoreStep::Begin { backup, next_producer_id, deleted_topics } => {
@@ -129,23 +129,24 @@ impl Decide for Restore {
 
 fn begin(
     image: &MetadataImage,
-    owner: BucketOwner,
+    owner: Option<BucketOwner>,
     backup: &Arc<str>,
     (next_producer_id, deleted_topics): (ProducerId, &[Uuid]),
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
-    match (image.tier.confirmed_owner(), &image.tier.restoring) {
-        (None, _) => {}
-        (Some(BucketOwner::READ_ONLY), _) if owner != BucketOwner::READ_ONLY => {
-            return Err(concurrent_restore());
-        }
-        (Some(current), Some(started)) if started == backup && current <= owner => {}
-        (Some(_), _) => return Err(concurrent_restore()),
+    let tier = &image.tier;
+    let is_retry = tier.restoring.as_ref() == Some(backup)
+        && tier.is_read_only == owner.is_none()
+        && tier.confirmed_owner() <= owner;
+    if tier.is_attached() && !is_retry {
+        return Err(concurrent_restore());
     }
     if let Some(reason) = brokers_without_bucket(image) {
         return Err(ApiError::new(ErrorCode::InvalidConfig, reason));
     }
-    out.push(MetadataRecord::Tier(TierRecord::Owner { owner, claimant: None }));
+    out.push(MetadataRecord::Tier(
+        owner.map_or(TierRecord::ReadOnly, |owner| TierRecord::Owner { owner, claimant: None }),
+    ));
     out.push(MetadataRecord::Tier(TierRecord::Restoring(Some(backup.clone()))));
     if next_producer_id > image.producer_ids.next_producer_id {
         out.push(MetadataRecord::ProducerIds {

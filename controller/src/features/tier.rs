@@ -249,7 +249,7 @@ fn set_owner(
     if tier.restoring.is_some() {
         return conflict("A restore is in progress.");
     }
-    if tier.is_read_only() {
+    if tier.is_read_only {
         return conflict("The cluster was restored read-only.");
     }
     if tier.owner.is_none()

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use broker_tier::Tier;
 use broker_tier::backup::list_metadata;
+use controller::features::tier::image::TierImage;
 use protocol_codec::ApiKey;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -61,7 +62,7 @@ impl RestoreGate {
         let ((attempted, first_attempt), gate) = (oneshot::channel::<()>(), self.clone());
         self.tier.spawn(async move {
             let (mut attempted, mut failures) = (Some(attempted), 0_u32);
-            while gate.tier.image().tier.owner.is_none() {
+            while is_unclaimed(&gate.tier.image().tier) {
                 // The ownership check reports the errors of the store.
                 if let Ok(backups) = list_metadata(gate.tier.bucket()).await {
                     gate.has_backup.get_or_init(|| !backups.is_empty());
@@ -89,10 +90,10 @@ impl RestoreGate {
         if image.tier.restoring.is_some() {
             return Some(RestorePending::Incomplete);
         }
-        if image.tier.confirmed_owner().is_some() {
+        if image.tier.is_attached() {
             self.is_open.store(true, Ordering::Release);
         }
-        if image.tier.owner.is_some() || image.topics.iter().any(|it| !is_internal(&it.name)) {
+        if !is_unclaimed(&image.tier) || image.topics.iter().any(|it| !is_internal(&it.name)) {
             return None;
         }
         match self.has_backup.get() {
@@ -100,6 +101,10 @@ impl RestoreGate {
             Some(has_backup) => has_backup.then_some(RestorePending::NotStarted),
         }
     }
+}
+
+fn is_unclaimed(tier: &TierImage) -> bool {
+    tier.owner.is_none() && !tier.is_read_only
 }
 
 /// Returns whether a client's request closes its connection while a restore is pending. `is_own_tool` is set for the CLI

@@ -49,7 +49,7 @@ pub(crate) async fn restore(
     }
     let before = tier.image();
     let backup = read_and_check(node).await?;
-    let was_read_only = before.tier.is_read_only();
+    let was_read_only = before.tier.is_read_only;
     if before.tier.restoring.is_some() && was_read_only != (mode == RestoreMode::ReadOnly) {
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
@@ -92,7 +92,7 @@ async fn read_and_check(node: &Node<'_>) -> Result<Backup, RestoreError> {
 }
 
 fn check_not_owner(tier: &Tier, image: &MetadataImage) -> Result<(), RestoreError> {
-    if image.tier.confirmed_owner().is_some() && image.tier.restoring.is_none() {
+    if image.tier.is_attached() && image.tier.restoring.is_none() {
         return Err(RestoreError::AlreadyOwner { url: tier.bucket().url().to_owned() });
     }
     Ok(())
@@ -139,11 +139,12 @@ async fn execute(
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     let (tier, controller) = (&**node.tier, node.tier.controller());
-    let owner = if is_read_only { BucketOwner::READ_ONLY } else { fence(tier).await? };
+    let owner = if is_read_only { None } else { Some(fence(tier).await?) };
     let backup = &read_and_check(node).await?;
+    let generation = owner.map_or(backup.key.generation + 1, |owner| owner.generation);
     let begin = RestoreStep::Begin {
         backup: backup.key.to_string().into(),
-        next_producer_id: plan::next_producer_id(backup, owner.generation),
+        next_producer_id: plan::next_producer_id(backup, generation),
         deleted_topics: backup.image.tier.deleted_topics.iter().copied().collect(),
     };
     submit(tier, owner, begin).await?;
@@ -153,7 +154,8 @@ async fn execute(
     access::restore_quotas(controller, &backup.image).await?;
     access::restore_acls(controller, &backup.image).await?;
 
-    let (current, defaults, generation) = (tier.image(), topic_defaults(tier), owner.generation);
+    let current = tier.image();
+    let defaults = topic_defaults(tier);
     let inputs =
         Inputs { backup, manifests, current: &current, topic_defaults: &defaults, generation };
     let plan::Plan { topics, groups, mut report } = inputs.plan()?;
@@ -183,7 +185,7 @@ async fn execute(
     feature_topics::restore(tier.bucket(), backup, generation, &mut report).await?;
     access::restore_users(controller, &backup.image).await?;
 
-    if !is_read_only && read_markers(tier.bucket()).await?.last() != Some(&owner) {
+    if owner.is_some() && read_markers(tier.bucket()).await?.last() != owner.as_ref() {
         return Err(RestoreError::TakenOver { url: tier.bucket().url().to_owned() });
     }
     submit(tier, owner, RestoreStep::Finish { acls: access::acls(&backup.image, true) }).await?;
@@ -215,7 +217,11 @@ fn batches(topics: Vec<RestoredTopic>) -> Vec<Vec<RestoredTopic>> {
     batches
 }
 
-async fn submit(tier: &Tier, owner: BucketOwner, step: RestoreStep) -> Result<(), RestoreError> {
+async fn submit(
+    tier: &Tier,
+    owner: Option<BucketOwner>,
+    step: RestoreStep,
+) -> Result<(), RestoreError> {
     Ok(tier.controller().submit(Restore { owner, step }).await??)
 }
 

@@ -104,7 +104,7 @@ impl Tier {
     pub fn new(mut parts: TierParts) -> Arc<Self> {
         // All requests of the broker use this handle or its clones.
         let controller = parts.controller.clone();
-        parts.bucket = parts.bucket.read_only_while(move || controller.image().tier.is_read_only());
+        parts.bucket = parts.bucket.read_only_while(move || controller.image().tier.is_read_only);
         let manifests = ManifestCache::new(parts.bucket.clone());
         let config = parts.config.clone();
         let reader = read::RemoteReader::new(read::ReaderParts {

@@ -131,8 +131,8 @@ pub async fn take_over(bucket: &Bucket, id: Uuid) -> Result<BucketOwner, TierErr
 }
 
 /// Returns the parts of the image on which ownership depends.
-fn claim_of(image: &MetadataImage) -> (Option<BucketOwner>, Option<BrokerId>, bool) {
-    (image.tier.owner, image.tier.claimant, image.tier.restoring.is_some())
+fn claim_of(image: &MetadataImage) -> (Option<BucketOwner>, Option<BrokerId>, bool, bool) {
+    (image.tier.owner, image.tier.claimant, image.tier.restoring.is_some(), image.tier.is_read_only)
 }
 
 impl Tier {
@@ -147,7 +147,9 @@ impl Tier {
     /// [`TierError::NotOwner`] with the reason.
     pub fn check_owner(&self) -> Result<BucketOwner, TierError> {
         match self.owner_state() {
-            OwnerState::Owned(owner) if claim_of(&self.image()) == (Some(owner), None, false) => {
+            OwnerState::Owned(owner)
+                if claim_of(&self.image()) == (Some(owner), None, false, false) =>
+            {
                 Ok(owner)
             }
             OwnerState::Owned(_) => Err(TierError::NotOwner(OwnerState::default().to_string())),

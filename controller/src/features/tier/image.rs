@@ -92,11 +92,6 @@ pub struct BucketOwner {
     pub id: Uuid,
 }
 
-impl BucketOwner {
-    /// The owner of a cluster that was restored read-only. No marker has it.
-    pub const READ_ONLY: Self = Self { generation: 0, id: Uuid::ZERO };
-}
-
 /// The last log entry in a metadata backup. The term is compared first, because an unsafe recovery can lower the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -124,6 +119,8 @@ pub enum TierRecord {
     Pointer { partition: PartitionId, pointer: ManifestPointer },
     /// Sets [`TierImage::owner`] and [`TierImage::claimant`].
     Owner { owner: BucketOwner, claimant: Option<BrokerId> },
+    /// Sets [`TierImage::is_read_only`], and ends an unconfirmed claim.
+    ReadOnly,
     /// Records whether the prefix of a deleted topic is known to be empty.
     DeletedTopic { topic_id: Uuid, is_empty: bool },
     /// Sets [`TierImage::restoring`].
@@ -142,6 +139,8 @@ pub struct TierImage {
     pub owner: Option<BucketOwner>,
     /// The one broker that may write the marker of `owner`. `None` once the claim is confirmed.
     pub claimant: Option<BrokerId>,
+    /// Whether the cluster was restored read-only. It then stays so, and never has an owner.
+    pub is_read_only: bool,
     /// The deleted topics whose prefix may still contain objects.
     pub deleted_topics: OrdSet<Uuid>,
     /// The key of the metadata backup while a restore is incomplete. Until it ends, nothing may change the bucket.
@@ -186,14 +185,14 @@ impl TierImage {
         self.owner.filter(|_| self.claimant.is_none())
     }
 
-    /// Returns the owner if the metadata allows uploads, backups and garbage collection.
-    pub fn writing_owner(&self) -> Option<BucketOwner> {
-        self.confirmed_owner().filter(|_| self.restoring.is_none() && !self.is_read_only())
+    /// Returns whether the cluster has its bucket for good, because of a confirmed claim or a restore that has begun.
+    pub fn is_attached(&self) -> bool {
+        self.is_read_only || self.confirmed_owner().is_some()
     }
 
-    /// Returns whether the cluster was restored read-only. It then stays so.
-    pub fn is_read_only(&self) -> bool {
-        self.owner == Some(BucketOwner::READ_ONLY)
+    /// Returns the owner if the metadata allows uploads, backups and garbage collection.
+    pub fn writing_owner(&self) -> Option<BucketOwner> {
+        self.confirmed_owner().filter(|_| self.restoring.is_none())
     }
 
     /// Returns whether any pointer references an object. Takes linear time if none does.
@@ -208,6 +207,11 @@ impl TierImage {
             }
             TierRecord::Owner { owner, claimant } => {
                 (self.owner, self.claimant) = (Some(owner), claimant);
+            }
+            TierRecord::ReadOnly => {
+                self.is_read_only = true;
+                self.owner = None;
+                self.claimant = None;
             }
             TierRecord::DeletedTopic { topic_id, is_empty: true } => {
                 self.deleted_topics.remove(&topic_id);
@@ -239,6 +243,7 @@ impl TierImage {
     /// Returns the records that rebuild this state.
     pub(crate) fn records(&self) -> impl Iterator<Item = TierRecord> {
         let owner = self.owner.map(|owner| TierRecord::Owner { owner, claimant: self.claimant });
+        let owner = owner.or(self.is_read_only.then_some(TierRecord::ReadOnly));
         let pointers = self.pointers.iter().map(|(partition, pointer)| TierRecord::Pointer {
             partition: *partition,
             pointer: *pointer,

@@ -8,7 +8,7 @@ use crate::features::tier::image::BucketOwner;
 use crate::state::schedule::DELIVER_TO;
 
 fn restore(cluster: &mut ScenarioCluster, step: RestoreStep) -> Result<(), ErrorCode> {
-    let owner = BucketOwner { generation: 1, id: Uuid::ONE };
+    let owner = Some(BucketOwner { generation: 1, id: Uuid::ONE });
     let outcome = cluster.decide(&AnyCommand::Restore(Restore { owner, step }));
     let AnyOutcome::Restore(result) = outcome else { panic!("{outcome:?}") };
     result.map_err(|error| error.code)

@@ -29,7 +29,7 @@ pub(super) fn assess(
     if tier.restoring.is_some() {
         return unverified("a restore is in progress; if it has failed, run it again".to_owned());
     }
-    if tier.is_read_only() {
+    if tier.is_read_only {
         return Decision::Is(OwnerState::ReadOnly);
     }
     let Some(own) = tier.owner else {

@@ -159,7 +159,7 @@ async fn simultaneous_takeovers_fail() {
 #[tokio::test(start_paused = true)]
 async fn a_read_only_cluster_cannot_change_even_an_empty_bucket() {
     let broker = launch(&FaultyBackend::new(), 1);
-    let record = TierRecord::Owner { owner: BucketOwner::READ_ONLY, claimant: None };
+    let record = TierRecord::ReadOnly;
     broker.controller.append(&[MetadataRecord::Tier(record)]);
     broker.store.set_hook(|request: &Request| {
         assert_eq!(request.operation, Operation::List);
