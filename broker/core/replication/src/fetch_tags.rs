@@ -1,6 +1,6 @@
 //! The tagged fields of Fetch with which a leader and its followers compare their logs.
 //!
-//! A default value is not encoded, and has the same effect as the fetch of a release without these fields.
+//! A default value is not encoded.
 
 use protocol_codec::Offset;
 use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
@@ -15,6 +15,8 @@ pub struct FollowerTags {
     pub removal_offset: Option<Offset>,
     /// The log start offset is not confirmed, but [`Log::is_start_expired`] is true.
     pub is_start_expired: bool,
+    /// The follower's disk is full, so the leader decides whether to send records.
+    pub is_disk_full: bool,
 }
 
 /// The state of a leader's log, in its response.
@@ -30,12 +32,14 @@ pub struct LeaderTags {
 }
 
 impl FollowerTags {
+    /// Returns the tags for `log`, except that the fetcher sets `is_disk_full`.
     pub(crate) fn of(log: &Log) -> Self {
         let confirmed_start = log.confirmed_start_offset();
         Self {
             confirmed_start,
             removal_offset: log.may_be_compacted().then(|| log.removal_offset()),
             is_start_expired: confirmed_start < log.log_start_offset() && log.is_start_expired(),
+            is_disk_full: false,
         }
     }
 
@@ -45,6 +49,7 @@ impl FollowerTags {
             confirmed_start: Offset(partition.barnabas_confirmed_start),
             removal_offset: Offset::from_wire(partition.barnabas_removal_offset),
             is_start_expired: partition.barnabas_start_expired,
+            is_disk_full: partition.barnabas_disk_full,
         }
     }
 
@@ -55,6 +60,7 @@ impl FollowerTags {
             barnabas_confirmed_start: self.confirmed_start.0,
             barnabas_removal_offset: Offset::to_wire(self.removal_offset),
             barnabas_start_expired: self.is_start_expired,
+            barnabas_disk_full: self.is_disk_full,
             ..FetchPartition::default()
         }
     }

@@ -8,10 +8,6 @@
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::log::leader_epoch_cache::EpochEndOffset;
 
-/// The `partition_max_bytes` with which a follower reports that its disk is full. The leader then decides whether to
-/// send records.
-pub const FULL_DISK_MAX_BYTES: i32 = -1;
-
 /// One partition of a Fetch response, without the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaderResponse {

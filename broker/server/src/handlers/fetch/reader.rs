@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_replication::fetch_session::{FetchPosition, FetchSession};
-use broker_replication::follower::FULL_DISK_MAX_BYTES;
 use broker_replication::leader::{FollowerFetch, IdleFetch, LastFetch};
 use broker_replication::partition::PartitionError;
 use broker_replication::throttle::Transfer;
@@ -141,7 +140,7 @@ impl Follower {
         log: &Log,
         wanted: &FetchPosition,
     ) -> Option<i32> {
-        if wanted.max_bytes != FULL_DISK_MAX_BYTES {
+        if !wanted.tags.is_disk_full {
             return Some(wanted.max_bytes);
         }
         let is_needed = partition.needs_full_follower(log, self.broker_id);
@@ -200,7 +199,7 @@ impl Follower {
             return None;
         }
         let log_start = wanted.log_start_offset;
-        let is_disk_full = wanted.max_bytes == FULL_DISK_MAX_BYTES;
+        let is_disk_full = wanted.tags.is_disk_full;
         let fetch = FollowerFetch {
             broker_id,
             broker_epoch,

@@ -128,6 +128,7 @@ mod tests {
         last_fetched_epoch: None,
         log_start_offset: Offset::ZERO,
         tags: FollowerTags {
+            is_disk_full: false,
             confirmed_start: Offset::ZERO,
             removal_offset: None,
             is_start_expired: false,

@@ -24,7 +24,6 @@ use super::session::FetchSessionHandler;
 use super::{FetcherId, Inbox, PartitionKey, RETRY_BACKOFF, key};
 use crate::Partition;
 use crate::ReplicaManager;
-use crate::follower::FULL_DISK_MAX_BYTES;
 use crate::node::NodeContext;
 use crate::remote_log::{Bootstrap, BootstrapStep};
 use crate::throttle::Transfer;
@@ -242,9 +241,9 @@ impl ReplicaFetcher {
         apply_fetch_limits(&mut request, &config);
         for topic in &mut request.topics {
             for sent in &mut topic.partitions {
-                if self.on_full_disk.contains(&(topic.topic_id, sent.partition)) {
-                    sent.partition_max_bytes = FULL_DISK_MAX_BYTES;
-                }
+                // A later change of this set resends the partition, so the leader never keeps a stale value.
+                sent.barnabas_disk_full =
+                    self.on_full_disk.contains(&(topic.topic_id, sent.partition));
                 if let Some(followed) = self.followed.get_mut(&(topic.topic_id, sent.partition)) {
                     followed.sent_epoch = LeaderEpoch::from_wire(sent.current_leader_epoch);
                     followed.sent_log_start = Offset::from_wire(sent.log_start_offset);
