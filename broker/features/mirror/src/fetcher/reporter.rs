@@ -69,7 +69,7 @@ async fn submit_changes(shared: &Shared, leaders: &Leaders) {
         return;
     }
     let errors: Vec<Option<String>> =
-        match submit_changes(&shared.node.controller, changes.clone()).await {
+        match crate::submit::submit_changes(&shared.node.controller, changes.clone()).await {
             Ok(results) => results.into_iter().map(|it| Some(it.err()?.to_string())).collect(),
             Err(error) => vec![Some(error.to_string()); changes.len()],
         };
