@@ -322,7 +322,8 @@ async fn new_leader_withholds_the_latest_offset_until_it_is_committed() {
     let image = broker.image();
     let mut elected = (**image.topics.by_name("t").unwrap().partition(0).unwrap()).clone();
     elected.leader_epoch = elected.leader_epoch.next();
-    let _isr_change = broker.replicas().partition("t", 0).unwrap().update(&elected);
+    let _isr_change =
+        broker.replicas().partition("t", 0).unwrap().update(&elected, Default::default());
     let latest = async |version, isolation_level| {
         let partition = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
         let topic =

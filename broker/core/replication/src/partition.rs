@@ -1,7 +1,10 @@
 //! One local replica of a partition.
 //!
-//! The leader's handling of followers is in `partition/followers.rs`. A partition with a single replica does not use
-//! it.
+//! Its role is in `partition/state.rs`. The leader's handling of followers is in `partition/followers.rs`, which a
+//! partition with a single replica does not use.
+//!
+//! The callers of [`Partition::update`], [`Partition::set_suspended`] and `reset_to_remote` hold the lock of
+//! [`crate::connectivity::Connectivity::lock_roles`], so only one of them changes the role at a time.
 
 mod access;
 mod completeness;
@@ -14,6 +17,7 @@ pub mod isr_checks;
 mod remote;
 mod replica_summary;
 pub mod start_checks;
+mod state;
 mod suspension;
 #[cfg(test)]
 mod tests;
@@ -23,6 +27,7 @@ use std::sync::{Arc, Weak};
 
 use broker_config::Durability;
 use broker_metrics::TopicCounters;
+use controller::features::mirror::image::CutoverPoint;
 use controller::image::topics::PartitionRegistration;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
@@ -41,6 +46,7 @@ use self::copying::WriteMode;
 use self::isr_changes::IsrChangeQueue;
 use self::isr_checks::IsrChecks;
 use self::start_checks::StartChecks;
+use self::state::{Role, SharedState};
 use crate::completeness::Completeness;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
@@ -48,6 +54,7 @@ use crate::purgatory::{OffsetKind, Purgatory};
 
 pub(crate) use completeness::StartComparison;
 pub use replica_summary::ReplicaSummary;
+pub use state::Leadership;
 
 /// The state shared by all replicas of this broker.
 #[derive(Debug)]
@@ -87,41 +94,23 @@ pub struct Partition {
     shared: Arc<ReplicaContext>,
     /// `None` if its log directory is offline or missing.
     log: Option<Arc<Log>>,
-    /// Leader and leader epoch, see [`Leadership::pack`].
-    leadership: AtomicU64,
-    /// The replica and ISR counts that are needed to admit writes, see [`ReplicaSummary::pack`].
-    replication: AtomicU64,
+    state: SharedState,
     /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
     followers: IoMutex<Option<Box<LeaderState>>>,
     /// The last high watermark received from the leader.
     leader_high_watermark: AtomicI64,
     /// See [`Partition::awaits_initial_fsync`].
     is_initial_copy: AtomicBool,
-    /// See [`Partition::is_suspended`].
-    is_suspended: AtomicBool,
-    /// See [`Partition::awaits_reset`].
-    awaits_reset: AtomicBool,
     /// Whether this partition is in [`ReplicaContext::isr_checks`].
     is_isr_check_scheduled: AtomicBool,
-    /// The last result of [`LeaderState::depends_on_full_disks`].
-    depends_on_full_disks: AtomicBool,
-    write_mode: Mutex<WriteMode>,
-    /// See [`Partition::is_read_only`].
-    is_read_only: AtomicBool,
+    /// See [`WriteMode::common_end`].
+    common_end: Mutex<Option<CutoverPoint>>,
     /// No other lock is taken while this one is held.
     completeness: Mutex<Completeness>,
     this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
-}
-
-/// A partition's leader and leader epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leadership {
-    /// `None` if the partition has no leader.
-    pub leader: Option<BrokerId>,
-    pub epoch: LeaderEpoch,
 }
 
 /// The records and offsets that a fetch reads from a partition.
@@ -159,23 +148,6 @@ pub enum PartitionError {
     Offline,
 }
 
-impl Leadership {
-    fn from_registration(registration: &PartitionRegistration) -> Self {
-        Self { leader: registration.leader, epoch: registration.leader_epoch }
-    }
-
-    fn pack(self) -> u64 {
-        let half = |value: i32| u64::from(value.cast_unsigned());
-        (half(BrokerId::to_wire(self.leader)) << 32) | half(self.epoch.0)
-    }
-
-    #[inline]
-    fn unpack(packed: u64) -> Self {
-        let half = |bits: u64| (bits as u32).cast_signed();
-        Self { leader: BrokerId::from_wire(half(packed >> 32)), epoch: LeaderEpoch(half(packed)) }
-    }
-}
-
 impl Partition {
     /// Creates the replica and makes its log a leader or a follower, according to `registration`.
     pub fn new(
@@ -188,23 +160,18 @@ impl Partition {
         counters: Arc<TopicCounters>,
     ) -> Arc<Self> {
         let leadership = Leadership::from_registration(registration);
-        let replication = ReplicaSummary::new(registration, shared.node_id);
+        let is_in_sync = registration.isr.contains(&shared.node_id);
         let partition = Arc::new_cyclic(|this| Self {
             topic_partition,
             topic_id,
             shared,
             log,
-            leadership: AtomicU64::new(leadership.pack()),
-            replication: AtomicU64::new(replication.pack()),
+            state: SharedState::new(leadership),
             followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
-            is_initial_copy: AtomicBool::new(!replication.is_in_sync_here),
-            is_suspended: AtomicBool::new(false),
-            awaits_reset: AtomicBool::new(false),
+            is_initial_copy: AtomicBool::new(!is_in_sync),
             is_isr_check_scheduled: AtomicBool::new(false),
-            depends_on_full_disks: AtomicBool::new(false),
-            write_mode: Mutex::default(),
-            is_read_only: AtomicBool::new(false),
+            common_end: Mutex::default(),
             completeness: Mutex::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
@@ -224,8 +191,8 @@ impl Partition {
                 }
             }));
         }
-        partition.set_write_mode(write_mode);
-        partition.take_role(registration, false);
+        partition.set_metadata(registration, write_mode, true);
+        partition.state.set_role(partition.take_role(registration, false));
         partition.update_hwm_and_isr();
         partition
     }
@@ -245,13 +212,13 @@ impl Partition {
     /// Returns the current leader and leader epoch.
     #[inline]
     pub fn leadership(&self) -> Leadership {
-        Leadership::unpack(self.leadership.load(Ordering::Acquire))
+        self.state.leadership()
     }
 
     /// Returns the current replica and ISR counts.
     #[inline]
     pub fn replication(&self) -> ReplicaSummary {
-        ReplicaSummary::unpack(self.replication.load(Ordering::SeqCst))
+        self.state.replicas()
     }
 
     /// Returns the log, regardless of the replica's role.
@@ -268,12 +235,6 @@ impl Partition {
     /// Returns whether this replica has a log that [is hung](Log::is_hung).
     pub fn is_hung(&self) -> bool {
         self.log.as_ref().is_some_and(|log| log.is_hung())
-    }
-
-    /// Returns whether clients must be redirected because the log directory is hung. The only in-sync replica keeps
-    /// serving the reads that it can, because the page cache may still have the data.
-    fn must_redirect(&self, log: &Log) -> bool {
-        log.dir().is_hung() && (self.has_other_in_sync() || !log.dir().admits_reads())
     }
 
     /// Returns whether this broker is the leader.
@@ -295,45 +256,61 @@ impl Partition {
     }
 
     /// Applies new metadata. Returns the ISR change if this broker remains the leader.
-    pub fn update(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<IsrChanged> {
-        let (before, leadership) = (self.leadership(), Leadership::from_registration(registration));
-        let replication = ReplicaSummary::new(registration, self.shared.node_id);
-        self.replication.store(replication.pack(), Ordering::SeqCst);
-        let isr_changed = if before == leadership && !self.awaits_reset() {
-            self.publish_view(registration, false);
-            self.update_leader_state(registration)
-        } else {
-            self.take_role(registration, self.is_leader() && !self.awaits_reset());
-            self.leadership.store(leadership.pack(), Ordering::Release);
-            self.is_suspended.store(false, Ordering::Release);
+    pub fn update(
+        self: &Arc<Self>,
+        registration: &PartitionRegistration,
+        write_mode: WriteMode,
+    ) -> Option<IsrChanged> {
+        let before = self.state.load();
+        let leadership = Leadership::from_registration(registration);
+        let is_new_role = before.leadership() != leadership || before.role() == Role::Resetting;
+        self.set_metadata(registration, write_mode, is_new_role);
+        let isr_changed = if is_new_role {
+            self.state.start_epoch(leadership, self.take_role(registration, before.role().leads()));
             None
+        } else {
+            self.update_leader_state(registration)
         };
         self.waiters.wake_all();
         self.update_hwm_and_isr();
         isr_changed
     }
 
-    /// Sets the log's role. This happens before the change is published, so that the log rejects late appends.
-    /// `has_led` is true if the log was the leader in the previous epoch, so that it matches tiered storage.
-    fn take_role(&self, registration: &PartitionRegistration, has_led: bool) {
-        let Some(log) = &self.log else { return };
-        self.publish_view(registration, true);
+    /// Applies the metadata that can change within a leader epoch.
+    fn set_metadata(
+        &self,
+        registration: &PartitionRegistration,
+        mode: WriteMode,
+        is_new_role: bool,
+    ) {
+        *self.common_end.lock() = mode.common_end;
+        self.state
+            .set_metadata(ReplicaSummary::new(registration, self.shared.node_id), mode.access);
+        self.publish_view(registration, mode.first_local_epoch, is_new_role);
+    }
+
+    /// Sets the log's role, and returns the role that the caller must publish. `has_led` is true if the log was the
+    /// leader in the previous epoch, so that it matches tiered storage.
+    fn take_role(&self, registration: &PartitionRegistration, has_led: bool) -> Role {
+        let is_leader = registration.leader == Some(self.shared.node_id);
+        let Some(log) = &self.log else {
+            return if is_leader { Role::Leader } else { Role::Follower };
+        };
         self.completeness.lock().on_new_epoch(self.shared.clock.monotonic_ms());
         let epoch = registration.leader_epoch;
-        let is_leader = registration.leader == Some(self.shared.node_id);
         if is_leader {
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
+            let needs_reset =
+                self.may_need_truncation(log) || !has_led && remote::may_need_reset(log, epoch);
+            if !needs_reset {
+                self.init_leader_state(log, registration);
+                return Role::Leader;
+            }
         }
-        let awaits_reset = is_leader
-            && (self.may_need_truncation(log) || !has_led && remote::may_need_reset(log, epoch));
-        if is_leader && !awaits_reset {
-            self.init_leader_state(log, registration);
-        } else {
-            *self.followers.lock() = None;
-            log.become_follower(epoch);
-        }
-        self.awaits_reset.store(awaits_reset, Ordering::Release);
+        *self.followers.lock() = None;
+        log.become_follower(epoch);
+        if is_leader { Role::Resetting } else { Role::Follower }
     }
 
     /// Applies a changed log config.

@@ -323,7 +323,7 @@ impl ReplicaManager {
             return;
         }
         if !registration.has_replica(self.shared.node_id) {
-            changes.removed.extend(replicas.remove_replica(index, registration));
+            changes.removed.extend(replicas.remove_replica(index, registration, context.mode));
             return;
         }
         if replicas.partitions.len() <= index {
@@ -341,8 +341,7 @@ impl ReplicaManager {
             && (partition.log().is_some() || !(is_recreated || restarts_empty || is_moved))
         {
             self.assignments.correct(&self.logs, partition, assigned);
-            partition.set_write_mode(context.mode);
-            let isr_changed = partition.update(registration);
+            let isr_changed = partition.update(registration, context.mode);
             changes.isr.extend(isr_changed.map(|changed| (partition.clone(), changed)));
             changes.updated.push(partition.clone());
             return;

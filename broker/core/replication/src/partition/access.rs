@@ -5,6 +5,7 @@ use std::sync::Arc;
 use protocol_codec::LeaderEpoch;
 use storage::Log;
 
+use super::state::ReplicaState;
 use super::{Leadership, Partition, PartitionError};
 
 impl Partition {
@@ -17,9 +18,10 @@ impl Partition {
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
-        self.check_not_suspended()?;
-        let found = self.log_for_follower(current_leader_epoch)?;
-        self.check_not_fenced()?;
+        let state = self.state.load();
+        state.check_not_suspended()?;
+        let found = self.led_log(state, current_leader_epoch)?;
+        state.check_not_fenced()?;
         Ok(found)
     }
 
@@ -31,12 +33,7 @@ impl Partition {
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
-        let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        if leadership.leader != Some(self.shared.node_id) || log.is_some_and(|log| log.is_blocked())
-        {
-            return Err(self.not_leader(leadership));
-        }
-        Ok((log.ok_or(PartitionError::Offline)?, leadership))
+        self.led_log(self.state.load(), current_leader_epoch)
     }
 
     /// Returns the log for a consumer, on the leader or an in-sync follower (KIP-392). A lagging follower would delay
@@ -48,13 +45,63 @@ impl Partition {
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
-        self.check_not_suspended()?;
-        let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        self.check_not_fenced()?;
-        if leadership.leader != Some(self.shared.node_id) && !self.replication().is_in_sync_here {
-            return Err(self.not_leader(leadership));
+        let state = self.state.load();
+        state.check_not_suspended()?;
+        self.check_request(state, current_leader_epoch)?;
+        state.check_not_fenced()?;
+        if !state.replicas().is_in_sync_here && !state.is_led_by(self.shared.node_id) {
+            return Err(self.not_leader(state.leadership()));
         }
-        Ok((log.ok_or(PartitionError::Offline)?, leadership))
+        self.online_log(state)
+    }
+
+    /// Returns the log whether or not the replica is in sync, for tools that compare replicas.
+    ///
+    /// # Errors
+    /// The epoch differs, or the log is offline, hung or awaits a reset.
+    pub fn any_log(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        let state = self.state.load();
+        self.check_request(state, current_leader_epoch)?;
+        self.online_log(state)
+    }
+
+    #[inline]
+    fn led_log(
+        &self,
+        state: ReplicaState,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        self.check_request(state, epoch)?;
+        if !state.is_led_by(self.shared.node_id) || self.log().is_some_and(|log| log.is_blocked()) {
+            return Err(self.not_leader(state.leadership()));
+        }
+        self.online_log(state)
+    }
+
+    /// Checks the epoch and the role, and redirects clients from a hung log directory. The only in-sync replica keeps
+    /// serving the reads that it can, because the page cache may still have the data.
+    #[inline]
+    fn check_request(
+        &self,
+        state: ReplicaState,
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<(), PartitionError> {
+        state.check_request(epoch)?;
+        if let Some(dir) = self.log().map(|log| log.dir())
+            && dir.is_hung()
+            && (state.replicas().in_sync > 1 || !dir.admits_reads())
+        {
+            return Err(PartitionError::NotLeader(Some(state.leadership())));
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn online_log(&self, state: ReplicaState) -> Result<(&Arc<Log>, Leadership), PartitionError> {
+        Ok((self.log().ok_or(PartitionError::Offline)?, state.leadership()))
     }
 
     /// A partition that has no leader because this broker's log is missing reports the storage error, as in Kafka.
@@ -64,38 +111,5 @@ impl Partition {
         } else {
             PartitionError::NotLeader(Some(leadership))
         }
-    }
-
-    /// Returns the log whether or not the replica is in sync, for tools that compare replicas.
-    ///
-    /// # Errors
-    /// The epoch differs, or the log is offline or hung.
-    pub fn any_log(
-        &self,
-        current_leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
-        let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        Ok((log.ok_or(PartitionError::Offline)?, leadership))
-    }
-
-    /// Returns the log in any role, or `None` if it is offline. An epoch of `None` skips the epoch check.
-    ///
-    /// # Errors
-    /// The epoch differs, the log directory is hung, or the log awaits a reset.
-    pub fn replica_log(
-        &self,
-        current_leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<(Option<&Arc<Log>>, Leadership), PartitionError> {
-        let leadership = self.leadership();
-        if current_leader_epoch.is_some_and(|epoch| epoch < leadership.epoch) {
-            return Err(PartitionError::Fenced(leadership));
-        }
-        if current_leader_epoch > Some(leadership.epoch) {
-            return Err(PartitionError::UnknownEpoch(leadership));
-        }
-        if self.awaits_reset() || self.log.as_ref().is_some_and(|log| self.must_redirect(log)) {
-            return Err(PartitionError::NotLeader(Some(leadership)));
-        }
-        Ok((self.log.as_ref(), leadership))
     }
 }

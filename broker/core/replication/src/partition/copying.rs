@@ -5,7 +5,6 @@
 //! epoch.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use controller::MetadataImage;
@@ -23,15 +22,14 @@ use storage::{
 };
 use tokio::sync::oneshot;
 
+use super::state::ClientAccess;
 use super::{Partition, PartitionError};
 use crate::purgatory::OffsetKind;
 
 /// The writes that the metadata allows for a partition. The default is an ordinary partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteMode {
-    pub(super) is_read_only: bool,
-    /// Whether clients cannot read either. A consumer would get a position among records that may be replaced.
-    pub(super) is_fenced: bool,
+    pub(super) access: ClientAccess,
     /// See [`storage::ReplicationView::first_local_epoch`].
     pub(super) first_local_epoch: LeaderEpoch,
     /// The end of the records that the source has too, until all replicas have removed the later ones.
@@ -43,9 +41,13 @@ impl WriteMode {
         let Some(topic) = image.mirrors.topic(&id.0) else { return Self::default() };
         let (partition, is_copying) = (image.mirrors.partition(id), topic.state.is_copying());
         let first_local = partition.and_then(|it| it.first_local_epoch).unwrap_or_default();
+        let access = match image.mirrors.read_only(&id.0) {
+            None => ClientAccess::ReadWrite,
+            Some(_) if topic.state == MirrorState::Fenced => ClientAccess::Fenced,
+            Some(_) => ClientAccess::ReadOnly,
+        };
         Self {
-            is_read_only: image.mirrors.read_only(&id.0).is_some(),
-            is_fenced: topic.state == MirrorState::Fenced,
+            access,
             first_local_epoch: if is_copying { LeaderEpoch(i32::MAX) } else { first_local },
             common_end: partition.and_then(|it| it.truncate_to).filter(|_| is_copying),
         }
@@ -91,21 +93,7 @@ impl Partition {
     /// epoch of the write.
     #[inline]
     pub fn is_read_only(&self) -> bool {
-        self.is_read_only.load(Ordering::Acquire)
-    }
-
-    /// Returns a retriable error if clients must not use the log. Call it after reading the leader epoch.
-    #[inline]
-    pub(super) fn check_not_fenced(&self) -> Result<(), PartitionError> {
-        if self.is_read_only() && self.is_fenced() {
-            return Err(PartitionError::NotLeader(None));
-        }
-        Ok(())
-    }
-
-    #[cold]
-    fn is_fenced(&self) -> bool {
-        self.write_mode.lock().is_fenced
+        self.state.load().access() != ClientAccess::ReadWrite
     }
 
     /// Returns the offset from which the log may differ from a source that shares `point`, and the log end offset.
@@ -119,12 +107,6 @@ impl Partition {
         Some((excess_start(log, point).unwrap_or(point.end_offset), log.log_end_offset()))
     }
 
-    /// Applies `mode`. Call it before [`Partition::update`] with the same metadata.
-    pub(crate) fn set_write_mode(&self, mode: WriteMode) {
-        *self.write_mode.lock() = mode;
-        self.is_read_only.store(mode.is_read_only, Ordering::Release);
-    }
-
     /// Returns whether copied batches leave enough disk space for producers. It performs no I/O.
     pub fn has_room_to_copy(&self) -> bool {
         self.log().is_some_and(|log| log.dir().admit_deferrable())
@@ -134,10 +116,10 @@ impl Partition {
     /// Returns whether this follower must leave its remaining disk space to producers. Its leader then waits for it as
     /// for any slow follower. A failover or a truncation never waits for this space.
     pub(crate) fn must_defer_copy(&self, log: &Log) -> bool {
-        let is_fetching = |mode: WriteMode| {
-            mode.first_local_epoch == LeaderEpoch(i32::MAX) && mode.common_end.is_none()
-        };
-        self.is_read_only() && is_fetching(*self.write_mode.lock()) && !log.dir().admit_deferrable()
+        self.is_read_only()
+            && log.view().first_local_epoch == LeaderEpoch(i32::MAX)
+            && self.common_end().is_none()
+            && !log.dir().admit_deferrable()
     }
 
     /// Calls [`Log::append_copied`] as the leader of `epoch`, and wakes the followers.
@@ -294,7 +276,7 @@ impl Partition {
     }
 
     pub(super) fn common_end(&self) -> Option<CutoverPoint> {
-        self.write_mode.lock().common_end
+        *self.common_end.lock()
     }
 
     /// Returns whether [`truncate_to_common_end`] would change the log, or the log cannot be checked now.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
-use protocol_codec::{BrokerId, Offset};
+use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic};
 
 use super::Partition;
@@ -18,9 +18,13 @@ use crate::leader::{
 impl Partition {
     /// Replaces the log's view of the replicas. Followers need it too, because any of them may become the leader and
     /// have to serve returning replicas. In a new role, no follower has fetched yet.
-    pub(super) fn publish_view(&self, registration: &PartitionRegistration, is_new_role: bool) {
+    pub(super) fn publish_view(
+        &self,
+        registration: &PartitionRegistration,
+        first_local_epoch: LeaderEpoch,
+        is_new_role: bool,
+    ) {
         let Some(log) = &self.log else { return };
-        let first_local_epoch = self.write_mode.lock().first_local_epoch;
         let is_replicated = registration.replicas.len() > 1;
         let is_in_sync = |id| registration.isr.contains(id);
         // This lock excludes the other change of the view, which ends `awaits_followers`.
@@ -36,7 +40,7 @@ impl Partition {
     /// Initializes the leader state, for a partition with or without followers.
     pub(super) fn init_leader_state(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
         let mut followers = self.followers.lock();
-        self.depends_on_full_disks.store(false, Ordering::Relaxed);
+        self.state.set_depends_on_full_disks(false);
         if registration.replicas.len() <= 1 {
             *followers = None;
             log.set_committed(CommitLimit::SoleReplica);
@@ -127,7 +131,7 @@ impl Partition {
     /// Fails if a producer's records could be committed only with the reserved space of a full follower.
     #[inline]
     pub(super) fn check_followers_have_space(&self) -> Result<(), AppendError> {
-        let is_full = self.depends_on_full_disks.load(Ordering::Relaxed);
+        let is_full = self.state.load().depends_on_full_disks();
         if is_full { Err(AppendError::FollowerFull) } else { Ok(()) }
     }
 
@@ -187,7 +191,10 @@ impl Partition {
         }
         let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return false };
         let mut followers = self.followers.lock();
-        let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return false };
+        let replica = self.state.load();
+        let Some(state) = followers.as_mut().filter(|_| !replica.role().is_suspended()) else {
+            return false;
+        };
         let now_ms = self.shared.clock.monotonic_ms();
         state.apply_idle_fetches();
         if log.view().awaits_followers && state.have_successors_fetched() {
@@ -195,7 +202,10 @@ impl Partition {
         }
         state.limit_epoch_start(log.log_end_offset());
         let min_isr = self.min_isr(log);
-        self.depends_on_full_disks.store(state.depends_on_full_disks(min_isr), Ordering::Relaxed);
+        let depends_on_full_disks = state.depends_on_full_disks(min_isr);
+        if depends_on_full_disks != replica.depends_on_full_disks() {
+            self.state.set_depends_on_full_disks(depends_on_full_disks);
+        }
         let before = offsets(log);
         if log.has_failed()
             && let Some(proposal) = state.resign(before, min_isr, now_ms)

@@ -7,7 +7,6 @@
 //! The truncation before a leader copies another cluster (`copying.rs`) runs in the same step.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::Wake;
 
 use controller::image::topics::PartitionRegistration;
@@ -18,15 +17,16 @@ use storage::{Log, LogJob, RemoteAgreement};
 
 use super::Partition;
 use super::copying::truncate_to_common_end;
+use super::state::Role;
 
 impl Partition {
     /// Returns whether this leader rejects requests until [`Partition::reset_to_remote`] succeeds.
     pub(crate) fn awaits_reset(&self) -> bool {
-        self.awaits_reset.load(Ordering::Acquire)
+        self.state.load().role() == Role::Resetting
     }
 
     /// Resets the log if that is necessary, and starts leading. After a failure, [`Partition::awaits_reset`] stays
-    /// true. This must not run concurrently with [`Partition::update`].
+    /// true.
     pub(crate) fn reset_to_remote(self: &Arc<Self>, registration: &PartitionRegistration) {
         let Some(log) = self.log.as_ref().filter(|log| log.failure().is_none()) else { return };
         let leader_epoch = registration.leader_epoch;
@@ -58,7 +58,7 @@ impl Partition {
         match log.run_job(job) {
             None => {}
             Some(Ok(())) => {
-                self.take_role(registration, false);
+                self.state.set_role(self.take_role(registration, false));
                 self.update_hwm_and_isr();
                 self.waiters.wake_all();
             }

@@ -46,28 +46,31 @@ impl ReplicaSummary {
         self.in_sync >= required && (!self.has_elr || clears_elr)
     }
 
-    /// Encodes the summary for an atomic variable. A replication factor is an `i16`, so the counts fit in 16 bits even
+    /// Encodes the summary in the lowest 40 bits. A replication factor is an `i16`, so the counts fit in 16 bits even
     /// during a reassignment.
     pub(super) fn pack(self) -> u64 {
-        let count = |value: usize| u16::try_from(value).unwrap_or(u16::MAX).to_be_bytes();
-        let ([r0, r1], [i0, i1]) = (count(self.replicas), count(self.in_sync));
-        let [others, elr, here, adding] =
-            [self.has_others, self.has_elr, self.is_in_sync_here, self.is_adding].map(u8::from);
-        let here = here | u8::from(self.is_electable_here) << 1;
-        u64::from_be_bytes([r0, r1, i0, i1, others, elr, here, adding])
+        let count = |value: usize| u64::from(u16::try_from(value).unwrap_or(u16::MAX));
+        count(self.replicas)
+            | (count(self.in_sync) << 16)
+            | (u64::from(self.has_others) << 32)
+            | (u64::from(self.has_elr) << 33)
+            | (u64::from(self.is_in_sync_here) << 34)
+            | (u64::from(self.is_electable_here) << 35)
+            | (u64::from(self.is_adding) << 36)
     }
 
+    /// Decodes the result of `pack`, and ignores the higher bits.
     #[inline]
     pub(super) fn unpack(packed: u64) -> Self {
-        let [r0, r1, i0, i1, others, elr, here, adding] = packed.to_be_bytes();
+        let flag = |bit: u32| packed & (1 << bit) != 0;
         Self {
-            replicas: usize::from(u16::from_be_bytes([r0, r1])),
-            has_others: others != 0,
-            has_elr: elr != 0,
-            in_sync: usize::from(u16::from_be_bytes([i0, i1])),
-            is_in_sync_here: here & 1 != 0,
-            is_electable_here: here & 2 != 0,
-            is_adding: adding != 0,
+            replicas: usize::from(packed as u16),
+            in_sync: usize::from((packed >> 16) as u16),
+            has_others: flag(32),
+            has_elr: flag(33),
+            is_in_sync_here: flag(34),
+            is_electable_here: flag(35),
+            is_adding: flag(36),
         }
     }
 }

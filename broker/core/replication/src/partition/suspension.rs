@@ -5,26 +5,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use protocol_codec::BrokerId;
 
-use super::{Partition, PartitionError};
+use super::Partition;
+use super::state::Role;
 
 impl Partition {
     /// Returns whether this replica rejects clients because another broker may have become the leader.
     #[inline]
     pub fn is_suspended(&self) -> bool {
-        self.is_suspended.load(Ordering::Acquire)
-    }
-
-    /// Returns an error without a leader hint if this replica is suspended.
-    #[inline]
-    pub(super) fn check_not_suspended(&self) -> Result<(), PartitionError> {
-        if self.is_suspended() {
-            return Err(PartitionError::NotLeader(None));
-        }
-        Ok(())
+        self.state.load().role().is_suspended()
     }
 
     /// Returns whether this broker leads, and a replica that could replace it has not fetched for `timeout_ms`.
@@ -37,20 +28,21 @@ impl Partition {
         })
     }
 
-    /// Suspends or resumes this replica. Suspending fails all pending produces and fetches. This must not run
-    /// concurrently with [`Partition::update`].
+    /// Suspends or resumes this replica. Suspending fails all pending produces and fetches.
     pub fn set_suspended(self: &Arc<Self>, suspended: bool) {
         // The lock keeps a concurrent fetch from moving the high watermark while the log changes its role.
         let followers = self.followers.lock();
-        if self.is_suspended() == suspended {
+        let state = self.state.load();
+        let role = state.role().with_suspension(suspended);
+        if role == state.role() {
             return;
         }
-        match self.log.as_ref().filter(|_| self.is_leader() && !self.awaits_reset()) {
-            Some(log) if suspended => log.become_follower(self.leadership().epoch),
-            Some(log) => log.become_leader(self.leadership().epoch),
-            None => {}
+        match (&self.log, role) {
+            (Some(log), Role::SuspendedLeader) => log.become_follower(state.leadership().epoch),
+            (Some(log), Role::Leader) => log.become_leader(state.leadership().epoch),
+            _ => {}
         }
-        self.is_suspended.store(suspended, Ordering::Release);
+        self.state.set_role(role);
         drop(followers);
         self.update_hwm_and_isr();
         self.waiters.wake_all();

@@ -1,15 +1,6 @@
-//! Tests of the leadership encoding and the `min.insync.replicas` rules.
+//! Tests of the replica summary and the `min.insync.replicas` rules.
 
 use super::*;
-
-#[test]
-fn leadership_survives_packing() {
-    for (leader, epoch) in [(0, 0), (-1, 7), (i32::MAX, i32::MAX), (1, -1)] {
-        let leadership =
-            Leadership { leader: BrokerId::from_wire(leader), epoch: LeaderEpoch(epoch) };
-        assert_eq!(Leadership::unpack(leadership.pack()), leadership);
-    }
-}
 
 #[test]
 fn replica_summary_survives_packing() {

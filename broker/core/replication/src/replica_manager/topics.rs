@@ -8,6 +8,7 @@ use imbl::HashMap;
 use protocol_codec::Uuid;
 
 use crate::Partition;
+use crate::partition::copying::WriteMode;
 
 /// A snapshot of all topics with local replicas.
 #[derive(Clone, Debug, Default)]
@@ -107,9 +108,10 @@ impl TopicReplicas {
         &mut self,
         index: usize,
         now: &PartitionRegistration,
+        write_mode: WriteMode,
     ) -> Option<Arc<Partition>> {
         let partition = self.partitions.get_mut(index)?.take()?;
-        let _isr_change = partition.update(now);
+        let _isr_change = partition.update(now, write_mode);
         partition.wake_waiters();
         Some(partition)
     }

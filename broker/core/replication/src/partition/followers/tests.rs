@@ -112,13 +112,16 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
 
 /// Makes `partition` follow broker 1 in `epoch`, and applies a response with one record at `offset`.
 fn receive(partition: &Arc<Partition>, epoch: i32, offset: i64, tags: LeaderTags) -> Followup {
-    partition.update(&PartitionRegistration {
-        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
-        isr: BrokerId::list_from_wire(&[1, 2]),
-        leader: Some(BrokerId(1)),
-        leader_epoch: LeaderEpoch(epoch),
-        ..PartitionRegistration::default()
-    });
+    partition.update(
+        &PartitionRegistration {
+            replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+            isr: BrokerId::list_from_wire(&[1, 2]),
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(epoch),
+            ..PartitionRegistration::default()
+        },
+        WriteMode::default(),
+    );
     let mut builder = BatchBuilder::new();
     builder.append(Clock::new().wall_ms(), Some(b"key"), None, &[]).unwrap();
     let mut batch = builder.build().unwrap().to_vec();
@@ -219,13 +222,16 @@ async fn only_a_follower_outside_the_isr_discards_its_log() {
         ..Default::default()
     };
     for (isr, end) in [(&[0, 1, 2][..], 1), (&[1, 2], 0)] {
-        partition.update(&PartitionRegistration {
-            replicas: BrokerId::list_from_wire(&[0, 1, 2]),
-            isr: BrokerId::list_from_wire(isr),
-            leader: Some(BrokerId(1)),
-            leader_epoch: LeaderEpoch(1),
-            ..PartitionRegistration::default()
-        });
+        partition.update(
+            &PartitionRegistration {
+                replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+                isr: BrokerId::list_from_wire(isr),
+                leader: Some(BrokerId(1)),
+                leader_epoch: LeaderEpoch(1),
+                ..PartitionRegistration::default()
+            },
+            WriteMode::default(),
+        );
         partition.follow(LeaderEpoch(1), &data, 0);
         assert_eq!(partition.log().unwrap().log_end_offset(), Offset(end), "ISR {isr:?}");
     }

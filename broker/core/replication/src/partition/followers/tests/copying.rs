@@ -4,6 +4,7 @@ use controller::features::mirror::image::CutoverPoint;
 use protocol_codec::ProducerId;
 
 use super::*;
+use crate::partition::state::ClientAccess;
 
 /// Starts a read-only `epoch`, with the same leader and ISR.
 fn elect(
@@ -13,12 +14,7 @@ fn elect(
     common_end: Option<CutoverPoint>,
 ) -> PartitionRegistration {
     let first_local_epoch = LeaderEpoch(first_local_epoch);
-    partition.set_write_mode(WriteMode {
-        is_read_only: true,
-        is_fenced: false,
-        first_local_epoch,
-        common_end,
-    });
+    let mode = WriteMode { access: ClientAccess::ReadOnly, first_local_epoch, common_end };
     let registration = PartitionRegistration {
         replicas: BrokerId::list_from_wire(&[0, 1, 2]),
         isr: BrokerId::list_from_wire(&[0, 1]),
@@ -26,7 +22,7 @@ fn elect(
         leader_epoch: LeaderEpoch(epoch),
         ..PartitionRegistration::default()
     };
-    partition.update(&registration);
+    partition.update(&registration, mode);
     registration
 }
 
@@ -59,10 +55,10 @@ async fn a_fenced_leader_rejects_clients_and_reports_where_its_log_diverges() {
     // Offset 3 has a later epoch than on the source.
     elect(&partition, 9, i32::MAX, None);
     partition.skip_to(LeaderEpoch(9), Offset(4), Some(LEADER_EPOCH.next()), 0).unwrap();
-    elect(&partition, 10, 0, None);
+    let registration = elect(&partition, 10, 0, None);
     assert!(partition.leader_log(None).is_ok());
-    let mode = WriteMode { is_read_only: true, is_fenced: true, ..WriteMode::default() };
-    partition.set_write_mode(mode);
+    let mode = WriteMode { access: ClientAccess::Fenced, ..WriteMode::default() };
+    partition.update(&registration, mode);
     assert!(partition.leader_log(None).is_err());
     let point = CutoverPoint { end_offset: Offset(4), last_epoch: Some(LEADER_EPOCH) };
     let plans = [10, 11].map(|epoch| partition.plan_truncation(LeaderEpoch(epoch), point));
@@ -93,6 +89,7 @@ async fn finishing_a_copy_writes_each_marker_once() {
     }
     let epochs = [0, 1, 2].map(|id| log.producer(ProducerId(id)).unwrap().producer_epoch());
     assert_eq!(epochs, [0, 1, 0]);
-    partition.set_write_mode(WriteMode::default());
+    let registration = elect(&partition, 11, 10, None);
+    partition.update(&registration, WriteMode::default());
     assert!(finish(11).is_err());
 }
