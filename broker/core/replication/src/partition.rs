@@ -22,7 +22,7 @@ mod suspension;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use broker_config::Durability;
@@ -43,8 +43,9 @@ use storage::{
 use tokio::sync::Notify;
 
 use self::copying::WriteMode;
+use self::initial_copy::FollowerProgress;
 use self::isr_changes::IsrChangeQueue;
-use self::isr_checks::IsrChecks;
+use self::isr_checks::{IsrChecks, ScheduledCheck};
 use self::start_checks::StartChecks;
 use self::state::{Role, SharedState};
 use crate::completeness::Completeness;
@@ -97,12 +98,9 @@ pub struct Partition {
     state: SharedState,
     /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
     followers: IoMutex<Option<Box<LeaderState>>>,
-    /// The last high watermark received from the leader.
-    leader_high_watermark: AtomicI64,
-    /// See [`Partition::awaits_initial_fsync`].
-    is_initial_copy: AtomicBool,
-    /// Whether this partition is in [`ReplicaContext::isr_checks`].
-    is_isr_check_scheduled: AtomicBool,
+    /// No other lock is taken while this one is held.
+    progress: Mutex<FollowerProgress>,
+    isr_check: ScheduledCheck,
     /// See [`WriteMode::common_end`].
     common_end: Mutex<Option<CutoverPoint>>,
     /// No other lock is taken while this one is held.
@@ -168,9 +166,8 @@ impl Partition {
             log,
             state: SharedState::new(leadership),
             followers: IoMutex::new(None),
-            leader_high_watermark: AtomicI64::new(0),
-            is_initial_copy: AtomicBool::new(!is_in_sync),
-            is_isr_check_scheduled: AtomicBool::new(false),
+            progress: Mutex::new(FollowerProgress::new(is_in_sync)),
+            isr_check: ScheduledCheck::default(),
             common_end: Mutex::default(),
             completeness: Mutex::default(),
             this: this.clone(),
@@ -241,18 +238,6 @@ impl Partition {
     #[inline]
     pub fn is_leader(&self) -> bool {
         self.leadership().leader == Some(self.shared.node_id)
-    }
-
-    /// Returns how far this follower is behind the leader's last reported high watermark, or `None` on the leader.
-    pub fn lag(&self) -> Option<i64> {
-        let log = self.log().filter(|_| !self.is_leader())?;
-        let committed = Offset(self.leader_high_watermark.load(Ordering::Relaxed));
-        Some((committed - log.log_end_offset()).max(0))
-    }
-
-    /// Records the leader's high watermark, for [`Self::lag`].
-    pub(crate) fn note_leader_high_watermark(&self, high_watermark: Offset) {
-        self.leader_high_watermark.store(high_watermark.0, Ordering::Relaxed);
     }
 
     /// Applies new metadata. Returns the ISR change if this broker remains the leader.

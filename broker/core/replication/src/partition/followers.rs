@@ -2,7 +2,6 @@
 //! The decision logic is in [`crate::leader`].
 
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
@@ -161,21 +160,14 @@ impl Partition {
     /// Schedules a call of [`Partition::check_isr`], if this broker leads and there are followers.
     #[inline]
     pub(super) fn schedule_isr_check(&self) {
-        // With the fence in `check_isr`, either the check sees the caller's change or the flag is false here.
-        fence(Ordering::SeqCst);
-        if !self.is_isr_check_scheduled.load(Ordering::Relaxed)
-            && self.is_leader()
-            && self.has_followers()
-            && !self.is_isr_check_scheduled.swap(true, Ordering::Relaxed)
-        {
+        if self.isr_check.schedule(|| self.is_leader() && self.has_followers()) {
             self.shared.isr_checks.push(self.this.clone());
         }
     }
 
     /// Runs a scheduled check.
     pub(crate) fn check_isr(self: &Arc<Self>) {
-        self.is_isr_check_scheduled.store(false, Ordering::Relaxed);
-        fence(Ordering::SeqCst);
+        self.isr_check.begin();
         let activity = format_args!("checking the ISR of {}", self.topic_partition());
         if catch_panic(activity, || self.run_isr_update()) != Some(true) {
             self.schedule_isr_check();

@@ -4,6 +4,7 @@
 //! unfinished update schedules a check, which repeats until all records are committed and no ISR change is pending.
 
 use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,6 +18,28 @@ const INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub struct IsrChecks {
     scheduled: Mutex<Vec<Weak<Partition>>>,
+}
+
+/// Whether one partition is in [`IsrChecks`].
+///
+/// Invariant: after a change and a call of `schedule`, a check sees that change. The two fences ensure that either the
+/// running check sees it, or `schedule` finds the flag cleared.
+#[derive(Debug, Default)]
+pub(super) struct ScheduledCheck(AtomicBool);
+
+impl ScheduledCheck {
+    /// Returns whether the caller must push the partition, because a check `is_needed` and none is scheduled.
+    #[inline]
+    pub(super) fn schedule(&self, is_needed: impl FnOnce() -> bool) -> bool {
+        fence(Ordering::SeqCst);
+        !self.0.load(Ordering::Relaxed) && is_needed() && !self.0.swap(true, Ordering::Relaxed)
+    }
+
+    /// Marks the start of the check, so that a later change schedules another one.
+    pub(super) fn begin(&self) {
+        self.0.store(false, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
+    }
 }
 
 impl IsrChecks {
