@@ -1,4 +1,4 @@
-//! The thread that runs the [`storage::fs::watch::DiskMonitor`], and tells the rest of the node about hung log directories.
+//! The thread that runs the disk monitor, and applies its reports to the rest of the node.
 //!
 //! It does not depend on the runtime, whose workers may be blocked. See docs/internals/hung-disks.md.
 
