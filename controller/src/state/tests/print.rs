@@ -276,6 +276,9 @@ fn show_topic(image: &MetadataImage, name: &str, out: &mut String) {
         if partition.leader_recovery_state == LEADER_RECOVERING {
             out.push_str(" recovering");
         }
+        if partition.possible_losses > 0 {
+            write!(out, " possible losses {}", partition.possible_losses).unwrap();
+        }
         out.push('\n');
     }
 }
