@@ -26,6 +26,9 @@ impl Pace {
         let now_ms = self.started.elapsed().as_millis() as i64;
         let delay = self.limiter.delay(now_ms);
         self.limiter.record(1, now_ms);
-        sleep_until(self.started + Duration::from_millis(now_ms as u64) + delay).await;
+        // Tokio rounds a deadline up to its next tick, so even one that has just passed can take a millisecond.
+        if !delay.is_zero() {
+            sleep_until(self.started + Duration::from_millis(now_ms as u64) + delay).await;
+        }
     }
 }
