@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::Log;
+use crate::data_dirs::log_dir::LogDir;
 
 /// A log during one job of its log directory. It has all methods of [`Log`], and those that truncate or reset it.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +31,12 @@ impl Log {
         job: impl FnOnce(LogJob<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let log = Arc::clone(self);
-        self.hung_dir().unwrap_or(self.dir()).io().run_job(move || job(log.in_job()))
+        self.job_dir().io().run_job(move || job(log.in_job()))
+    }
+
+    /// Returns the directory that runs the jobs of this log. During a move, a hang of either directory holds them back.
+    pub(crate) fn job_dir(&self) -> &Arc<LogDir> {
+        self.hung_dir().unwrap_or(self.dir())
     }
 
     /// Returns this log for a caller that is part of a job already.

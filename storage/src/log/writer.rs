@@ -129,13 +129,19 @@ impl Log {
     /// job, and so runs before the log accepts its next append.
     pub(super) fn change_or_defer(
         self: &Arc<Self>,
-        change: impl FnOnce(&Arc<Self>, WriterGuard<'_>) + Send + 'static,
+        change: impl Fn(&Arc<Self>, WriterGuard<'_>) + Copy + Send + 'static,
     ) -> bool {
-        let Some(writer) = self.lock_unless_hung() else {
-            return self.run_job(move |log| change(&log, log.lock_writer())).is_some();
-        };
-        change(self, writer);
-        true
+        // The caller may hold a lock that an earlier job needs, so it must not wait if the directory has just resumed.
+        loop {
+            if let Some(writer) = self.lock_unless_hung() {
+                change(self, writer);
+                return true;
+            }
+            let log = Arc::clone(self);
+            if self.job_dir().io().defer_if_hung(move || change(&log, log.lock_writer())) {
+                return false;
+            }
+        }
     }
 
     /// Like [`Log::lock_to_write`], but fails instead of waiting for a hung directory.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 
+use parking_lot::MutexGuard;
+
 use super::{HUNG_CHECK_INTERVAL, IoWatch, Latency, run_blocking};
 use crate::isolate::catch_panic;
 
@@ -40,7 +42,7 @@ impl IoWatch {
         let (sender, result) = channel();
         // The caller no longer listens if the directory has hung.
         let job = Box::new(move || drop(sender.send(work())));
-        self.push(job);
+        self.push(self.jobs.lock(), job);
         run_blocking(Latency::Long, || {
             while !self.is_hung() {
                 match result.recv_timeout(HUNG_CHECK_INTERVAL) {
@@ -52,6 +54,17 @@ impl IoWatch {
         })
     }
 
+    /// Queues `work` to run before the directory resumes, and never waits for it. Returns `false`, and drops `work`, if
+    /// the directory is not hung.
+    pub fn defer_if_hung(self: &Arc<Self>, work: impl FnOnce() + Send + 'static) -> bool {
+        let jobs = self.jobs.lock();
+        let is_hung = self.is_hung();
+        if is_hung {
+            self.push(jobs, Box::new(work));
+        }
+        is_hung
+    }
+
     /// Clears the hung mark, unless jobs have yet to finish. Returns whether the mark is cleared.
     pub(super) fn try_resume(&self) -> bool {
         let jobs = self.jobs.lock();
@@ -61,8 +74,7 @@ impl IoWatch {
         !jobs.is_running
     }
 
-    fn push(self: &Arc<Self>, job: Job) {
-        let mut jobs = self.jobs.lock();
+    fn push(self: &Arc<Self>, mut jobs: MutexGuard<'_, Jobs>, job: Job) {
         jobs.queue.push_back(job);
         if std::mem::replace(&mut jobs.is_running, true) {
             return;
