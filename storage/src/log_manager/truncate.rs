@@ -36,8 +36,8 @@ impl LogManager {
         is_stale: impl Fn() -> bool + Clone + Send + 'static,
     ) -> Vec<(Arc<Log>, Result<bool, TruncateError>)> {
         let mut results = Vec::new();
-        while let Some(dir) = truncations.first().map(|first| Arc::clone(first.log.dir())) {
-            let is_in_dir = |item: &mut Truncation| Arc::ptr_eq(item.log.dir(), &dir);
+        while let Some(dir) = truncations.first().map(|first| Arc::clone(first.log.job_dir())) {
+            let is_in_dir = |item: &mut Truncation| Arc::ptr_eq(item.log.job_dir(), &dir);
             let in_dir: Vec<_> = truncations.extract_if(.., is_in_dir).collect();
             let manager = Arc::clone(self);
             let is_stale = is_stale.clone();
