@@ -163,8 +163,8 @@ fn topic_row(topic: &TopicReport) -> Vec<String> {
     };
     let records = if topic.is_tiered {
         "in the bucket".to_owned()
-    } else if let Some(contents) = &topic.backed_up_contents {
-        format!("{contents} from the backup")
+    } else if let Some(feature) = &topic.feature {
+        format!("from the backup of the {feature}")
     } else if topic.is_schedule {
         "pending records from the backup".to_owned()
     } else {

@@ -13,7 +13,7 @@ pub trait TopicBackup: Debug + Send + Sync {
     /// Returns the name of the topic.
     fn topic(&self) -> &'static str;
 
-    /// Returns a plural noun for the contents in messages, such as "schemas".
+    /// Returns the name of the feature in messages, such as "schema registry".
     fn description(&self) -> &'static str;
 
     /// Returns whether the feature uses its topic in the cluster that has this metadata.

@@ -36,7 +36,7 @@ pub(crate) async fn read(
         lost.start_offset = end_offset;
     }
     report.lost.retain(|lost| lost.start_offset < lost.end_offset);
-    report.notes.push(format!("The {} are restored from {name}.", feature.description()));
+    report.notes.push(format!("The {} is restored from {name}.", feature.description()));
     Ok(Some((data, key.generation)))
 }
 

@@ -158,7 +158,7 @@ impl Inputs<'_> {
             name: topic.name.to_string(),
             is_tiered: self.backup.image.is_tiered(&topic.name),
             is_schedule: self.backup.image.is_schedule(&topic.name),
-            backed_up_contents: backed_up_contents(self.backup, topic).map(str::to_owned),
+            feature: owning_feature(self.backup, topic).map(str::to_owned),
             partitions: partitions.len(),
             replication_factor: factor,
             previous_replication_factor: previous,
@@ -285,7 +285,7 @@ impl Inputs<'_> {
 /// end before its cutover point. So do a schedule topic and a feature's topic, to which the restore has to write.
 fn mirror_state(backup: &Backup, topic: &TopicImage) -> Option<MirrorTopic> {
     let is_written =
-        backup.image.is_schedule(&topic.name) || backed_up_contents(backup, topic).is_some();
+        backup.image.is_schedule(&topic.name) || owning_feature(backup, topic).is_some();
     let previous = backup.image.mirrors.read_only(&topic.id).filter(|_| !is_written)?;
     let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
                   mirror to copy it again.";
@@ -293,7 +293,7 @@ fn mirror_state(backup: &Backup, topic: &TopicImage) -> Option<MirrorTopic> {
     Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
 }
 
-fn backed_up_contents(backup: &Backup, topic: &TopicImage) -> Option<&'static str> {
+fn owning_feature(backup: &Backup, topic: &TopicImage) -> Option<&'static str> {
     let feature = backup.feature_topics.iter().find(|feature| feature.topic() == &*topic.name)?;
     Some(feature.description())
 }

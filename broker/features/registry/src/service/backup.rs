@@ -26,7 +26,7 @@ impl TopicBackup for Registry {
     }
 
     fn description(&self) -> &'static str {
-        "schemas"
+        "schema registry"
     }
 
     fn is_used(&self, image: &MetadataImage) -> bool {

@@ -127,11 +127,12 @@ pub struct RestoreReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicReport {
     pub name: String,
-    /// A topic that is not tiered, is no schedule topic and has no backed up contents is restored without records.
+    /// A topic that is not tiered, is no schedule topic and belongs to no feature is restored without records.
     pub is_tiered: bool,
     pub is_schedule: bool,
-    /// The contents that a feature restores from its own backup, such as "schemas".
-    pub backed_up_contents: Option<String>,
+    /// The feature whose own backup has the records, such as "schema registry".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feature: Option<String>,
     pub partitions: usize,
     pub replication_factor: usize,
     pub previous_replication_factor: usize,
