@@ -29,7 +29,7 @@ use protocol_codec::{BrokerId, ErrorCode};
 use serde::de::DeserializeOwned;
 
 use crate::source::Sources;
-use crate::submit::submit_changes;
+use crate::submit::submit_in_batches;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -130,7 +130,7 @@ impl Context {
         &self,
         changes: Vec<MirrorChange>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-        let results = submit_changes(&self.node.controller, changes).await;
+        let results = submit_in_batches(&self.node.controller, changes).await;
         results.map_err(|error| ApiError::new(error.error_code(), error.to_string()))
     }
 

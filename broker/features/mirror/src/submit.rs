@@ -12,7 +12,7 @@ const WEIGHT_PER_COMMAND: usize = 5000;
 ///
 /// # Errors
 /// [`ControllerError`] if a command has no outcome. Some changes may have been applied, and all can be retried.
-pub(crate) async fn submit_changes(
+pub(crate) async fn submit_in_batches(
     controller: &ControllerHandle,
     changes: Vec<MirrorChange>,
 ) -> Result<Vec<Result<(), ApiError>>, ControllerError> {

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::leader::{Leader, Leaders, Phase, Shared};
 use super::progress;
+use crate::submit::submit_in_batches;
 
 /// How often log start offsets are advanced and rejected changes are sent again.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -69,7 +70,7 @@ async fn submit_changes(shared: &Shared, leaders: &Leaders) {
         return;
     }
     let errors: Vec<Option<String>> =
-        match crate::submit::submit_changes(&shared.node.controller, changes.clone()).await {
+        match submit_in_batches(&shared.node.controller, changes.clone()).await {
             Ok(results) => results.into_iter().map(|it| Some(it.err()?.to_string())).collect(),
             Err(error) => vec![Some(error.to_string()); changes.len()],
         };
