@@ -86,7 +86,7 @@ pub trait Decide: Any {
     /// The result for the sender. A rejection is an outcome too.
     type Outcome: Any;
 
-    /// Returns how the command is proposed and answered.
+    /// Returns how the controller proposes the command, and when it responds.
     fn flags(&self) -> Flags;
 
     /// Returns whether the records may use the space that is reserved for a full disk. They may if they free space, or
@@ -99,7 +99,7 @@ pub trait Decide: Any {
     fn decide(&self, decision: Decision<'_>) -> Self::Outcome;
 }
 
-/// How a command is proposed and answered.
+/// How the controller proposes a command, and when it responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flags {
     /// Whether all records must be committed in one entry.
