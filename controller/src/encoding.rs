@@ -75,7 +75,10 @@ pub(crate) fn is_voters_entry(bytes: &[u8]) -> bool {
 }
 
 /// Decodes the quorum members from an entry that changes the voters.
-pub(crate) fn decode_voters_entry(bytes: &[u8]) -> Result<Arc<VoterSet>, RecordError> {
+///
+/// # Errors
+/// [`RecordError`] if the entry is of another kind, is corrupt or requires another release.
+pub fn decode_voters_entry(bytes: &[u8]) -> Result<Arc<VoterSet>, RecordError> {
     match decode_records(strip_header(bytes, VOTERS_HEADER)?).next().transpose()? {
         Some(MetadataRecord::Voters(voters)) if !voters.is_empty() => Ok(voters),
         _ => Err(RecordError::Corrupt("it changes the voters, but lists none".to_owned())),

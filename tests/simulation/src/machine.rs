@@ -13,6 +13,7 @@ use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use broker_bucket::{Bucket, BucketError};
 use broker_config::bucket::BucketConfig;
 use broker_server::run::Host;
+use controller::encoding::decode_voters_entry;
 use controller::raft::mem_store::MemStore;
 use controller::raft::store::{RaftStore, StoreError};
 use parking_lot::Mutex;
@@ -97,6 +98,19 @@ impl Machine {
         String::from_utf8_lossy(&properties.unwrap_or_default()).contains(&directory_id.to_string())
             && !metadata.is_restored()
             && metadata.last().index as i64 + 1 >= end_offset
+    }
+
+    /// Returns whether the last change of the voters in the machine's log is incomplete. Until then, an election also
+    /// needs a majority of the previous voters, which DescribeQuorum does not list.
+    pub(crate) fn is_changing_voters(&self) -> bool {
+        let log = self.metadata.lock();
+        let entries = log.entries(log.truncated().index + 1, log.last().index + 1, u64::MAX);
+        let entries = entries.expect("the log is in memory");
+        let last = entries
+            .iter()
+            .rev()
+            .find_map(|entry| Some((entry.index, decode_voters_entry(&entry.context).ok()?)));
+        last.is_some_and(|(index, set)| index > log.hard_state().commit || !set.outgoing.is_empty())
     }
 
     /// Returns the metadata log, for access without faults or delays.

@@ -118,6 +118,10 @@ pub(super) async fn check_node(
         {
             return Err(format!("voter {id} has not caught up: {quorum:?}"));
         }
+        let mut voters = quorum.current_voters.iter().map(|voter| voter.replica_id);
+        if let Some(voter) = voters.find(|id| world.node(*id).machine.is_changing_voters()) {
+            return Err(format!("voter {voter} has not completed a change of the voters"));
+        }
     }
     let is_stable = node.is_running() && node.starts.get() == starts && !node.has_failed_disk.get();
     if is_stable { Ok(()) } else { Err(format!("node {id} is not running")) }
