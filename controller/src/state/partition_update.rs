@@ -257,12 +257,13 @@ impl<'a> PartitionUpdate<'a> {
         | RecoveredLeader::Empty(leader)) = recovery;
         self.leader = Some(leader);
         self.isr = vec![leader];
-        self.elr.clear();
         if recovery == RecoveredLeader::Complete(leader) {
-            // The other members remain a second copy until the ISR is sufficient again.
+            // The other members of both lists remain a second copy until the ISR is sufficient again.
+            self.elr.retain(|id| *id != leader);
             self.last_known_elr.retain(|id| *id != leader);
             self.leader_recovery_state = LEADER_RECOVERED;
         } else {
+            self.elr.clear();
             self.last_known_elr.clear();
             self.leader_recovery_state = LEADER_RECOVERING;
         }

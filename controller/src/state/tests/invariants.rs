@@ -153,6 +153,14 @@ impl ReplicationModel {
                 !drops_copy || now.isr.len() >= 2 || matches!(step, ClusterAction::Flush { .. }),
                 "{name} lost its second copy without an fsync: {before:?} -> {now:?}"
             );
+            // A replica that is recreated on another disk has no copy.
+            let has_copy = |id| before.is_holder(id) && before.directory(id) == now.directory(id);
+            let forgets_holder = now.replicas.iter().any(|&id| has_copy(id) && !now.is_holder(id));
+            let is_durable = now.isr.len() >= 2 || matches!(step, ClusterAction::Flush { .. });
+            assert!(
+                !forgets_holder || is_durable || now.leader_recovery_state == LEADER_RECOVERING,
+                "{name} forgot its second copy without an fsync: {before:?} -> {now:?}"
+            );
             self.check(name, before);
         }
     }
