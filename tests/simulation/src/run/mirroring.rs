@@ -100,7 +100,7 @@ impl Scenario {
         if self.source.plan.has(Feature::AddPartitions) && one_in(3) {
             _ = Operator::new(self.source).act(Feature::AddPartitions).await;
         }
-        Mirror::new(self.destination).start(self.first_unaudited > 0).await;
+        Mirror::new(self.destination).start(self.source, self.first_unaudited > 0).await;
         writers.finish().await;
     }
 

@@ -174,7 +174,7 @@ impl Operator {
         succeeded("DeleteTopics", self.send(None, request).await?.responses[0].error_code)
     }
 
-    async fn add_partition(&mut self, topic: Topic) -> Result<(), String> {
+    pub(super) async fn add_partition(&mut self, topic: Topic) -> Result<(), String> {
         let count = PARTITIONS_MAX.min(self.world.partitions(topic).len() as i32 + 1);
         let topic = create_partitions::CreatePartitionsTopic {
             name: topic.name().into(),

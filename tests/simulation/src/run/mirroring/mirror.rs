@@ -10,6 +10,7 @@ use broker_client::json_api::{JsonResponse as _, decode_response, encode_request
 
 use crate::run::client::Client;
 use crate::run::node::MIRROR;
+use crate::run::operator::Operator;
 use crate::run::plan::Feature;
 use crate::run::report::fail;
 use crate::run::topics::Topic;
@@ -81,8 +82,25 @@ impl Mirror {
     }
 
     /// Returns once all topics are mirrored.
-    pub(super) async fn start(&mut self, is_failback: bool) {
-        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_start(is_failback).await).await;
+    pub(super) async fn start(&mut self, source: &'static World, is_failback: bool) {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || {
+            let result = self.try_start(is_failback).await;
+            if let Err(error) = &result
+                && let Some(topic) = self.topic_with_more_partitions(error)
+            {
+                _ = Operator::new(source).add_partition(topic).await;
+            }
+            result
+        })
+        .await;
+    }
+
+    /// Returns the topic that a refused failback names as having too few partitions on the source. That happens if a
+    /// failover precedes the mirroring of a new partition.
+    fn topic_with_more_partitions(&self, error: &str) -> Option<Topic> {
+        let is_named = |topic: &Topic| error.contains(&format!("topic {}: ", topic.name()));
+        let topic = Topic::of(&self.destination.plan).into_iter().find(is_named);
+        topic.filter(|_| error.contains("add the others there"))
     }
 
     async fn try_start(&mut self, is_failback: bool) -> Result<(), String> {
