@@ -28,14 +28,21 @@ use crate::files::names::{
 use crate::fs::{Fs, OpenMode, read_at_most};
 use crate::segment::SegmentError;
 
-/// Cleans up `dir` and returns the sorted names of the remaining files.
+/// Returns the sorted names of the files in `dir`.
+pub(super) fn file_names(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogError> {
+    let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
+    let entries = fs.list(dir).map_err(failed)?;
+    Ok(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
+}
+
+/// Cleans up `dir`, which has the files `names`, and returns the sorted names of the remaining ones.
 pub(super) fn clean_up(
     fs: &dyn Fs,
     log_dir: &LogDir,
     dir: &Path,
+    names: Vec<String>,
 ) -> Result<Vec<String>, OpenLogError> {
     let cleanup = DirCleanup { fs, log_dir, dir };
-    let names = cleanup.names()?;
     let is_unknown =
         |name: &&String| name.ends_with(SWAP_SUFFIX) && segment_of(name, SWAP_SUFFIX).is_none();
     if let Some(unknown) = names.iter().find(is_unknown) {
@@ -75,11 +82,6 @@ struct DirCleanup<'a> {
 impl DirCleanup<'_> {
     fn failed(&self, path: &Path, source: io::Error) -> OpenLogError {
         OpenLogError::Io { path: path.to_owned(), source }
-    }
-
-    fn names(&self) -> Result<Vec<String>, OpenLogError> {
-        let entries = self.fs.list(self.dir).map_err(|error| self.failed(self.dir, error))?;
-        Ok(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
     }
 
     fn remove(&self, names: &[String]) -> Result<(), OpenLogError> {
@@ -123,7 +125,7 @@ impl DirCleanup<'_> {
                 .map_err(|error| self.failed(&from, error))?;
         }
         self.sync()?;
-        self.names()
+        file_names(self.fs, self.dir)
     }
 
     /// Returns the offset after the last batch of a `.log.swap` file.

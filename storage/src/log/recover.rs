@@ -163,8 +163,10 @@ impl Log {
             epochs_lost: false,
             recovery: LogRecovery::default(),
         };
-        let names = leftovers::clean_up(&*fs, &log_dir, &path)?;
+        let names = leftovers::file_names(&*fs, &path)?;
+        // This rejects a newer format, so it precedes every change.
         let stored_offsets = start_file::load(&*fs, open, &names)?;
+        let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
         loader.find_segments(&names)?;
         if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
             loader.check_no_segment_is_lost()?;

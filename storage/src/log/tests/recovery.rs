@@ -6,6 +6,7 @@ use super::*;
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{Fault, FaultRule, Op, OpenMode, write_all_at};
 use crate::log::recover::saved_tail;
+use crate::log::start::file::START_OFFSETS_FILE;
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
 
@@ -455,4 +456,26 @@ fn the_renames_of_a_recovery_use_the_reserve() {
         assert_eq!(disk.open().log_end_offset(), Offset(10), "{name}");
         assert!(!disk.mem.exists(reserve).unwrap(), "{name}");
     }
+}
+
+#[test]
+fn a_newer_format_fails_the_open_before_any_file_is_removed() {
+    let disk = TestDisk::new();
+    let log = disk.create();
+    append(&log, &batch(4, 0));
+    log.close().unwrap();
+    let lines = "barnabas-start-offsets 2\n";
+    let newer = format!("{lines}crc {:08x}\n", crc32c::crc32c(lines.as_bytes()));
+    let temporary = TestDisk::path().join("unknown.tmp");
+    crate::fs::replace_file(
+        &disk.mem,
+        &TestDisk::path().join(START_OFFSETS_FILE),
+        newer.as_bytes(),
+    )
+    .unwrap();
+    crate::fs::replace_file(&disk.mem, &temporary, b"1").unwrap();
+
+    let error = disk.try_open().unwrap_err();
+    assert!(matches!(error, OpenLogError::NewerFormat { version: 2, .. }), "{error}");
+    assert!(disk.mem.exists(&temporary).unwrap());
 }
