@@ -12,6 +12,7 @@ use std::sync::Arc;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
+use super::writer::Writer;
 use crate::segment::SegmentError;
 
 /// The committed offsets of a partition in the bucket.
@@ -86,21 +87,34 @@ impl Log {
     /// # Errors
     /// Fails on an I/O error or corruption.
     pub fn check_remote(&self, range: &RemoteRange) -> Result<RemoteAgreement, SegmentError> {
+        let agreement = self.compare_remote(&self.writer.lock(), range);
+        if agreement == RemoteAgreement::Diverged && self.is_in_gap(range.end_offset - 1)? {
+            return Ok(RemoteAgreement::Agrees);
+        }
+        Ok(agreement)
+    }
+
+    /// Like [`Log::check_remote`], but performs no I/O. Returns `None` if the log directory is hung, or if the leader
+    /// epochs differ, because only a read can distinguish a divergence from a gap that compaction has left.
+    pub fn try_check_remote(&self, range: &RemoteRange) -> Option<RemoteAgreement> {
+        let writer = self.writer_unless_hung()?;
+        Some(self.compare_remote(&writer, range)).filter(|it| *it != RemoteAgreement::Diverged)
+    }
+
+    fn compare_remote(&self, writer: &Writer, range: &RemoteRange) -> RemoteAgreement {
         if self.stored_start_offset() > range.end_offset {
-            return Ok(RemoteAgreement::StartsLater);
+            return RemoteAgreement::StartsLater;
         }
         if self.log_end_offset() < range.end_offset {
-            return Ok(RemoteAgreement::Behind);
+            return RemoteAgreement::Behind;
         }
-        let last = range.end_offset - 1;
-        let epochs =
-            range.last_epoch.filter(|_| range.has_records()).zip(self.epoch_for_offset(last));
-        let differs = epochs.is_some_and(|(remote, local)| remote != local);
-        Ok(if differs && !self.is_in_gap(last)? {
+        let remote = range.last_epoch.filter(|_| range.has_records());
+        let local = writer.epochs.epoch_for_offset(range.end_offset - 1);
+        if remote.zip(local).is_some_and(|(remote, local)| remote != local) {
             RemoteAgreement::Diverged
         } else {
             RemoteAgreement::Agrees
-        })
+        }
     }
 
     /// Returns whether compaction has removed the batch at `offset` from its local segment. Replicas may disagree about

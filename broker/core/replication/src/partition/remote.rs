@@ -44,7 +44,8 @@ impl Partition {
             if !needs_reset(log.check_remote(&remote)?) {
                 return log.release_uploaded_transactions(leader_epoch);
             }
-            let (offset, end) = (remote.end_offset, log.log_end_offset().0);
+            let offset = remote.end_offset;
+            let end = log.log_end_offset().0;
             // This entry makes a follower that has another epoch there truncate below the committed end offset.
             let last =
                 remote.last_epoch.map(|epoch| EpochEntry { epoch, start_offset: offset - 1 });
@@ -78,14 +79,12 @@ impl Wake for Partition {
 }
 
 /// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded
-/// transactions, or cannot be checked now.
+/// transactions, or cannot be checked without the disk.
 pub(super) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
     let Some(remote) = log.remote() else {
         return false;
     };
-    log.is_blocked()
-        || log.check_remote(&remote).map_or(true, needs_reset)
-        || !log.check_uploaded_transactions(epoch)
+    log.try_check_remote(&remote).is_none_or(needs_reset) || !log.check_uploaded_transactions(epoch)
 }
 
 fn needs_reset(agreement: RemoteAgreement) -> bool {
