@@ -219,8 +219,8 @@ impl ManagedDir {
 struct LogTable {
     by_partition: HashMap<TopicPartition, LogEntry>,
     failed: HashMap<TopicPartition, FailedLog>,
-    /// Both logs of each `failed` partition that is in two log directories, until the metadata selects one.
-    duplicates: HashMap<TopicPartition, [LogEntry; 2]>,
+    /// All copies of each `failed` partition that is in several log directories, until the metadata selects one.
+    duplicates: HashMap<TopicPartition, Vec<Result<LogEntry, FailedLog>>>,
     /// Partition directories that were missing at startup and have not been requested since.
     lost: HashMap<TopicPartition, Vec<LostLog>>,
     /// Partitions whose deletion waits for a hung directory, with the index of that directory.

@@ -19,6 +19,7 @@ use super::writer::durability::DirState;
 use super::{Log, Unwritable, Writer};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, AppendPriority};
+use crate::files::names::LOG_SUFFIX;
 use crate::files::partition_metadata;
 use crate::log::producer_state::admission::{Admission, AdmissionError, ProducerCharge, admit};
 use crate::log::producer_state::verification::{Verification, VerificationGuard};
@@ -369,9 +370,18 @@ impl Log {
         Ok(())
     }
 
-    /// Creates the partition directory and its `partition.metadata`.
+    /// Creates the partition directory and its `partition.metadata`. Fails if the directory of an earlier log is still
+    /// there, because the next startup would add its segments to this log.
     fn create_dir(&self) -> io::Result<()> {
         self.fs().create_dir_all(self.path())?;
+        if self.fs().list(self.path())?.iter().any(|entry| entry.name.ends_with(LOG_SUFFIX)) {
+            let message = format!(
+                "{} should be empty, but has the segments of an earlier log: move it out of the log \
+                 directory, and restart the broker",
+                self.path().display()
+            );
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, message));
+        }
         match self.topic_id.get() {
             Some(topic_id) => partition_metadata::write(self.fs(), self.path(), *topic_id),
             None => Ok(()),

@@ -72,6 +72,27 @@ impl FailedLog {
     }
 }
 
+impl LogEntry {
+    /// Returns the log if it belongs to `topic_id`, and marks it as claimed.
+    fn claim(
+        &mut self,
+        topic_id: Uuid,
+        config: Arc<LogConfig>,
+    ) -> Result<Arc<Log>, CreateLogError> {
+        if let Some(found) = self.topic_id.filter(|found| *found != topic_id) {
+            let partition = self.log.topic_partition().clone();
+            return Err(CreateLogError::InconsistentTopicId {
+                partition,
+                found,
+                expected: topic_id,
+            });
+        }
+        self.is_claimed = true;
+        self.log.update_config(config);
+        Ok(Arc::clone(&self.log))
+    }
+}
+
 impl LogManager {
     /// Returns the log of `partition`, creating it if necessary.
     ///
@@ -102,7 +123,28 @@ impl LogManager {
                 dir.log_dir().io().run_job(purge).transpose()?;
             }
         }
+        if !is_new {
+            self.adopt_topic_id(partition, topic_id);
+        }
         self.get_or_insert(partition, topic_id, config.into(), placement)
+    }
+
+    /// Gives `topic_id` to a log whose `partition.metadata` is corrupt, or missing because Kafka before 2.8 wrote the log.
+    /// Directories that an unclean shutdown of Barnabas left without the file were renamed at startup.
+    fn adopt_topic_id(&self, partition: &TopicPartition, topic_id: Uuid) {
+        let mut logs = self.logs.write();
+        let entry = logs.by_partition.get_mut(partition).filter(|_| !self.is_closed());
+        let Some(entry) = entry.filter(|entry| entry.topic_id.is_none()) else { return };
+        entry.topic_id = Some(topic_id);
+        let log = Arc::clone(&entry.log);
+        drop(logs);
+        log.run_job(move |log| match partition_metadata::adopt(log.fs(), log.path(), topic_id) {
+            Ok(()) => log.set_topic_id(topic_id),
+            // The log then fsyncs its own files, because startup would skip its journal entries.
+            Err(error) => {
+                tracing::warn!(partition = %log.topic_partition(), %error, "Cannot write partition.metadata");
+            }
+        });
     }
 
     fn get_or_insert(
@@ -117,7 +159,7 @@ impl LogManager {
             return Err(CreateLogError::Closed);
         }
         if let Some(entry) = logs.by_partition.get_mut(partition) {
-            return self.claim_existing(entry, partition, topic_id, config);
+            return entry.claim(topic_id, config);
         }
         if let Some(failed) = logs.failed.get(partition) {
             return Err(failed.to_error(partition, topic_id));
@@ -145,40 +187,6 @@ impl LogManager {
         };
         logs.insert(partition.clone(), entry);
         Ok(log)
-    }
-
-    /// Returns the existing log if it belongs to `topic_id`, and marks it as claimed.
-    fn claim_existing(
-        &self,
-        entry: &mut LogEntry,
-        partition: &TopicPartition,
-        topic_id: Uuid,
-        config: Arc<LogConfig>,
-    ) -> Result<Arc<Log>, CreateLogError> {
-        let found = match entry.topic_id {
-            Some(found) => found,
-            // `partition.metadata` is corrupt, or was not written by Kafka before 2.8, so trust the cluster metadata.
-            // (Directories that our own unclean shutdown left without it were renamed at startup.)
-            None => {
-                entry.topic_id = Some(topic_id);
-                let dir = self.dirs.get(entry.dir).ok_or(CreateLogError::AllOffline)?;
-                match partition_metadata::adopt(dir.fs(), entry.log.path(), topic_id) {
-                    Ok(()) => entry.log.set_topic_id(topic_id),
-                    // The log then fsyncs its own files, because startup would skip its journal entries.
-                    Err(error) => {
-                        tracing::warn!(%partition, %error, "Cannot write partition.metadata");
-                    }
-                }
-                topic_id
-            }
-        };
-        if found != topic_id {
-            let (partition, expected) = (partition.clone(), topic_id);
-            return Err(CreateLogError::InconsistentTopicId { partition, found, expected });
-        }
-        entry.is_claimed = true;
-        entry.log.update_config(config);
-        Ok(Arc::clone(&entry.log))
     }
 
     /// Discards the directories of an earlier move before a new log is created, which also frees their checkpoint

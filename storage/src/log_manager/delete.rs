@@ -13,7 +13,7 @@ use protocol_codec::Uuid;
 use thiserror::Error;
 
 use super::dir_names::{deleted_name, stray_name};
-use super::{LogManager, LogTable, ManagedDir};
+use super::{LogManager, LogTable, ManagedDir, duplicates};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::retry_with_reserve;
@@ -46,6 +46,15 @@ pub struct DeleteLogError {
     pub source: io::Error,
 }
 
+/// The treatment of a log's files after its name is freed.
+#[derive(Clone, Copy, Debug)]
+enum Disposal {
+    /// They are removed `file.delete.delay.ms` after `now_ms`.
+    Delete { now_ms: i64 },
+    /// They are kept in a directory with the suffix `-stray`.
+    Stray,
+}
+
 impl LogManager {
     /// Deletes the log of `partition`, even if it failed to open, and returns whether it existed. The files are removed
     /// `file.delete.delay.ms` after `now_ms`. The partition's name is free when this returns. A hung log directory
@@ -58,42 +67,68 @@ impl LogManager {
         partition: &TopicPartition,
         now_ms: i64,
     ) -> Result<bool, DeleteLogError> {
-        let location = self.locate(&self.logs.read(), partition);
-        let Some(location) = location else {
+        let locations = self.locate(&self.logs.read(), partition);
+        if locations.is_empty() {
             self.logs.write().discard_orphans(partition);
             return Ok(false);
-        };
+        }
+        self.dispose_all(partition, locations, Disposal::Delete { now_ms }).map(|_| true)
+    }
+
+    /// Disposes of every copy of a partition, even if one fails. Returns the first error, or else one of the new paths.
+    fn dispose_all(
+        self: &Arc<Self>,
+        partition: &TopicPartition,
+        locations: Vec<LogLocation>,
+        disposal: Disposal,
+    ) -> Result<Option<PathBuf>, DeleteLogError> {
+        let mut result = Ok(None);
+        for location in locations {
+            let disposed = self.dispose(partition, location, disposal);
+            result = result.and(disposed);
+        }
+        result
+    }
+
+    /// Frees the name of a log, and renames its directory in a job. Returns the new path, unless the log directory is
+    /// hung or the partition directory does not exist.
+    fn dispose(
+        self: &Arc<Self>,
+        partition: &TopicPartition,
+        location: LogLocation,
+        disposal: Disposal,
+    ) -> Result<Option<PathBuf>, DeleteLogError> {
         // During a switch to another log directory, either disk can block the log.
         let hung = location.log.as_ref().and_then(|log| log.hung_dir());
         let is_hung = |dir: &ManagedDir| hung.is_some_and(|hung| Arc::ptr_eq(hung, dir.log_dir()));
         let index = self.dirs.iter().position(is_hung).or(location.dir);
         let manager = Arc::clone(self);
         let name = partition.clone();
-        let delete = move || {
-            manager.delete_at(&name, &location, now_ms).map(|()| true).inspect_err(|error| {
-                tracing::error!(partition = %name, %error, "Cannot delete a log that is no longer needed");
+        let job = move || {
+            manager.dispose_now(&name, &location, disposal).inspect_err(|error| {
+                tracing::error!(partition = %name, %error, "Cannot rename the directory of a log that is no longer needed");
             })
         };
         let Some((index, dir)) = index.and_then(|index| Some((index, self.dirs.get(index)?)))
         else {
-            return delete();
+            return job();
         };
-        dir.log_dir().io().run_job(delete).unwrap_or_else(|| {
+        dir.log_dir().io().run_job(job).unwrap_or_else(|| {
             let mut logs = self.logs.write();
-            if self.unregister(&mut logs, partition).is_some() {
+            if logs.unregister(partition) {
                 logs.deleting.insert(partition.clone(), index);
             }
-            Ok(true)
+            Ok(None)
         })
     }
 
     /// Renames the partition directory without holding the map lock, which all log directories share.
-    fn delete_at(
+    fn dispose_now(
         &self,
         partition: &TopicPartition,
         location: &LogLocation,
-        now_ms: i64,
-    ) -> Result<(), DeleteLogError> {
+        disposal: Disposal,
+    ) -> Result<Option<PathBuf>, DeleteLogError> {
         let mut is_unsynced = !location.has_topic_id;
         let mut delay_ms = self.config.default_log_config.file_delete_delay_ms;
         let mut dir = location.dir.and_then(|index| self.dirs.get(index));
@@ -105,24 +140,33 @@ impl LogManager {
             is_unsynced |= log.is_dir_unsynced();
             delay_ms = log.config().file_delete_delay_ms;
         }
-        let renamed = dir.map(|dir| dir.rename_to_deleted(path, partition));
+        let renamed = dir.map(|dir| match disposal {
+            Disposal::Delete { .. } => dir.rename_to_deleted(path, partition),
+            Disposal::Stray => dir.rename(path, |id| stray_name(partition, id)),
+        });
         let mut logs = self.logs.write();
         logs.deleting.remove(partition);
         // After a hang, the name may belong to a new log already.
         let current = logs.by_partition.get(partition).map(|entry| Arc::as_ptr(&entry.log));
         if current == location.log.as_ref().map(Arc::as_ptr) {
-            self.unregister(&mut logs, partition);
+            logs.unregister(partition);
         }
         drop(logs);
-        if let Some((dir, path)) = dir.zip(renamed.transpose()?.flatten()) {
-            tracing::info!(%partition, path = %path.display(), "Scheduled the files of a deleted log for removal");
-            let delay = Delay::new(now_ms, delay_ms);
-            dir.removals.lock().push(PendingRemoval { path, delay });
-            if is_unsynced {
-                dir.sync_entries();
+        let Some((dir, path)) = dir.zip(renamed.transpose()?.flatten()) else { return Ok(None) };
+        match disposal {
+            Disposal::Delete { now_ms } => {
+                tracing::info!(%partition, path = %path.display(), "Scheduled the files of a deleted log for removal");
+                let delay = Delay::new(now_ms, delay_ms);
+                dir.removals.lock().push(PendingRemoval { path: path.clone(), delay });
+            }
+            Disposal::Stray => {
+                tracing::warn!(%partition, path = %path.display(), "Renamed the log of an unknown topic as a stray");
             }
         }
-        Ok(())
+        if is_unsynced {
+            dir.sync_entries();
+        }
+        Ok(Some(path))
     }
 
     /// Returns the logs for which `is_known` is false, without changing them. Their topics may have been deleted while
@@ -147,59 +191,40 @@ impl LogManager {
     }
 
     /// Closes the log of `partition` and gives its directory Kafka's `-stray` suffix, which frees the name and keeps
-    /// the data. Returns the new path, or `None` if there was no directory.
+    /// the data. Returns the new path, or `None` if there was no directory. A hung log directory also returns `None`, and
+    /// renames the partition directory before it accepts appends again.
     ///
     /// # Errors
-    /// Fails if the partition directory cannot be renamed.
+    /// Fails if the partition directory cannot be renamed. The error is also logged, because it may occur after a hang.
     pub fn mark_stray(
-        &self,
+        self: &Arc<Self>,
         partition: &TopicPartition,
     ) -> Result<Option<PathBuf>, DeleteLogError> {
-        self.stop_log(partition);
-        let mut logs = self.logs.write();
-        let Some(removed) = self.unregister(&mut logs, partition) else {
-            return Ok(None);
-        };
-        let Some(dir) = removed.dir.and_then(|index| self.dirs.get(index)) else {
-            return Ok(None);
-        };
-        let path = dir.rename(&removed.path, |id| stray_name(partition, id))?;
-        if let Some(path) = &path {
-            tracing::warn!(%partition, path = %path.display(), "Renamed the log of an unknown topic as a stray");
-        }
-        Ok(path)
+        let locations = self.locate(&self.logs.read(), partition);
+        self.dispose_all(partition, locations, Disposal::Stray)
     }
 
-    /// Stops writes to a log. The map lock must not be held, because this waits for a running fsync and runs its
-    /// callbacks, which may need the map.
-    fn stop_log(&self, partition: &TopicPartition) {
-        if let Some(log) = self.get(partition) {
-            log.mark_deleted();
-        }
-    }
-
-    /// Removes a partition from the map.
-    fn unregister(&self, logs: &mut LogTable, partition: &TopicPartition) -> Option<LogLocation> {
-        let location = self.locate(logs, partition)?;
-        logs.remove(partition);
-        logs.failed.remove(partition);
-        logs.duplicates.remove(partition);
-        Some(location)
-    }
-
-    fn locate(&self, logs: &LogTable, partition: &TopicPartition) -> Option<LogLocation> {
+    /// Returns the directories that have the name of `partition`. Returns none if they belong to different topics,
+    /// because the name then does not identify a log.
+    fn locate(&self, logs: &LogTable, partition: &TopicPartition) -> Vec<LogLocation> {
         if let Some(entry) = logs.by_partition.get(partition) {
-            let (path, log) = (entry.log.path().to_owned(), Some(Arc::clone(&entry.log)));
+            let path = entry.log.path().to_owned();
+            let log = Some(Arc::clone(&entry.log));
             let has_topic_id = entry.topic_id.is_some();
-            return Some(LogLocation { path, dir: Some(entry.dir), log, has_topic_id });
+            return vec![LogLocation { path, dir: Some(entry.dir), log, has_topic_id }];
         }
-        // A name does not identify a log if two topics have one, so neither may be deleted.
-        if logs.duplicates.get(partition).is_some_and(|[a, b]| a.topic_id != b.topic_id) {
-            return None;
+        let copies: Vec<_> = match logs.duplicates.get(partition) {
+            Some(copies) => copies.iter().map(duplicates::location).collect(),
+            None => Vec::from_iter(logs.failed.get(partition).map(|it| (&*it.path, it.topic_id))),
+        };
+        if !copies.is_sorted_by(|(_, a), (_, b)| a == b) {
+            return Vec::new();
         }
-        let path = logs.failed.get(partition)?.path.clone();
-        let dir = self.dirs.iter().position(|dir| path.starts_with(dir.log_dir().path()));
-        Some(LogLocation { path, dir, log: None, has_topic_id: false })
+        let unopened = |(path, _): (&Path, _)| {
+            let dir = self.dirs.iter().position(|dir| path.starts_with(dir.log_dir().path()));
+            LogLocation { path: path.to_owned(), dir, log: None, has_topic_id: false }
+        };
+        copies.into_iter().map(unopened).collect()
     }
 
     /// Removes the deleted partition directories whose delay has expired.
@@ -227,6 +252,19 @@ impl LogManager {
                 dir.removals.lock().extend(due);
             }
         }
+    }
+}
+
+impl LogTable {
+    /// Forgets all copies of a partition. Returns whether there were any.
+    fn unregister(&mut self, partition: &TopicPartition) -> bool {
+        if !self.by_partition.contains_key(partition) && !self.failed.contains_key(partition) {
+            return false;
+        }
+        self.remove(partition);
+        self.failed.remove(partition);
+        self.duplicates.remove(partition);
+        true
     }
 }
 

@@ -3,10 +3,13 @@
 //! A log in an offline directory cannot be deleted. If the broker receives a replica with the same name in the meantime,
 //! it finds both logs after the disk is repaired.
 
+use std::path::Path;
+use std::sync::Arc;
+
 use protocol_codec::{Offset, Uuid};
 
 use super::dir_names::stray_name;
-use super::{LogEntry, LogManager, ManagedDir, Placement};
+use super::{FailedLog, LogEntry, LogManager, ManagedDir, Placement};
 use crate::TopicPartition;
 use crate::log::Log;
 
@@ -14,35 +17,43 @@ impl LogManager {
     /// If `partition` has two logs, registers the one that the metadata names, and renames the other one as a stray.
     ///
     /// The metadata may be stale. The partition therefore stays offline if the other log is ahead, or belongs to another
-    /// topic for which `was_deleted` is false.
+    /// topic for which `was_deleted` is false, or if one of the log directories is hung.
     pub fn resolve_duplicates(
-        &self,
+        self: &Arc<Self>,
         partition: &TopicPartition,
         topic_id: Uuid,
         placement: Placement,
         was_deleted: impl Fn(Uuid) -> bool,
     ) {
-        if !self.logs.read().duplicates.contains_key(partition) {
-            return;
-        }
-        let found = self.logs.write().duplicates.remove(partition);
-        let Some([first, second]) = found else { return };
+        let copies = self.logs.read().duplicates.get(partition).cloned();
+        let Some([Ok(first), Ok(second)]) = copies.as_deref() else { return };
         let is_assigned = |entry: &LogEntry| {
             let directory_id = self.working_dir(entry).and_then(|dir| dir.directory_id);
             entry.topic_id == Some(topic_id) && directory_id.map(Placement::In) == Some(placement)
         };
-        let (kept, other) = if is_assigned(&first) { (first, second) } else { (second, first) };
+        let (kept, other) = if is_assigned(first) { (first, second) } else { (second, first) };
         let is_obsolete = match other.topic_id {
             Some(id) if id == topic_id => !is_ahead(&other.log, &kept.log),
             id => id.is_some_and(was_deleted),
         };
-        if !(is_assigned(&kept) && is_obsolete && self.rename_duplicate(&other)) {
-            self.logs.write().duplicates.insert(partition.clone(), [kept, other]);
+        if is_assigned(kept) && is_obsolete && self.working_dir(other).is_some() {
+            let manager = Arc::clone(self);
+            let pair = [kept.clone(), other.clone()];
+            other.log.run_job(move |_| manager.discard_duplicate(topic_id, pair));
+        }
+    }
+
+    /// Renames `other` as a stray, and registers `kept` if that succeeds.
+    fn discard_duplicate(&self, topic_id: Uuid, [kept, other]: [LogEntry; 2]) {
+        let partition = other.log.topic_partition();
+        if !self.rename_duplicate(&other) {
             return;
         }
         other.log.mark_deleted();
         let mut logs = self.logs.write();
-        if logs.failed.remove(partition).is_some() {
+        // The topic may have been deleted during a hang.
+        if logs.duplicates.remove(partition).is_some() {
+            logs.failed.remove(partition);
             // A tick may have dropped the unregistered log from the changed logs. Claiming it adds it again.
             kept.log.clear_changed();
             logs.insert(partition.clone(), kept);
@@ -60,7 +71,7 @@ impl LogManager {
 
     /// Renames an unregistered log as a stray, and returns whether that succeeded.
     fn rename_duplicate(&self, entry: &LogEntry) -> bool {
-        let Some(dir) = self.working_dir(entry) else { return false };
+        let Some(dir) = self.dirs.get(entry.dir) else { return false };
         let partition = entry.log.topic_partition();
         let renamed = dir.rename(entry.log.path(), |id| stray_name(partition, id));
         let renamed = renamed.inspect_err(|error| tracing::error!(%partition, "{error}"));
@@ -70,6 +81,14 @@ impl LogManager {
             "Renamed the older of two logs as a stray; delete it to free its space"
         );
         true
+    }
+}
+
+/// Returns the directory and the topic ID of one copy of a partition.
+pub(super) fn location(copy: &Result<LogEntry, FailedLog>) -> (&Path, Option<Uuid>) {
+    match copy {
+        Ok(entry) => (entry.log.path(), entry.topic_id),
+        Err(failed) => (&failed.path, failed.topic_id),
     }
 }
 

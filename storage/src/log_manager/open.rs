@@ -172,7 +172,7 @@ fn is_clean(dir: &DataDir) -> bool {
     dir.clean_shutdown.is_some() || dir.is_new
 }
 
-/// Builds the table of logs. A partition that is in two log directories is marked as failed, until the metadata
+/// Builds the table of logs. A partition that is in several log directories is marked as failed, until the metadata
 /// selects one copy.
 fn build_log_table(
     opened: Vec<(TopicPartition, Result<LogEntry, FailedLog>)>,
@@ -195,19 +195,16 @@ fn build_log_table(
             },
             (None, Err(failed)) => failed,
             (Some(other), result) => {
-                let path = match &result {
-                    Ok(entry) => entry.log.path().to_owned(),
-                    Err(failed) => failed.path.clone(),
-                };
+                let path = super::duplicates::location(&result).0.to_owned();
                 let reason = format!(
                     "it is also in {}; if the partition stays offline, stop the broker and move \
                      the older copy out of its log directory",
                     other.display()
                 );
-                match logs.remove(&partition).zip(result.ok()) {
-                    Some(both) => logs.duplicates.insert(partition.clone(), both.into()),
-                    None => logs.duplicates.remove(&partition),
-                };
+                let first = logs.remove(&partition).map(Ok);
+                let first = first.or_else(|| logs.failed.remove(&partition).map(Err));
+                let copies = logs.duplicates.entry(partition.clone());
+                copies.or_insert_with(|| Vec::from_iter(first)).push(result);
                 FailedLog { path, reason, topic_id: None }
             }
         };

@@ -449,15 +449,11 @@ impl ReplicaManager {
         match create() {
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
                 // The metadata records no deletion of the old topic, so its records are kept.
-                match self.logs.mark_stray(partition) {
-                    Ok(path) => tracing::warn!(
-                        %partition, %found, kept = ?path,
-                        "The folder belonged to an unknown topic of the same name and was set aside"
-                    ),
-                    Err(error) => {
-                        tracing::error!(%partition, %error, "Failed to set the folder aside")
-                    }
-                }
+                tracing::warn!(
+                    %partition, %found, expected = %topic_id,
+                    "The partition directory belongs to an unknown topic with the same name, and will be renamed as a stray"
+                );
+                let _logged = self.logs.mark_stray(partition);
                 create()
             }
             other => other,

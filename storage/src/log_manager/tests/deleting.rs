@@ -276,3 +276,43 @@ fn rewrites_topic_id_after_full_disk_before_appending() {
     assert_eq!(manager.topic_id(&partition(0)), Some(topic_id(1)));
     assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(3));
 }
+
+/// Writes a copy of partition 0 of topic 1 with one segment to `dir`.
+fn write_copy(machine: &Machine, dir: &str, segment: &[u8]) {
+    let path = Path::new(dir).join("orders-0");
+    machine.mem.create_dir_all(&path).unwrap();
+    crate::files::partition_metadata::write(&machine.mem, &path, topic_id(1)).unwrap();
+    crate::fs::replace_file(&machine.mem, &path.join("00000000000000000000.log"), segment).unwrap();
+}
+
+#[test]
+fn deletion_removes_every_copy_of_a_partition() {
+    for (copies, is_one_unreadable) in [(2, false), (3, false), (2, true)] {
+        let machine = Machine::new(&["/a", "/b", "/c"]);
+        machine.dirs[..copies].iter().for_each(|dir| write_copy(&machine, dir, b""));
+        if is_one_unreadable {
+            crate::fs::replace_file(&machine.mem, Path::new("/a/orders-0/x.swap"), b"").unwrap();
+        }
+        let (manager, _) = machine.start();
+        assert!(matches!(with_id(&manager, 1), Err(CreateLogError::Failed { .. })));
+
+        assert!(manager.delete(&partition(0), 0).unwrap());
+        for dir in &machine.dirs {
+            assert!(!machine.names(dir).contains(&"orders-0".to_owned()), "{dir} of {copies}");
+        }
+        append_durably(&with_id(&manager, 2).unwrap(), 1);
+    }
+}
+
+#[test]
+fn a_new_log_does_not_adopt_the_segments_of_an_earlier_one() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    write_copy(&machine, "/a", b"old");
+    let log = with_id(&manager, 2).unwrap().lead_alone(0);
+
+    let error = log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 0);
+    assert!(error.unwrap_err().to_string().contains("segments of an earlier log"));
+    let found = crate::files::partition_metadata::read(&machine.mem, Path::new("/a/orders-0"));
+    assert_eq!(found.unwrap(), Some(topic_id(1)));
+}
