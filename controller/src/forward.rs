@@ -39,7 +39,7 @@ const JOIN_BACKOFF: Duration = Duration::from_millis(300);
 const REJOIN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum encoded size of a forwarded client command. Heartbeats share the connection and would queue behind it.
-/// The resulting log entry, which has its own limit, is up to four times smaller.
+/// The resulting log entry has its own limit.
 const FORWARDED_BYTES_MAX: usize = 32 << 20;
 
 /// The active controller's response to a forwarded command.

@@ -19,9 +19,9 @@ use crate::state::{CommandDecision, DecisionContext};
 /// The maximum number of records per entry of a non-atomic command. A partition change takes about 100 bytes.
 pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
 
-/// The maximum record bytes of a client request, as in Kafka. The entry must reach the followers before their election
-/// timeout expires.
-const REQUESTED_BYTES_MAX: usize = 8 << 20;
+/// The maximum record bytes of a client request. The entry must reach the followers before their election timeout
+/// expires. Kafka's limit is half as high, but its records do not contain the names of their fields.
+pub(super) const REQUESTED_BYTES_MAX: usize = 16 << 20;
 
 impl RaftNode {
     pub(super) fn propose(&mut self, now_ms: i64, seed: u128, command: &AnyCommand, reply: Reply) {

@@ -359,7 +359,18 @@ fn client_command_size_is_limited() {
         };
         block_on(handle.submit_any(AnyCommand::CreateAcls(CreateAcls { acls: vec![acl] })))
     };
-    assert!(matches!(create(8 << 20), Err(ControllerError::TooLarge { .. })));
+    assert!(matches!(create(16 << 20), Err(ControllerError::TooLarge { .. })));
     assert_eq!(handle.image().acls.iter().count(), 0);
-    assert_eq!(create(8_000_000), Ok(AnyOutcome::CreateAcls(vec![Ok(())])));
+    assert_eq!(create(16_000_000), Ok(AnyOutcome::CreateAcls(vec![Ok(())])));
+}
+
+/// Otherwise, a user could prevent their own deletion by creating tokens.
+#[test]
+fn the_removal_of_all_delegation_tokens_fits_into_one_entry() {
+    // This is the maximum of `barnabas.metadata.max.delegation.token.bytes`.
+    let tokens = (64 << 20) / crate::image::security::DelegationToken::size_of(["User:a"]);
+    let token_id = protocol_codec::Uuid::ONE.to_string().into();
+    let records = vec![MetadataRecord::RemoveDelegationToken { token_id }; tokens];
+    let bytes = encode_entry(&records).len();
+    assert!(bytes <= crate::raft::propose::REQUESTED_BYTES_MAX, "{bytes}");
 }
