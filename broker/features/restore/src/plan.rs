@@ -10,7 +10,7 @@ use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
-use controller::features::mirror::image::{MirrorState, MirrorTopic};
+use controller::features::mirror::image::MirrorTopic;
 use controller::features::tier::image::{ManifestPointer, PartitionId};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::topics::TopicImage;
@@ -280,17 +280,11 @@ impl Inputs<'_> {
     }
 }
 
-/// Returns the state of a restored mirror topic. It cannot resume, because it may have been promoted after the backup,
-/// and because a restore aborts incomplete transactions. A stopped topic becomes an ordinary one, because its log may
-/// end before its cutover point. So do a schedule topic and a feature's topic, to which the restore has to write.
+/// Returns the state of a restored mirror topic. A topic to which the restore has to write becomes an ordinary one.
 fn mirror_state(backup: &Backup, topic: &TopicImage) -> Option<MirrorTopic> {
     let is_written =
         backup.image.is_schedule(&topic.name) || owning_feature(backup, topic).is_some();
-    let previous = backup.image.mirrors.read_only(&topic.id).filter(|_| !is_written)?;
-    let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
-                  mirror to copy it again.";
-    let state = MirrorState::Failed { reason: reason.into() };
-    Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
+    backup.image.mirrors.restored(&topic.id).filter(|_| !is_written)
 }
 
 fn owning_feature(backup: &Backup, topic: &TopicImage) -> Option<&'static str> {

@@ -221,6 +221,18 @@ impl MirrorsImage {
         self.topic(topic_id).filter(|topic| topic.state != MirrorState::Stopped)
     }
 
+    /// Returns the state that a topic gets when this image is restored from a backup, or `None` for an ordinary topic.
+    ///
+    /// A mirror topic cannot resume, because it may have been promoted after the backup, and because a restore aborts
+    /// incomplete transactions. A stopped topic becomes an ordinary one, because its log may end before its cutover point.
+    pub fn restored(&self, topic_id: &Uuid) -> Option<MirrorTopic> {
+        let previous = self.read_only(topic_id)?;
+        let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
+                      mirror to copy it again.";
+        let state = MirrorState::Failed { reason: reason.into() };
+        Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
+    }
+
     /// Returns the topics of a mirror with their local IDs. Takes time linear in the topics of all mirrors.
     pub fn topics_of<'a>(
         &'a self,

@@ -1,7 +1,7 @@
 //! The decisions of a plan that the end-to-end tests cannot reach.
 
 use broker_tier::backup::MetadataKey;
-use controller::features::mirror::image::MirrorRecord;
+use controller::features::mirror::image::{MirrorRecord, MirrorState};
 use controller::features::tier::image::TierRecord;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
