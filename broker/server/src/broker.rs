@@ -428,17 +428,14 @@ impl Broker {
     }
 
     /// Returns whether the request's principal may perform `operation` on `resource`.
-    ///
-    /// Writing to the registry's topic also requires `Read`, which another registry has but a producer of all topics lacks.
     pub fn allows(
         &self,
         context: &RequestContext,
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        let needs_read = operation == Operation::Write
-            && resource == Resource::Topic(SCHEMAS_TOPIC)
-            && broker_registry::service::topic::is_in_use(&self.image());
+        let needs_read =
+            broker_registry::service::topic::requires_read(operation, resource, || self.image());
         self.authorize(context, operation, resource, Purpose::Act)
             && (!needs_read || self.would_allow(context, Operation::Read, resource))
     }

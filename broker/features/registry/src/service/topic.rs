@@ -1,7 +1,10 @@
 //! The requirements of the registry for `_schemas`.
 
+use std::sync::Arc;
+
 use broker_config::BrokerConfig;
 use broker_config::describe::{Overrides, topic_subset};
+use broker_security::{Operation, Resource};
 use controller::command::{ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::{ApiError, MetadataImage};
@@ -14,6 +17,20 @@ const POLICY: &str = "cleanup.policy";
 /// Returns whether a registered broker sets `barnabas.registry.listeners`.
 pub fn is_in_use(image: &MetadataImage) -> bool {
     image.brokers.iter().any(|broker| broker.settings.has_registry)
+}
+
+/// Returns whether `operation` on `resource` also requires `Read`, as a write to `_schemas` does while the registry is in
+/// use. Another schema registry has that permission, but a client that may only write to all topics does not. `image` is
+/// called only for a write to `_schemas`.
+#[inline]
+pub fn requires_read(
+    operation: Operation,
+    resource: Resource<'_>,
+    image: impl FnOnce() -> Arc<MetadataImage>,
+) -> bool {
+    operation == Operation::Write
+        && resource == Resource::Topic(SCHEMAS_TOPIC)
+        && is_in_use(&image())
 }
 
 /// Checks an action that would lose schemas, such as "deleted", on the topic `name`.
