@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_config::alter::{WRONG_BROKER_FOR_CONFIGS, check_is_local_broker};
+use broker_config::table::strip_listener_prefix;
 use broker_registry::service::topic::check_configs;
 use broker_replication::error_mapping::ToErrorCode as _;
 use broker_security::context::{ListenerKind, RequestContext};
@@ -115,8 +116,13 @@ fn validate_local(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError
         checked.map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
     }
     let replaces = matches!(change.operations, ConfigOperations::Replace(_));
-    let affects = |part: &str| replaces || changes.iter().any(|(name, _)| name.contains(part));
-    let (affects_tls, affects_sasl) = (affects(".ssl."), affects("sasl."));
+    let affects = |is_affected: fn(&str) -> bool| {
+        replaces || changes.iter().any(|(name, _)| is_affected(name))
+    };
+    let affects_tls =
+        affects(|name| strip_listener_prefix(name).is_some_and(|key| key.starts_with("ssl.")));
+    let affects_sasl =
+        affects(|name| strip_listener_prefix(name).unwrap_or(name).starts_with("sasl."));
     if !affects_tls && !affects_sasl {
         return Ok(());
     }

@@ -68,7 +68,8 @@ impl Quantity {
 pub fn readable(key: &str, value: &str) -> Option<String> {
     let quantity = Quantity::of(key)?;
     let number: i64 = value.parse().ok()?;
-    if number == i64::MAX || (number == -1 && key.contains("retention.")) {
+    let is_retention = key.split('.').any(|word| word == "retention");
+    if number == i64::MAX || (number == -1 && is_retention) {
         return Some("unlimited".to_owned());
     }
     let bytes = || {
