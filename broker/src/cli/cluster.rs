@@ -116,8 +116,8 @@ const REASSIGN_EXAMPLES: &str = "Examples:\n  barnabas cluster reassign --broker
 pub(super) struct StatusArgs {
     #[command(flatten)]
     reach: ConnectArgs,
-    /// Check whether node N can be stopped safely. The exit code is 0 if every partition keeps enough in-sync replicas
-    /// and the controllers keep their majority, and 1 otherwise.
+    /// Check whether node N can be stopped safely. The exit code is 1 if other replicas or controllers must catch up
+    /// first, and 0 otherwise. Too few configured replicas or voters cause only a warning.
     #[arg(long, value_name = "N")]
     can_stop: Option<i32>,
     /// Wait until node N can be stopped safely.

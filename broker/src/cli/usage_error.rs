@@ -8,7 +8,7 @@ use super::output::print_stderr;
 
 /// The first words of a command that does not exist, and the command to use instead.
 const EQUIVALENTS: [(&str, &str); 16] = [
-    ("-C", "consume TOPIC --follow"),
+    ("-C", "consume TOPIC [--follow]"),
     ("-G", "consume TOPIC --group GROUP --follow"),
     ("-L", "topic list"),
     ("-P", "produce TOPIC"),

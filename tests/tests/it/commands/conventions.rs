@@ -132,7 +132,7 @@ fn check_confirmations(address: &str) {
 #[test]
 fn commands_of_other_tools_fail_with_a_hint() {
     for (args, hint) in [
-        ("-b localhost:1 -C -t letters", "barnabas consume TOPIC --follow"),
+        ("-b localhost:1 -C -t letters", "barnabas consume TOPIC [--follow]"),
         ("topic add-partitions letters --num 1", "barnabas topic alter TOPIC --partitions"),
         ("group reset g", "barnabas group seek GROUP"),
         ("cluster decommission 1", "barnabas cluster drain ID"),
