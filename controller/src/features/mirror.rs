@@ -58,7 +58,8 @@ impl Decide for ChangeMirrors {
     /// Returns one result per change. A failed change writes no record.
     fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
         let Self(changes) = self;
-        let (mut image, mut random) = (image.clone(), SeededRandom::new(context.seed));
+        let mut image = image.clone();
+        let mut random = SeededRandom::new(context.seed);
         let mut results = Vec::with_capacity(changes.len());
         for change in changes {
             let decision =

@@ -25,7 +25,9 @@ pub(crate) async fn submit_in_batches(
 }
 
 fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorChange>> {
-    let (mut batches, mut batch, mut weight) = (Vec::new(), Vec::new(), 0);
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut weight = 0;
     for change in changes {
         weight += match &change {
             MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),

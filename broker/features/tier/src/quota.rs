@@ -61,7 +61,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_raised_rate_releases_a_waiter() {
-        let (limiter, started) = (Quota::default(), Instant::now());
+        let limiter = Quota::default();
+        let started = Instant::now();
         let rate = || if started.elapsed().as_secs() < 5 { 1 } else { u64::MAX };
         limiter.acquire(1 << 30, rate).await;
         assert_eq!(limiter.acquire(1, rate).await.as_secs(), 5);
