@@ -25,7 +25,8 @@ pub struct BypassLinks {
     pub links: Vec<BrokenLink>,
     /// These brokers give up every leadership that another replica can take without losing committed records.
     pub demoted: Vec<BrokerId>,
-    /// These leaders remove their followers from the ISR themselves ([`LinkReport::waits_for_followers`]).
+    /// These leaders remove their followers from the ISR themselves. See
+    /// [`super::heartbeat::LinkReport::waits_for_followers`].
     pub waiting_leaders: Vec<BrokerId>,
 }
 
