@@ -51,7 +51,7 @@ pub struct MembershipView {
 pub enum MembershipStep {
     /// Change the membership to this set.
     Change(VoterSet),
-    /// Transfer leadership to this voter first. A leader that removed itself would otherwise keep leading the quorum.
+    /// Transfer leadership to this voter first. Raft lets a removed leader keep leading, but drops its proposals.
     TransferLeadership(Voter),
 }
 
@@ -172,6 +172,10 @@ impl MembershipView {
     /// Returns the next step, or `None` if there is nothing to do now.
     pub fn next_step(&self) -> Option<MembershipStep> {
         let members = &self.members;
+        // An outgoing voter can win an election, and then commits its own removal.
+        if self.is_removed(&self.local) || !members.voters.contains(&self.local) {
+            return self.successor().map(MembershipStep::TransferLeadership);
+        }
         if !members.outgoing.is_empty() {
             // Leave joint consensus first. A previous leader may have entered it.
             return Some(MembershipStep::Change(VoterSet {
@@ -180,20 +184,24 @@ impl MembershipView {
             }));
         }
         self.remove_voter()
-            .or_else(|| self.remove_learner().map(MembershipStep::Change))
-            .or_else(|| self.add_learner().map(MembershipStep::Change))
-            .or_else(|| self.promote().map(MembershipStep::Change))
+            .or_else(|| self.remove_learner())
+            .or_else(|| self.add_learner())
+            .or_else(|| self.promote())
+            .map(MembershipStep::Change)
     }
 
-    fn remove_voter(&self) -> Option<MembershipStep> {
+    /// Returns a remaining voter that can take over. A transfer blocks all commands, so it must not wait for a dead one.
+    fn successor(&self) -> Option<Voter> {
+        self.members.voters.iter().copied().find(|voter| {
+            !self.is_removed(voter) && self.caught_up.contains(voter) && self.alive.contains(voter)
+        })
+    }
+
+    fn remove_voter(&self) -> Option<VoterSet> {
         let leaving = self.members.voters.iter().find(|voter| self.is_removed(voter))?;
         let mut voters = self.members.voters.clone();
         voters.retain(|voter| voter != leaving);
-        if *leaving == self.local {
-            let successor = voters.into_iter().find(|voter| self.caught_up.contains(voter));
-            return successor.map(MembershipStep::TransferLeadership);
-        }
-        Some(MembershipStep::Change(self.with_voters(voters)))
+        Some(self.with_voters(voters))
     }
 
     /// Removes a learner that has expired or has returned with a new directory ID.

@@ -126,10 +126,22 @@ fn removed_leader_transfers_leadership_first() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
     set_override(&mut three, 1, VoterOverride::Removed(voter(1, 0).directory_id));
     assert_eq!(three.next_step(), None, "no other voter has caught up");
-    three.caught_up = voters(&[1, 3]);
+    three.caught_up = voters(&[1, 2, 3]);
+    three.alive = voters(&[1, 3]);
     assert_eq!(three.next_step(), Some(MembershipStep::TransferLeadership(voter(3, 0))));
     three.local = voter(3, 0);
     assert_eq!(converge(three).pop(), Some(VoterSet::new(voters(&[2, 3]))));
+}
+
+#[test]
+fn leader_without_a_vote_transfers_leadership() {
+    for outgoing in [voters(&[1, 2, 3]), Vec::new()] {
+        let mut two = view(&[2, 3], &[1, 2, 3]);
+        two.members = Arc::new(VoterSet { outgoing, ..VoterSet::new(voters(&[2, 3])) });
+        two.caught_up = voters(&[2, 3]);
+        two.alive = voters(&[2, 3]);
+        assert_eq!(two.next_step(), Some(MembershipStep::TransferLeadership(voter(2, 0))));
+    }
 }
 
 #[test]

@@ -175,6 +175,7 @@ impl RaftNode {
         let is_stable = members.outgoing.is_empty()
             && members.learners.is_empty()
             && self.pending_membership.joining.is_empty()
+            && members.voters.contains(self.local_voter())
             && !members.voters.iter().any(is_removed);
         if is_stable {
             return;

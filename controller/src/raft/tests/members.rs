@@ -170,6 +170,32 @@ fn next_leader_completes_a_joint_change() {
     world.run_until("four voters", QuorumSimulation::has_converged);
 }
 
+/// The outgoing voter has the longest log, so it is elected, and commits the entry that removes it.
+#[test]
+fn voter_that_is_elected_during_its_removal_transfers_leadership() {
+    let mut world = three_voters();
+    let first = ready_leader(&mut world);
+    let removed = first % 3 + 1;
+    let third = removed % 3 + 1;
+    let voter = world.machines[&removed].voter;
+    change(&mut world, VoterChange::Remove(voter));
+    world.run_until("a joint change", |world| !world.newest().voters.outgoing.is_empty());
+    world.blocked = [(first, third)].into();
+    let last_index = world.node(first).raw.raft.raft_log.last_index();
+    world.run_until("the last entry of the change", |world| {
+        world.node(removed).raw.raft.raft_log.last_index() == last_index
+    });
+    // Only the outgoing voter can reach a majority of both sets.
+    world.start(first, Vec::new());
+    world.blocked.insert((third, first));
+    world.run_until("the removal", |world| !world.newest().voters.is_member(&voter));
+    assert_eq!(world.leader(), Some(removed));
+
+    world.blocked.clear();
+    world.run_until("another leader", |world| world.leader().is_some_and(|id| id != removed));
+    world.run_until("the node is a learner", |world| world.newest().voters.learners == [voter]);
+}
+
 /// Running both at once would add and remove the vote in alternating entries forever.
 #[test]
 fn removal_is_rejected_during_a_pending_add() {
