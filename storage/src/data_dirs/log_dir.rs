@@ -263,13 +263,15 @@ impl LogDir {
         }
     }
 
-    /// Handles a failed write or fsync: marks a full disk, logs a lack of file descriptors, and otherwise takes the
-    /// directory offline. `operation` describes the call and names the file.
+    /// Handles a failed write or fsync: marks a full disk, logs a lack of file descriptors or a name that is in use, and
+    /// otherwise takes the directory offline. `operation` describes the call and names the file.
     pub fn handle_write_error(&self, error: &io::Error, operation: &str) {
         if is_out_of_space(error) {
             self.set_full(true);
         } else if is_out_of_descriptors(error) {
             tracing::error!(dir = %self.path.display(), operation, %error, "Too many open files");
+        } else if error.kind() == io::ErrorKind::AlreadyExists {
+            tracing::error!(dir = %self.path.display(), operation, %error, "A name is in use");
         } else {
             self.take_offline(&format!("{operation}: {error}"));
         }

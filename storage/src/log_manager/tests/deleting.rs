@@ -313,6 +313,7 @@ fn a_new_log_does_not_adopt_the_segments_of_an_earlier_one() {
 
     let error = log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 0);
     assert!(error.unwrap_err().to_string().contains("segments of an earlier log"));
+    assert!(!manager.dirs[0].log_dir().is_offline(), "other partitions are not affected");
     let found = crate::files::partition_metadata::read(&machine.mem, Path::new("/a/orders-0"));
     assert_eq!(found.unwrap(), Some(topic_id(1)));
 }
