@@ -53,7 +53,6 @@ pub use crate::state::elections::{
 };
 pub use crate::state::features::{Bootstrap, FeatureUpdate, UpdateFeatures, UpgradeType};
 pub use crate::state::heartbeat::{BrokerHeartbeat, BrokerIntent, HeartbeatState, LinkReport};
-pub use crate::state::producer_ids::{AllocateProducerIds, ProducerIdsBlock};
 pub use crate::state::reassignments::{AlterPartitionReassignments, Reassignment};
 pub use crate::state::scram::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 pub use crate::state::unclean_recovery::{LogEnd, LogReport, LogState, ReportLogs};
@@ -143,7 +142,6 @@ macro_rules! commands {
 commands! {
     decided:
         AdvanceStartOffsets,
-        AllocateProducerIds,
         AlterClientQuotas,
         AlterConfigs,
         AlterPartition,

@@ -40,7 +40,6 @@ pub(crate) mod limits;
 mod log_reports;
 mod partition_update;
 pub(crate) mod placement;
-pub(crate) mod producer_ids;
 pub(crate) mod random;
 pub(crate) mod reassignments;
 pub mod schedule;

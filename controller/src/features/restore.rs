@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::mirror;
@@ -29,7 +29,6 @@ pub enum RestoreStep {
     Begin {
         /// The key of the metadata backup. All attempts of a restore must use the same one.
         backup: Arc<str>,
-        next_producer_id: ProducerId,
         /// The deleted topics that may still have objects.
         deleted_topics: Vec<Uuid>,
     },
@@ -90,11 +89,11 @@ impl Decide for Restore {
         let is_owner = image.tier.is_attached() && image.tier.confirmed_owner() == *owner;
         let is_running = is_owner && image.tier.restoring.is_some();
         let result = match step {
-            RestoreStep::Begin { backup, next_producer_id, deleted_topics } => {
-                begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
+            RestoreStep::Begin { backup, deleted_topics } => {
+                begin(image, *owner, backup, deleted_topics, out)
             }
             RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
-                mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
+                mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, out);
                 Ok(())
             }
             RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
@@ -131,7 +130,7 @@ fn begin(
     image: &MetadataImage,
     owner: Option<BucketOwner>,
     backup: &Arc<str>,
-    (next_producer_id, deleted_topics): (ProducerId, &[Uuid]),
+    deleted_topics: &[Uuid],
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let tier = &image.tier;
@@ -148,13 +147,6 @@ fn begin(
         owner.map_or(TierRecord::ReadOnly, |owner| TierRecord::Owner { owner, claimant: None }),
     ));
     out.push(MetadataRecord::Tier(TierRecord::Restoring(Some(backup.clone()))));
-    if next_producer_id > image.producer_ids.next_producer_id {
-        out.push(MetadataRecord::ProducerIds {
-            broker_id: None,
-            broker_epoch: -1,
-            next_producer_id,
-        });
-    }
     let deleted = |id: &Uuid| TierRecord::DeletedTopic { topic_id: *id, is_empty: false };
     out.extend(deleted_topics.iter().map(deleted).map(MetadataRecord::Tier));
     Ok(())

@@ -7,10 +7,11 @@ use protocol_codec::metadata_records::{
     DelegationTokenRecord, MetadataRecord as KafkaMetadata, PartitionChangeRecord, PartitionRecord,
     RegisterBrokerRecord, UserScramCredentialRecord,
 };
-use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, StrBytes};
+use protocol_codec::{BrokerId, LeaderEpoch, StrBytes};
 
 use super::ReplayError;
 use crate::acl::AclBinding;
+use crate::features::mirror::image::MirrorRecord;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
@@ -48,11 +49,9 @@ pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, Re
         K::FeatureLevel(feature) => {
             MetadataRecord::FeatureLevel { name: text(&feature.name), level: feature.feature_level }
         }
-        K::ProducerIds(ids) => MetadataRecord::ProducerIds {
-            broker_id: BrokerId::from_wire(ids.broker_id),
-            broker_epoch: ids.broker_epoch,
-            next_producer_id: ProducerId(ids.next_producer_id),
-        },
+        K::ProducerIds(ids) => {
+            MetadataRecord::Mirror(MirrorRecord::SharedProducerIdsEnd(ids.next_producer_id))
+        }
         K::AccessControlEntry(entry) => MetadataRecord::AccessControlEntry(acl(&entry)),
         K::RemoveAccessControlEntry(entry) => {
             MetadataRecord::RemoveAccessControlEntry { id: entry.id }

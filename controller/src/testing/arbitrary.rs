@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, Uuid};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use crate::acl::AclBinding;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
@@ -267,13 +267,6 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         (resource(), text(), option::of(text())).prop_map(|(resource, name, value)| {
             MetadataRecord::Config { resource, name, value }
         }),
-        (optional_id(), any::<i64>(), any::<i64>().prop_map(ProducerId)).prop_map(
-            |(broker_id, broker_epoch, next_producer_id)| MetadataRecord::ProducerIds {
-                broker_id,
-                broker_epoch,
-                next_producer_id,
-            }
-        ),
         access_record(),
     ]
 }
@@ -320,10 +313,5 @@ pub(crate) fn related_record() -> impl Strategy<Value = MetadataRecord> {
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         2 => access_record(),
         1 => voters(),
-        1 => any::<i64>().prop_map(|next| MetadataRecord::ProducerIds {
-            broker_id: Some(BrokerId(1)),
-            broker_epoch: 1,
-            next_producer_id: ProducerId(next),
-        }),
     ]
 }

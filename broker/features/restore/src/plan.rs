@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
 };
-use broker_coordinator::transaction::producer_ids::RESTORE_GAP;
 use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
@@ -15,7 +14,7 @@ use controller::features::tier::image::{ManifestPointer, PartitionId};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::topics::TopicImage;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use protocol_codec::{LeaderEpoch, ProducerId};
+use protocol_codec::LeaderEpoch;
 
 use crate::error::RestoreError;
 use crate::format::TopicDefaults;
@@ -71,12 +70,6 @@ pub(crate) fn check_conflicts(
     };
     let names: Vec<String> = topics_to_restore(backup, current).filter_map(conflict).collect();
     if names.is_empty() { Ok(()) } else { Err(RestoreError::Conflicts(abbreviated(names))) }
-}
-
-/// Returns the first producer ID that no earlier owner of the bucket can have used.
-pub(crate) fn next_producer_id(backup: &Backup, generation: u64) -> ProducerId {
-    let gap = RESTORE_GAP.saturating_mul(generations_since(backup, generation));
-    ProducerId(backup.image.producer_ids.next_producer_id.0.saturating_add(gap))
 }
 
 /// Each generation skips a gap of its own, because a cluster can be lost before its first backup.

@@ -144,7 +144,6 @@ async fn execute(
     let generation = owner.map_or(backup.key.generation + 1, |owner| owner.generation);
     let begin = RestoreStep::Begin {
         backup: backup.key.to_string().into(),
-        next_producer_id: plan::next_producer_id(backup, generation),
         deleted_topics: backup.image.tier.deleted_topics.iter().copied().collect(),
     };
     submit(tier, owner, begin).await?;

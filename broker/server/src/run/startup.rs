@@ -48,6 +48,7 @@ use node_common::logging::LogLevels;
 use node_common::principal::Principal;
 use node_common::task::spawn;
 use storage::log_manager::OpenError;
+use storage::random_id::random_uuid;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -266,7 +267,7 @@ pub(super) async fn start(
         net: Arc::new(listeners::net_context(&config)),
         clock,
         auto_topics: Arc::new(AutoTopicCreator::new(controller.clone(), config.clone())),
-        producer_ids: ProducerIdManager::new(node_id, controller.clone(), epoch.clone()),
+        producer_ids: ProducerIdManager::new(random_uuid().map_err(StartError::Random)?),
         tier: tier::create(&*host, &config, &controller, &logs, clock)?,
         config,
         controller,
@@ -343,10 +344,6 @@ impl Node {
         }
         logging::announce_ready(self.broker.node_id());
         listeners::log_ready(&self.broker, &self.recovery, &self.console_urls, started);
-        if self.broker.config().roles.is_broker() {
-            // Reserving producer IDs fsyncs the metadata log, so an earlier call would delay the startup.
-            background::reserve_producer_ids(&self.broker);
-        }
         Ok(())
     }
 
@@ -442,7 +439,7 @@ impl Node {
         let registration = RegisterBroker {
             broker_id,
             cluster_id: self.broker.identity().cluster_id().cloned(),
-            incarnation_id: storage::random_id::random_uuid().map_err(StartError::Random)?,
+            incarnation_id: random_uuid().map_err(StartError::Random)?,
             endpoints: self.sockets.endpoints.clone(),
             features: supported_features(),
             settings: registered_settings(&config),

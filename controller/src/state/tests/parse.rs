@@ -6,16 +6,15 @@ use crate::acl::{
     AclBinding, AclBindingFilter, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES,
 };
 use crate::command::{
-    AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterPartition,
-    AlterPartitionReassignments, AlterUserScramCredentials, AnyCommand, AssignReplicasToDirs,
-    Bootstrap, BrokenLink, BrokerHeartbeat, BrokerIntent, BypassLinks, ChangeDelegationToken,
-    ConfigChange, ConfigOperation, ConfigOperations, CreateAcls, CreateDelegationToken,
-    CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, ElectionType,
-    FeatureUpdate, FenceBroker, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
-    MaintainPartitions, NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment,
-    RegisterBroker, RemoveExpiredTokens, ReplicaDirectory, ReportLogs, RequesterCredential,
-    ScramDeletion, TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures,
-    UpgradeType,
+    AlterClientQuotas, AlterConfigs, AlterPartition, AlterPartitionReassignments,
+    AlterUserScramCredentials, AnyCommand, AssignReplicasToDirs, Bootstrap, BrokenLink,
+    BrokerHeartbeat, BrokerIntent, BypassLinks, ChangeDelegationToken, ConfigChange,
+    ConfigOperation, ConfigOperations, CreateAcls, CreateDelegationToken, CreatePartitions,
+    CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, ElectionType, FeatureUpdate, FenceBroker,
+    InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState, MaintainPartitions,
+    NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
+    RemoveExpiredTokens, ReplicaDirectory, ReportLogs, RequesterCredential, ScramDeletion,
+    TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures, UpgradeType,
 };
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
@@ -36,9 +35,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> AnyCommand {
         "unregister" => {
             AnyCommand::UnregisterBroker(UnregisterBroker { broker_id: number(words[0]) })
         }
-        "fence" | "unfence" | "heartbeat" | "isr" | "report" | "allocate" => {
-            broker_command(verb, &words, image)
-        }
+        "fence" | "unfence" | "heartbeat" | "isr" | "report" => broker_command(verb, &words, image),
         "elect" => elect(&words),
         "reassign" => reassign(&words),
         "balance" => super::balancer::command(&words, image),
@@ -289,9 +286,6 @@ fn broker_command(verb: &str, words: &[&str], image: &MetadataImage) -> AnyComma
         "report" => {
             let logs = vec![log_report(&words[1..], image)];
             AnyCommand::ReportLogs(ReportLogs { broker_id, broker_epoch, logs })
-        }
-        "allocate" => {
-            AnyCommand::AllocateProducerIds(AllocateProducerIds { broker_id, broker_epoch })
         }
         other => panic!("unknown command {other}"),
     }

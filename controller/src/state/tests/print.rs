@@ -124,9 +124,6 @@ pub(super) fn outcome(outcome: &AnyOutcome) -> String {
                 line(&mut out, &entity(&altered.entity), &altered.result, |()| ok());
             }
         }
-        AnyOutcome::AllocateProducerIds(result) => {
-            line(&mut out, "block", result, |block| format!("{} from {}", block.len, block.first));
-        }
     }
     out
 }

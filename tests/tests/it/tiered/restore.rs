@@ -204,7 +204,7 @@ fn a_destroyed_cluster_is_restored_on_fewer_brokers() {
 
     let (id, leader_epoch) = topic_id(&second, "orders");
     assert!(id == orders_id && leader_epoch >= 1_000_000, "{id} {leader_epoch}");
-    assert!(start_producer(&second, &secured).1.id > producer_id + (1 << 31));
+    assert!(start_producer(&second, &secured).1.id.abs_diff(producer_id) > 1_000);
     let recent = admin.run("config get --topic recent").ok();
     assert!(
         recent.lines().any(|it| it.starts_with("retention.ms") && it.contains("-1")),

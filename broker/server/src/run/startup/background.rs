@@ -94,12 +94,6 @@ pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     });
 }
 
-/// Starts the task that prefetches blocks of producer IDs.
-pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
-    let broker = broker.clone();
-    spawn(async move { broker.producer_ids().keep_reserve().await });
-}
-
 /// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
 pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     let (isr_broker, controller, own) =
