@@ -42,6 +42,7 @@ mod partition_update;
 pub(crate) mod placement;
 pub(crate) mod random;
 pub(crate) mod reassignments;
+pub(crate) mod rollback;
 pub mod schedule;
 pub(crate) mod scram;
 pub mod topic_name;

@@ -7,7 +7,8 @@ use protocol_codec::messages::init_producer_id;
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::client::Client;
-use tests::runbook::read_all;
+use tests::registry::{Registry, avro_record};
+use tests::runbook::{partitions, read_all};
 use tests::schedule::now_ms;
 use tests::tool::output_of;
 use tests::topics::create_topic;
@@ -58,4 +59,55 @@ fn new_producers_are_not_duplicates_after_a_restore_of_the_metadata() {
 
     let _broker = node.start();
     assert_eq!(read_all(&node.bootstrap(), TOPIC).len(), 11);
+}
+
+fn leader_epoch(node: &Node) -> i32 {
+    partitions(&node.bootstrap(), TOPIC).unwrap()[0].leader_epoch
+}
+
+/// Files that are overwritten in place keep their identity, as in a snapshot of a volume. Only the log reveals the restore.
+#[test]
+fn leader_epochs_do_not_decrease_after_a_restore_of_the_metadata() {
+    let node = Node::new();
+    let backup = node.scratch().join("backup");
+    let broker = node.start();
+    let _ = create_topic(&mut Client::connect(&node.bootstrap()), TOPIC, 1, &[]);
+    broker.stop();
+    copy(&metadata_folder(&node), &backup);
+    for _ in 0..3 {
+        node.start().stop();
+        // Each unclean restart begins a new leader epoch.
+        std::fs::remove_file(node.data().join(".kafka_cleanshutdown")).unwrap();
+    }
+    let broker = node.start();
+    produce_once(&node);
+    let used = leader_epoch(&node);
+    assert!((3..1_000).contains(&used), "ordinary restarts skip no epochs: {used}");
+    broker.stop();
+
+    let mut overwrite = Command::new("cp");
+    let _ =
+        output_of(overwrite.arg("-a").args([backup.join("."), metadata_folder(&node)]), "").ok();
+
+    let _broker = node.start();
+    assert!(leader_epoch(&node) > used);
+}
+
+#[test]
+fn schema_ids_are_not_reused_after_a_restore_of_the_whole_disk() {
+    let mut node = Node::new();
+    let registry = Registry::on(&mut node);
+    let backup = node.scratch().join("backup");
+    let broker = node.start();
+    assert_eq!(registry.register("first", &avro_record("first")), 1);
+    broker.stop();
+    copy(&node.data(), &backup);
+    let broker = node.start();
+    assert_eq!(registry.register("lost", &avro_record("lost")), 2);
+    broker.stop();
+
+    copy(&backup, &node.data());
+
+    let _broker = node.start();
+    assert!(registry.register("new", &avro_record("new")) > 2);
 }

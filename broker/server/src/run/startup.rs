@@ -389,6 +389,7 @@ impl Node {
         // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
         self.respond_while(deadline.limit(heartbeater.register_first(limit))).await?;
+        self.respond_while(heartbeater.skip_used_epochs()).await?;
         logs::mark_running(&*self.host, &self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers direct clients here as soon as this one is unfenced, so listen first. Those clients wait

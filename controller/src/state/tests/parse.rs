@@ -14,7 +14,8 @@ use crate::command::{
     InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState, MaintainPartitions,
     NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
     RemoveExpiredTokens, ReplicaDirectory, ReportLogs, RequesterCredential, ScramDeletion,
-    TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures, UpgradeType,
+    SkipLeaderEpochs, TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures,
+    UpgradeType,
 };
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
@@ -40,6 +41,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> AnyCommand {
         "reassign" => reassign(&words),
         "balance" => super::balancer::command(&words, image),
         "bypass" => bypass(&words),
+        "skip-epochs" => skip_epochs(&words),
         "maintain" => {
             AnyCommand::MaintainPartitions(MaintainPartitions { prefer: words == ["prefer"] })
         }
@@ -261,6 +263,16 @@ fn reassign(words: &[&str]) -> AnyCommand {
     AnyCommand::AlterPartitionReassignments(AlterPartitionReassignments {
         reassignments: words[usize::from(same_factor)..].iter().map(reassignment).collect(),
         allow_replication_factor_change: !same_factor,
+    })
+}
+
+/// `skip-epochs BROKER [restored] [t-0=EPOCH]`
+fn skip_epochs(words: &[&str]) -> AnyCommand {
+    let ahead = words.iter().find_map(|word| word.split_once('='));
+    AnyCommand::SkipLeaderEpochs(SkipLeaderEpochs {
+        broker_id: number(words[0]),
+        is_restored: words.contains(&"restored"),
+        ahead: ahead.map(|(log, epoch)| (partition(log), LeaderEpoch(number(epoch)))),
     })
 }
 

@@ -67,9 +67,9 @@ pub(super) fn outcome(outcome: &AnyOutcome) -> String {
                 |acls: &Vec<AclBinding>| acls.iter().map(acl).collect::<Vec<_>>().join("; ");
             results.iter().for_each(|result| line(&mut out, "filter", result, removed));
         }
-        AnyOutcome::MaintainPartitions(count) | AnyOutcome::BypassLinks(count) => {
-            writeln!(out, "partitions: {count}").unwrap()
-        }
+        AnyOutcome::MaintainPartitions(count)
+        | AnyOutcome::BypassLinks(count)
+        | AnyOutcome::SkipLeaderEpochs(count) => writeln!(out, "partitions: {count}").unwrap(),
         AnyOutcome::CreateTopics(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |created| {
