@@ -191,6 +191,11 @@ pub(crate) fn isr_after_reassignment(
 }
 
 impl TopicImage {
+    /// Returns the sum of [`PartitionRegistration::possible_losses`] over all partitions.
+    pub fn possible_losses(&self) -> i64 {
+        self.partitions().map(|partition| i64::from(partition.possible_losses)).sum()
+    }
+
     /// Returns the partition with this index.
     pub fn partition(&self, partition_id: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(usize::try_from(partition_id).ok()?)
