@@ -211,7 +211,8 @@ impl ChangeDecision<'_> {
         }
         check_configs(image, name, configs, self.context)?;
         let partitions = request.source_epochs.iter().map(|epoch| {
-            raised(*epoch).map(|leader_epoch| RestoredPartition { leader_epoch, pointer: None })
+            let leader_epoch = initial_epoch(image, *epoch)?;
+            Ok::<_, ApiError>(RestoredPartition { leader_epoch, pointer: None })
         });
         let keeps_id = is_unused(image, source_topic_id);
         let topic = RestoredTopic {
@@ -295,6 +296,11 @@ fn raised(source: LeaderEpoch) -> Result<LeaderEpoch, ApiError> {
         )));
     }
     Ok(LeaderEpoch(source.0.max(0) + MirrorChange::EPOCH_MARGIN))
+}
+
+/// Like [`raised`], for a new partition. A cluster that this one was restored from may have mirrored it too.
+fn initial_epoch(image: &MetadataImage, source: LeaderEpoch) -> Result<LeaderEpoch, ApiError> {
+    Ok(LeaderEpoch(raised(source)?.0 + image.tier.first_leader_epoch().0))
 }
 
 fn conflict(subject: std::fmt::Arguments<'_>) -> ApiError {

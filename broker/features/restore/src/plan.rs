@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
 };
-use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
 use controller::features::mirror::image::MirrorTopic;
-use controller::features::tier::image::{ManifestPointer, PartitionId};
+use controller::features::tier::image::{LEADER_EPOCH_GAP, ManifestPointer, PartitionId};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::topics::TopicImage;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};

@@ -15,6 +15,12 @@ pub use crate::features::balancer::image::PartitionId;
 /// The topic config that enables tiering.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
+/// The number of leader epochs that a restore skips, because the lost cluster may have used them after its last backup.
+pub const LEADER_EPOCH_GAP: i64 = 1_000_000;
+
+/// The highest value of [`TierImage::first_leader_epoch`]. A mirror adds up to 2^30 to it.
+const FIRST_LEADER_EPOCH_MAX: i64 = 1 << 29;
+
 /// The committed state of a partition in the bucket. `start_offset <= end_offset`, and neither ever decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -193,6 +199,14 @@ impl TierImage {
     /// Returns the owner if the metadata allows uploads, backups and garbage collection.
     pub fn writing_owner(&self) -> Option<BucketOwner> {
         self.confirmed_owner().filter(|_| self.restoring.is_none())
+    }
+
+    /// Returns the leader epoch of a new partition whose topic ID an earlier owner of the bucket may have used. That owner
+    /// may have created the same partition after its last backup, and its objects must not outrank the new ones.
+    pub(crate) fn first_leader_epoch(&self) -> LeaderEpoch {
+        let restores = self.owner.map_or(0, |owner| owner.generation.saturating_sub(1));
+        let epoch = i64::try_from(restores).unwrap_or(i64::MAX).saturating_mul(LEADER_EPOCH_GAP);
+        LeaderEpoch(epoch.min(FIRST_LEADER_EPOCH_MAX) as i32)
     }
 
     /// Returns whether any pointer references an object. Takes linear time if none does.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use controller::command::AnnounceBackup;
-use controller::features::tier::image::TierRecord;
+use controller::features::tier::image::{LEADER_EPOCH_GAP, TierRecord};
 use controller::image::brokers::BrokerRegistration;
 use controller::{LogPosition, MetadataRecord, apply};
 
@@ -193,7 +193,7 @@ async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
 
     let image = broker.tier.image();
     let mut registration = (**image.topics.by_id(&topic_id).unwrap().partition(0).unwrap()).clone();
-    registration.leader_epoch.0 += crate::backup::LEADER_EPOCH_GAP as i32;
+    registration.leader_epoch.0 += LEADER_EPOCH_GAP as i32;
     broker.controller.append(&[MetadataRecord::Partition {
         topic_id,
         partition_id: 0,

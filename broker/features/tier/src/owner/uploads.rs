@@ -8,11 +8,10 @@ use std::sync::Arc;
 
 use broker_bucket::{BucketError, ErrorKind};
 use controller::MetadataImage;
-use controller::features::tier::image::BackupPosition;
+use controller::features::tier::image::{BackupPosition, LEADER_EPOCH_GAP};
 use futures_util::future::join_all;
 use storage::remote::{Manifest, part_ranges};
 
-use crate::backup::LEADER_EPOCH_GAP;
 use crate::error::TierError;
 use crate::{PartitionKey, Tier};
 
