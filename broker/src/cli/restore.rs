@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use broker_admin::tier::{self, RestoreMode, RestoreReport, TopicReport};
+use broker_admin::tier::{self, RestoreMode, RestoreReport, RestoreRequest, TopicReport};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use protocol_codec::ErrorCode;
@@ -37,6 +37,9 @@ pub(super) struct RestoreArgs {
     /// Skip the check that the previous cluster has stopped, and fence it even if it is running.
     #[arg(long, conflicts_with = "read_only")]
     force: bool,
+    /// Give up the records of segments that cannot be used, because other objects are missing.
+    #[arg(long)]
+    discard_segments: bool,
     #[command(flatten)]
     consent: ConfirmArgs,
     #[command(flatten)]
@@ -61,9 +64,14 @@ impl RestoreArgs {
             (false, true) => (RestoreMode::Force, PROMPT),
             (false, false) => (RestoreMode::TakeOver, PROMPT),
         };
+        let send = async |dry_run, mode| {
+            let Self { discard_segments, .. } = *self;
+            let request = RestoreRequest { url: self.url.clone(), dry_run, mode, discard_segments };
+            tier::restore(cluster, request).await.map_err(failure)
+        };
         let mut preview = None;
         if !self.consent.is_confirmed() {
-            let report = tier::restore(cluster, &self.url, true, mode).await.map_err(failure)?;
+            let report = send(true, mode).await?;
             if !self.consent.confirm(&report, &self.output, prompt)? {
                 return Ok(());
             }
@@ -72,12 +80,10 @@ impl RestoreArgs {
         if mode == RestoreMode::TakeOver {
             writeln!(io::stderr(), "{WAIT_NOTICE}")?;
             // A broker completes a request whose client has gone. With two requests, Ctrl-C during the wait fences no cluster.
-            tier::restore(cluster, &self.url, true, RestoreMode::CheckOwner)
-                .await
-                .map_err(failure)?;
+            send(true, RestoreMode::CheckOwner).await?;
             mode = RestoreMode::Force;
         }
-        let report = tier::restore(cluster, &self.url, false, mode).await.map_err(failure)?;
+        let report = send(false, mode).await?;
         if preview.as_ref() != Some(&report) {
             self.output.show(&report)?;
         }

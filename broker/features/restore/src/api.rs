@@ -30,7 +30,7 @@ impl JsonApi for TierApi<'_> {
     fn operation(request: &TierRequest) -> Option<Operation> {
         Some(match request {
             TierRequest::Status | TierRequest::Probe => Operation::Describe,
-            TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
+            TierRequest::Restore(_) | TierRequest::Verify { .. } => Operation::Alter,
             TierRequest::RestoreOffsets(_)
             | TierRequest::StoreBackup(_)
             | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
@@ -62,7 +62,7 @@ impl JsonApi for TierApi<'_> {
             TierRequest::Verify { topic, partition, offset } => {
                 encode_body(&status::verify(tier, &topic, partition, offset).await?)
             }
-            TierRequest::Restore { url, dry_run, mode } => {
+            TierRequest::Restore(request) => {
                 let connection = &caller.context().connection;
                 let groups = connection.groups();
                 let operator = Requester {
@@ -70,7 +70,7 @@ impl JsonApi for TierApi<'_> {
                     groups: &groups,
                     address: connection.peer.ip(),
                 };
-                let report = restore(node, &url, dry_run, mode, operator).await;
+                let report = restore(node, &request, operator).await;
                 encode_body(&report.map_err(invalid)?)
             }
             TierRequest::IsScheduleRestored { topic, partition } => {

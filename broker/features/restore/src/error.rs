@@ -4,6 +4,9 @@ use broker_bucket::BucketError;
 use broker_tier::TierError;
 use controller::{ApiError, ControllerError};
 
+/// The maximum number of names in a message.
+const NAMES_SHOWN_MAX: usize = 20;
+
 /// The reason that a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -52,10 +55,11 @@ pub enum RestoreError {
     )]
     Corrupt { key: String, reason: String },
     #[error(
-        "partition {partition} has segments below {prefix}, but no readable manifest. Copy the manifest to the bucket. \
-         To restore the partition without its records instead, move these segments out of the bucket"
+        "the bucket has segments of these partitions that the restore cannot use, and whose records it would delete: {}. \
+         If the bucket is a copy, copy the missing manifests and segments to it. To give up these records, pass \
+         --discard-segments", .0.join(", ")
     )]
-    NoManifest { partition: String, prefix: String },
+    UnusableSegments(Vec<String>),
     #[error(
         "this cluster already has topics with the same names as topics in the backup: {}. Stop the clients, delete \
          these topics and run the command again", .0.join(", ")
@@ -87,4 +91,13 @@ pub enum RestoreError {
     /// A failure after the cluster or the bucket was changed.
     #[error("the restore is incomplete, and the same command continues it. It failed because {0}")]
     Incomplete(Box<RestoreError>),
+}
+
+/// Replaces the names beyond [`NAMES_SHOWN_MAX`] with their number.
+pub(crate) fn abbreviated(mut names: Vec<String>) -> Vec<String> {
+    if names.len() > NAMES_SHOWN_MAX {
+        let omitted = names.split_off(NAMES_SHOWN_MAX).len();
+        names.push(format!("and {omitted} more"));
+    }
+    names
 }

@@ -15,16 +15,13 @@ use controller::image::topics::TopicImage;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol_codec::LeaderEpoch;
 
-use crate::error::RestoreError;
+use crate::error::{RestoreError, abbreviated};
 use crate::format::TopicDefaults;
 use crate::source::{Backup, Manifests};
 
 /// The topic configs that name brokers of the lost cluster.
 const BROKER_LIST_KEYS: [&str; 2] =
     ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
-
-/// The maximum number of names in a message.
-const NAMES_SHOWN_MAX: usize = 20;
 
 const NOTES: [&str; 3] = [
     "Records that were not uploaded are lost, and so are changes after the backups. New records reuse their offsets.",
@@ -239,16 +236,8 @@ impl Inputs<'_> {
                  each restored topic that used the default."
             ));
         }
+        warnings.extend(manifest_warnings(self.manifests));
         let mut list = |text: &str, names| warnings.extend(list_warning(text, names));
-        list(
-            "These manifests cannot be read, so their partitions may lack records",
-            self.manifests.unreadable.clone(),
-        );
-        list(
-            "The bucket lacks objects of these partitions, so their newest complete state is used. If the bucket is \
-             still being copied, wait for the copy, because the restored cluster deletes the objects that it does not use",
-            self.manifests.incomplete.clone(),
-        );
         list(
             "These mirrors are paused, and the topics that they were copying are marked as failed",
             image.mirrors.by_name.keys().map(ToString::to_string).collect(),
@@ -270,6 +259,26 @@ impl Inputs<'_> {
         );
         warnings
     }
+}
+
+/// Returns the warnings about objects that are missing or stay unused.
+pub(crate) fn manifest_warnings(manifests: &Manifests) -> impl Iterator<Item = String> {
+    let lists = [
+        (
+            "These manifests cannot be read, so their partitions may lack records",
+            &manifests.unreadable,
+        ),
+        (
+            "The bucket lacks objects of these partitions, so their newest complete state is used. If the bucket is \
+             still being copied, wait for the copy, because the restored cluster deletes the objects that it does not use",
+            &manifests.incomplete,
+        ),
+        (
+            "These partitions have segments that cannot be used, and their records are given up",
+            &manifests.unusable,
+        ),
+    ];
+    lists.into_iter().filter_map(|(text, names)| list_warning(text, names.clone()))
 }
 
 /// Returns the state of a restored mirror topic. A topic to which the restore has to write becomes an ordinary one.
@@ -294,15 +303,6 @@ fn replication_factor(topic: &TopicImage) -> usize {
 /// Returns a sentence that lists `names` after `text`, or `None` if there are none.
 pub(crate) fn list_warning(text: &str, names: Vec<String>) -> Option<String> {
     (!names.is_empty()).then(|| format!("{text}: {}.", abbreviated(names).join(", ")))
-}
-
-/// Replaces the names beyond [`NAMES_SHOWN_MAX`] with their number.
-pub(crate) fn abbreviated(mut names: Vec<String>) -> Vec<String> {
-    if names.len() > NAMES_SHOWN_MAX {
-        let omitted = names.split_off(NAMES_SHOWN_MAX).len();
-        names.push(format!("and {omitted} more"));
-    }
-    names
 }
 
 #[cfg(test)]

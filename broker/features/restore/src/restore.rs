@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use broker_client::json_api::tier::{RestoreMode, RestoreReport};
+use broker_client::json_api::tier::{RestoreMode, RestoreReport, RestoreRequest};
 use broker_security::standard::Requester;
 use broker_tier::Tier;
 use broker_tier::owner::{is_owner_running, read_markers, take_over};
@@ -23,7 +23,7 @@ use controller::image::configs::ConfigResource;
 use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
 use crate::plan::{self, Inputs};
-use crate::source::{Backup, read_backup, read_manifests};
+use crate::source::{Backup, Manifests, Rules, read_backup, read_manifests};
 use crate::{access, feature_topics, offsets, schedules, transactions};
 
 /// A command ends with the topic that reaches this number of partitions. It bounds the size of a metadata log entry.
@@ -36,15 +36,14 @@ const PARTITIONS_PER_COMMAND: usize = 2000;
 /// unchanged.
 pub(crate) async fn restore(
     node: &Node<'_>,
-    url: &str,
-    dry_run: bool,
-    mode: RestoreMode,
+    request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
+    let RestoreRequest { ref url, dry_run, mode, .. } = *request;
     let tier = node.tier;
     let configured = tier.bucket().url();
     if configured.trim_end_matches('/') != url.trim_end_matches('/') {
-        let (configured, requested) = (configured.to_owned(), url.to_owned());
+        let (configured, requested) = (configured.to_owned(), url.clone());
         return Err(RestoreError::OtherUrl { configured, requested });
     }
     let before = tier.image();
@@ -54,21 +53,15 @@ pub(crate) async fn restore(
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
     let dry_run = dry_run || mode == RestoreMode::CheckOwner;
-    let mut report = if dry_run {
-        let report = preview(tier, &backup, operator).await?;
-        if mode == RestoreMode::CheckOwner && before.tier.restoring.is_none() {
-            check_owner_stopped(tier, &backup).await?;
-        }
-        report
-    } else {
-        if mode == RestoreMode::TakeOver && before.tier.restoring.is_none() {
-            // This rejects unusable manifests before the previous cluster is fenced.
-            preview(tier, &backup, operator).await?;
-            check_owner_stopped(tier, &backup).await?;
-        }
-        let result = execute(node, mode == RestoreMode::ReadOnly, operator).await;
-        result.map_err(|error| RestoreError::Incomplete(Box::new(error)))?
-    };
+    // This rejects unusable segments before the previous cluster is fenced.
+    let mut report = preview(tier, &backup, request, operator).await?;
+    if checks_owner(request) && before.tier.restoring.is_none() {
+        check_owner_stopped(tier, &backup).await?;
+    }
+    if !dry_run {
+        let result = execute(node, request, operator).await;
+        report = result.map_err(|error| RestoreError::Incomplete(Box::new(error)))?;
+    }
     report.is_resumed = before.tier.restoring.is_some();
     let config = tier.config();
     let warning = access::acl_warning(&backup.image, &before, config.authorizer.as_ref(), operator);
@@ -98,6 +91,23 @@ fn check_not_owner(tier: &Tier, image: &MetadataImage) -> Result<(), RestoreErro
     Ok(())
 }
 
+fn checks_owner(request: &RestoreRequest) -> bool {
+    request.mode == RestoreMode::CheckOwner
+        || (request.mode == RestoreMode::TakeOver && !request.dry_run)
+}
+
+async fn find_manifests(
+    tier: &Tier,
+    backup: &Backup,
+    request: &RestoreRequest,
+) -> Result<Manifests, RestoreError> {
+    let new_manifest = (request.mode != RestoreMode::ReadOnly).then(|| tier.random());
+    let rules = Rules { new_manifest, keeps_end_offsets: false };
+    read_manifests(tier.bucket(), &backup.image, rules)
+        .await?
+        .check_usable(request.discard_segments)
+}
+
 async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), RestoreError> {
     let interval = Duration::from_millis(backup.owner_check_interval_ms);
     if is_owner_running(tier.bucket(), tier.random_uuid(), interval).await? {
@@ -109,9 +119,10 @@ async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), Restore
 async fn preview(
     tier: &Tier,
     backup: &Backup,
+    request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
-    let manifests = &read_manifests(tier.bucket(), &backup.image).await?;
+    let manifests = &find_manifests(tier, backup, request).await?;
     let mut defaults = topic_defaults(tier);
     // The restore also sets the dynamic broker defaults, whose keys have the prefix `log.`.
     for (key, value) in &backup.topic_defaults {
@@ -123,7 +134,8 @@ async fn preview(
     let (current, generation) = (&*tier.image(), backup.key.generation + 1);
     let inputs = Inputs { backup, manifests, current, topic_defaults: &defaults, generation };
     let plan::Plan { topics, mut report, .. } = inputs.plan()?;
-    transactions::find_incomplete(tier.bucket(), &backup.image, &topics, &mut report.warnings)
+    let warnings = &mut report.warnings;
+    transactions::find_incomplete(tier.bucket(), &backup.image, &topics, manifests, warnings)
         .await?;
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
     for feature in &backup.feature_topics {
@@ -135,11 +147,11 @@ async fn preview(
 
 async fn execute(
     node: &Node<'_>,
-    is_read_only: bool,
+    request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     let (tier, controller) = (&**node.tier, node.tier.controller());
-    let owner = if is_read_only { None } else { Some(fence(tier).await?) };
+    let owner = if request.mode == RestoreMode::ReadOnly { None } else { Some(fence(tier).await?) };
     let backup = &read_and_check(node).await?;
     let generation = owner.map_or(backup.key.generation + 1, |owner| owner.generation);
     let begin = RestoreStep::Begin {
@@ -147,7 +159,8 @@ async fn execute(
         deleted_topics: backup.image.tier.deleted_topics.iter().copied().collect(),
     };
     submit(tier, owner, begin).await?;
-    let manifests = &read_manifests(tier.bucket(), &backup.image).await?;
+    let manifests = &find_manifests(tier, backup, request).await?;
+    manifests.store(tier.bucket()).await?;
 
     let config_warnings = access::restore_configs(controller, &backup.image).await?;
     access::restore_quotas(controller, &backup.image).await?;
@@ -160,7 +173,8 @@ async fn execute(
     let plan::Plan { topics, groups, mut report } = inputs.plan()?;
     let warnings = &mut report.warnings;
     let incomplete =
-        transactions::find_incomplete(tier.bucket(), &backup.image, &topics, warnings).await?;
+        transactions::find_incomplete(tier.bucket(), &backup.image, &topics, manifests, warnings)
+            .await?;
     if backup.image.mirrors.records().next().is_some() {
         let mirrors = backup.image.mirrors.by_name.values().cloned().collect();
         let shared_producer_ids_end = backup.image.mirrors.shared_producer_ids_end;

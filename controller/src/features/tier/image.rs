@@ -27,8 +27,8 @@ const FIRST_LEADER_EPOCH_MAX: i64 = 1 << 29;
 pub struct ManifestPointer {
     /// Increases by one with each commit, and when tiering is disabled. Advancing the start offset does not change it.
     pub version: u64,
-    /// The object that lists the remote segments. They can begin below `start_offset`. After a restore from an
-    /// incomplete bucket, it can also list segments from `end_offset` on, which are not part of the log.
+    /// The object that lists the remote segments. They can begin below `start_offset`. After a read-only restore
+    /// from an incomplete bucket, it can also list segments from `end_offset` on, which are not part of the log.
     #[serde(with = "optional_object_id")]
     pub manifest: Option<ObjectId>,
     /// The log start offset.

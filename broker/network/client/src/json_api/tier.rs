@@ -23,8 +23,8 @@ pub enum TierRequest {
     /// Verifies the first remote segment that ends after `offset`, and returns a [`VerifiedSegment`], or null if there
     /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
     Verify { topic: String, partition: i32, offset: i64 },
-    /// Restores the cluster from the bucket at `url`, and returns a [`RestoreReport`]. Needs Alter on the cluster.
-    Restore { url: String, dry_run: bool, mode: RestoreMode },
+    /// Restores the cluster from its bucket, and returns a [`RestoreReport`]. Needs Alter on the cluster.
+    Restore(RestoreRequest),
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
@@ -38,6 +38,18 @@ impl JsonRequest for TierRequest {
     fn message(body: Bytes) -> Self::Message {
         tier::Request { body }
     }
+}
+
+/// The options of a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRequest {
+    /// Must equal `barnabas.tier.url`.
+    pub url: String,
+    pub dry_run: bool,
+    pub mode: RestoreMode,
+    /// Accepts the loss of the segments that the restore cannot use. Otherwise they make it fail.
+    #[serde(default)]
+    pub discard_segments: bool,
 }
 
 /// The effect of a restore on the bucket and its owner.

@@ -50,14 +50,14 @@ impl Site {
 }
 
 /// Returns whether an object below `prefix` contains `text`.
-pub(super) fn has_object(bucket: &TestBucket, prefix: &str, text: &str) -> bool {
+pub(in crate::tiered) fn has_object(bucket: &TestBucket, prefix: &str, text: &str) -> bool {
     let mut objects =
         bucket.keys(prefix).into_iter().filter_map(|key| fs::read(bucket.path().join(key)).ok());
     objects.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
 }
 
 /// Waits for a whole pass of the broker that backs up the metadata, which lies between the backups of two changes.
-pub(super) fn wait_for_backups(client: &mut Client, bucket: &TestBucket) {
+pub(in crate::tiered) fn wait_for_backups(client: &mut Client, bucket: &TestBucket) {
     for _ in 0..2 {
         let group = format!("probe-{}", now_ms());
         configs::set(client, (configs::GROUP, &group), &[("consumer.session.timeout.ms", "50000")]);
