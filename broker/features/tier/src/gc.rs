@@ -21,7 +21,9 @@ use broker_bucket::ObjectInfo;
 use controller::command::ForgetDeletedTopic;
 use futures_util::future::join_all;
 use protocol_codec::Uuid;
-use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
+use storage::remote::{
+    Manifest, ObjectId, ObjectKey, ObjectKind, RemoteSegment, partition_prefix, topic_prefix,
+};
 use tokio::time::{Instant, sleep};
 
 use self::invariants::{check_deleted, check_garbage};
@@ -136,11 +138,26 @@ async fn collect_topic(tier: &Tier, topic_id: Uuid) -> Result<usize, TierError> 
 ///
 /// An object enters a manifest only with the commit that has the object's version and leader epoch. The controller
 /// rejects that commit once the pointer has reached this version, or the partition has a higher leader epoch.
+///
+/// A missing segment may be the output of a compaction. The earlier objects then stay, because a restore can use its inputs.
 fn garbage(objects: Vec<ObjectInfo>, observed: Observed, manifest: &Manifest) -> Vec<String> {
     // A full bucket has no space for a manifest without the expired segments.
     let retained = manifest.segments_from(observed.start_offset);
     let segments: BTreeSet<ObjectId> = retained.iter().map(|segment| segment.id).collect();
+    let parsed = objects.iter().filter_map(|object| ObjectKey::parse(&object.key));
+    let part = |key: ObjectKey| match key.kind {
+        ObjectKind::Part(part) => Some((key.id, part)),
+        ObjectKind::Manifest => None,
+    };
+    let parts: BTreeSet<_> = parsed.filter_map(part).collect();
+    let is_whole =
+        |it: &&RemoteSegment| (0..it.part_count()).all(|part| parts.contains(&(it.id, part)));
+    let missing = retained.iter().filter(|segment| !is_whole(segment));
+    let inputs_end = missing.map(|segment| segment.id.version).max().unwrap_or(0);
     let is_garbage = |ObjectKey { id, kind, .. }| {
+        if id.version < inputs_end {
+            return false;
+        }
         let is_referenced = match kind {
             ObjectKind::Manifest => observed.manifest == Some(id),
             ObjectKind::Part(_) => segments.contains(&id),
