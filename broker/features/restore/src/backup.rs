@@ -19,7 +19,6 @@ use broker_coordinator::group::view::GroupView;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
-use broker_tier::owner::OwnerState;
 use bytes::Bytes;
 use controller::features::tier::image::{BackupPosition, BucketOwner};
 use futures_util::future::join_all;
@@ -78,10 +77,7 @@ async fn run(
         let interval = tier.tier_config().backup_interval;
         // A broker that has never reached the bucket still sends its offsets through another one.
         let is_verified = tokio::time::timeout(interval, tier.wait_for_owner()).await.is_ok();
-        let Some(owner) = tier.image().tier.writing_owner() else { continue };
-        if matches!(tier.owner_state(), OwnerState::Fenced { .. } | OwnerState::RolledBack(_)) {
-            continue;
-        }
+        let Some(owner) = tier.backup_owner() else { continue };
         if last_owner.replace(owner) != Some(owner) {
             uploaded = Uploaded::default();
         }

@@ -44,7 +44,7 @@ async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>) {
     let mut last_owner = None;
     loop {
         tokio::time::sleep(tier.tier_config().backup_interval).await;
-        let Some(owner) = tier.image().tier.writing_owner() else { continue };
+        let Some(owner) = tier.backup_owner() else { continue };
         if last_owner.replace(owner) != Some(owner) {
             // The cluster has claimed an empty bucket, which lacks the earlier parts.
             copies.clear();

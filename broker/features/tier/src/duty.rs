@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::Tier;
 use crate::backup::MetadataKey;
+use crate::owner::OwnerState;
 
 /// This broker's knowledge of the backups of one owner.
 #[derive(Debug, Default)]
@@ -59,6 +60,15 @@ impl Tier {
         let backups = self.backups.lock();
         let wrote_newest = backups.written.is_some() && backups.written >= backups.listed;
         rank == 0 || wrote_newest || age.metadata > self.takeover_delay(rank as u32)
+    }
+
+    /// Returns the owner if this broker should back up its state, itself or through another broker.
+    pub fn backup_owner(&self) -> Option<BucketOwner> {
+        let is_paused = matches!(
+            self.owner_state(),
+            OwnerState::Starting | OwnerState::Fenced { .. } | OwnerState::RolledBack(_)
+        );
+        self.image().tier.writing_owner().filter(|_| !is_paused)
     }
 
     /// Leaves the first broker two attempts, each later one another, and this broker the time to list their result.

@@ -31,6 +31,7 @@ use self::schedule::{Observed, Schedule, Target};
 use crate::backup::newest_metadata;
 use crate::backup::schedule::ScheduleKey;
 use crate::error::TierError;
+use crate::owner::OwnerState;
 use crate::{PartitionKey, Tier};
 
 /// The maximum number of prefixes that are collected at a time.
@@ -44,7 +45,7 @@ pub(crate) async fn run(tier: Arc<Tier>) {
     let mut schedule = Schedule::default();
     loop {
         sleep(tier.tier_config().gc_interval).await;
-        if !tier.is_collector() || tier.check_owner().is_err() {
+        if !tier.is_collector() || tier.check_owner_for_deletions().is_err() {
             schedule = Schedule::default();
         } else if let Err(error) = round(&tier, &mut schedule).await {
             tier.record_error(None, &format!("garbage collection failed: {error}"));
@@ -64,15 +65,18 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     // A restore writes its marker and then reads the newest backup. If the marker is not there after this listing, the
     // restore reads this backup or a later one.
     let backup = newest_metadata(tier.bucket(), owner.generation).await?;
-    if tier.verify_owner().await? != owner {
+    tier.refresh_owner().await?;
+    if tier.check_owner_for_deletions()? != owner {
         return Ok(());
     }
-    if !tier.backups.lock().is_put_failing {
+    let is_full = tier.backups.lock().is_put_failing
+        || matches!(tier.owner_state(), OwnerState::Unwritable(..));
+    if !is_full {
         due.retain(|it| backup.is_some_and(|backup| it.position <= backup.position()));
     }
     let mut first_error = None;
     for chunk in due.chunks(CONCURRENT_PREFIXES_MAX) {
-        tier.check_owner()?;
+        tier.check_owner_for_deletions()?;
         let results = join_all(chunk.iter().map(|it| collect(tier, it.target, it.observed))).await;
         for (it, result) in chunk.iter().zip(results) {
             match result {

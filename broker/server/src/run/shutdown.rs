@@ -162,6 +162,9 @@ pub(super) async fn stop(mut node: Node) {
         tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
     }
     node.components.stop();
+    if let Some(tier) = node.broker.tier() {
+        tier.record_shutdown().await;
+    }
     node.broker.controller().shutdown().await;
     drop(node.lifecycle);
     // A process that never registered has changed nothing, so it keeps the previous epoch.

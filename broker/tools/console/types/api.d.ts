@@ -248,6 +248,7 @@ declare namespace Api {
     url: string;
     suspended: string | null;
     is_read_only: boolean;
+    is_starting: boolean;
     overdue_backup: string | null;
     topics: Record<string, TierUsage>;
     failed_reads: number;

@@ -2,6 +2,7 @@
 
 use broker_client::json_api::tier::{BrokerStatus, LastError, Usage, VerifiedSegment};
 use broker_tier::Tier;
+use broker_tier::owner::OwnerState;
 use controller::ApiError;
 use protocol_codec::{ErrorCode, Offset};
 
@@ -13,6 +14,7 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
         url: tier.bucket().url().to_owned(),
         suspended: tier.check_owner().err().map(|error| error.to_string()),
         is_read_only: tier.bucket().is_read_only(),
+        is_starting: tier.owner_state() == OwnerState::Starting,
         overdue_backup: tier.backup_age().and_then(|age| {
             let seconds = age.metadata.max(age.offsets).as_secs();
             Some(format!("the last confirmed backup is {seconds} s behind, and {}", age.error?))

@@ -99,6 +99,19 @@ async fn the_objects_before_a_missing_segment_are_kept() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_broker_that_restarts_with_a_full_bucket_frees_space() {
+    let broker = TestBroker::start(1, &CONFIGS).await;
+    upload_twice(&broker).await;
+    broker.tier.stop();
+    broker.store.set_hook(|request: &Request| match request.operation {
+        Operation::Put => Fault::Fail,
+        _ => Fault::None,
+    });
+    let broker = broker.copy();
+    broker.wait_until("the garbage is deleted", || objects(&broker) == referenced(&broker)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn deletion_waits_for_the_grace_period_and_for_a_backup() {
     let broker = TestBroker::start(1, &CONFIGS).await;
     upload_twice(&broker).await;

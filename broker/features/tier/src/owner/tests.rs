@@ -144,6 +144,35 @@ async fn a_broker_that_lags_behind_the_announcement_of_a_backup_is_not_suspended
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_of_a_running_cluster_is_suspended_but_another_broker_is_not() {
+    let original = TestBroker::start(1, &[]).await;
+    let copy = original.copy();
+    let is_suspended = || matches!(copy.tier.owner_state(), OwnerState::RolledBack(_));
+    copy.wait_until("the copy is suspended", is_suspended).await;
+    original.add_node(BrokerId(2)).wait_for_owner().await;
+    original.tier.verify_owner().await.unwrap();
+    original.tier.stop();
+    original.tier.record_shutdown().await;
+    assert_no_writes(&copy).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_waits_only_after_a_crash() {
+    for is_clean in [true, false] {
+        let broker = TestBroker::start(1, &[]).await;
+        broker.tier.stop();
+        if is_clean {
+            broker.tier.record_shutdown().await;
+        }
+        let restarted = broker.copy();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(restarted.tier.owner_state() == OwnerState::Starting, !is_clean);
+        let owner = restarted.tier.wait_for_owner().await;
+        assert_eq!(restarted.store.keys(), [marker_key(owner)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn simultaneous_takeovers_fail() {
     let store = FaultyBackend::new();
     store.set_hook(|request: &Request| match request.operation {

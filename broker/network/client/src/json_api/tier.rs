@@ -190,6 +190,8 @@ pub struct BrokerStatus {
     pub suspended: Option<String>,
     /// Whether the cluster was restored with `--read-only`, so that the suspension is intended.
     pub is_read_only: bool,
+    /// Whether the suspension is only the check for a copy of the cluster that follows a crash.
+    pub is_starting: bool,
     /// The age and the cause if a backup is overdue and the broker cannot upload it.
     pub overdue_backup: Option<String>,
     /// The totals of the partitions that the broker leads.

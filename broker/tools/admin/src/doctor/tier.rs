@@ -63,7 +63,7 @@ fn evaluate(status: &TierStatus) -> Vec<Finding> {
         }
         if let Some(reason) = &broker.suspended {
             let message = format!("broker {id} does not upload: {reason}");
-            findings.push(if broker.is_read_only {
+            findings.push(if broker.is_read_only || broker.is_starting {
                 Finding::advice(Check::Tier, message)
             } else {
                 problem(message)
