@@ -81,7 +81,7 @@ groups:
           runbook: docs/operate/tiered-storage.md#troubleshooting
 
       - alert: BarnabasUploadsFailing
-        expr: barnabas_tier_failing_partitions + barnabas_tier_suspended > 0
+        expr: barnabas_tier_failing_partitions + barnabas_tier_suspended > 0 or barnabas_tier_missing_uploads > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -200,6 +200,8 @@ pub struct Log {
     first_dirty_offset: FirstDirtyOffset,
     view: AtomicView,
     is_changed: ChangeFlag,
+    /// Whether this broker's bucket lacks the last upload of this partition.
+    is_upload_missing: AtomicBool,
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
     /// Taken before `sync_lock`.
     maintenance_lock: IoMutex<()>,
@@ -286,6 +288,7 @@ impl Log {
             first_dirty_offset: FirstDirtyOffset::default(),
             view: AtomicView::new(ReplicationView::default()),
             is_changed: ChangeFlag::default(),
+            is_upload_missing: AtomicBool::new(false),
             maintenance_lock: IoMutex::new(()),
             sync_lock: IoMutex::new(()),
             file_lock: IoMutex::new(()),

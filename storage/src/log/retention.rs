@@ -367,6 +367,7 @@ impl Log {
         };
         if let Some(range) = remote
             && self.context().is_bucket_verified.load(Ordering::Relaxed)
+            && !self.is_upload_missing.load(Ordering::Relaxed)
             && self.check_remote(&range)? == RemoteAgreement::Agrees
         {
             limits.start_offset =

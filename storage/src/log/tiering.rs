@@ -8,6 +8,7 @@
 //! therefore deletes no readable record.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
@@ -66,6 +67,11 @@ impl Log {
                 log.on_start_changed(&mut writer);
             });
         }
+    }
+
+    /// Sets whether this broker's bucket lacks the last upload. The log then keeps its copies of uploaded records.
+    pub fn set_upload_missing(&self, is_missing: bool) {
+        self.is_upload_missing.store(is_missing, Ordering::Relaxed);
     }
 
     /// Returns whether `remote.storage.enable` is set or the bucket has records of this log.

@@ -29,6 +29,7 @@ mod upload;
 pub mod verify;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -101,6 +102,8 @@ pub struct Tier {
     initial_owner: OnceLock<Option<BucketOwner>>,
     startup_check: tokio::sync::Mutex<owner::StartupCheck>,
     upload_check: tokio::sync::Mutex<owner::UploadCheck>,
+    /// The partitions whose last upload is not in the bucket, each with the cause and the fix.
+    missing_uploads: Mutex<BTreeMap<PartitionKey, String>>,
 }
 
 impl Tier {
@@ -146,6 +149,7 @@ impl Tier {
             initial_owner: OnceLock::new(),
             startup_check: tokio::sync::Mutex::default(),
             upload_check: tokio::sync::Mutex::default(),
+            missing_uploads: Mutex::default(),
         })
     }
 

@@ -237,7 +237,7 @@ impl Tier {
                     return Ok(Decision::Is(state));
                 }
                 self.respond_to_startups(owner, &objects).await;
-                let missing = self.find_missing_upload().await?;
+                let missing = self.check_uploads().await?;
                 Ok(Decision::Is(missing.map_or(state, OwnerState::Rejected)))
             }
             other => Ok(other),

@@ -250,6 +250,7 @@ declare namespace Api {
     is_read_only: boolean;
     is_starting: boolean;
     overdue_backup: string | null;
+    missing_upload: string | null;
     topics: Record<string, TierUsage>;
     failed_reads: number;
     last_error: { time_ms: number; message: string } | null;

@@ -19,6 +19,7 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
             let seconds = age.metadata.max(age.offsets).as_secs();
             Some(format!("the last confirmed backup is {seconds} s behind, and {}", age.error?))
         }),
+        missing_upload: tier.missing_upload(None),
         failed_reads: tier.reader().stats().fetch_errors,
         last_error: status
             .last_error

@@ -216,7 +216,8 @@ async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
     broker.store.insert(&key, manifest.encode());
     let is_outdated_at_startup = async || {
         *broker.tier.upload_check.lock().await = Default::default();
-        broker.tier.find_missing_upload().await.unwrap().is_some()
+        assert_eq!(broker.tier.check_uploads().await.unwrap(), None);
+        broker.tier.missing_upload(None).is_some()
     };
     assert!(is_outdated_at_startup().await);
 
@@ -231,6 +232,29 @@ async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
     assert!(!is_outdated_at_startup().await);
     broker.store.remove(&manifest.segments[2].id.part_key(topic_id, 0, 0));
     assert!(is_outdated_at_startup().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_last_upload_stops_only_its_partition_until_it_returns() {
+    let broker = TestBroker::start(2, &[]).await;
+    broker.append_segment(0, 3, b"value");
+    broker.wait_until_uploaded(0).await;
+    let key = broker.manifest(0).segments[0].id.part_key(broker.key(0).0, 0, 0);
+    let part = broker.store.object(&key).unwrap();
+    broker.store.remove(&key);
+    *broker.tier.upload_check.lock().await = Default::default();
+    broker.tier.verify_owner().await.unwrap();
+
+    let before = broker.pointer(0);
+    for partition in 0..2 {
+        broker.append_segment(partition, 3, b"value");
+    }
+    broker.wait_until_uploaded(1).await;
+    sleep(MINUTE).await;
+    assert_eq!(broker.pointer(0), before);
+    assert!(broker.tier.status().partitions[0].last_error.as_ref().unwrap().message.contains(&key));
+    broker.store.insert(&key, part);
+    broker.wait_until_uploaded(0).await;
 }
 
 #[test]

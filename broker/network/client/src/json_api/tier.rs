@@ -194,6 +194,8 @@ pub struct BrokerStatus {
     pub is_starting: bool,
     /// The age and the cause if a backup is overdue and the broker cannot upload it.
     pub overdue_backup: Option<String>,
+    /// The cause and the fix if the bucket lacks the last upload of any partition.
+    pub missing_upload: Option<String>,
     /// The totals of the partitions that the broker leads.
     #[serde(flatten)]
     pub usage: Usage,
