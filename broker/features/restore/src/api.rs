@@ -16,6 +16,7 @@ use crate::error::RestoreError;
 use crate::node::Node;
 use crate::offsets::commit_offsets;
 use crate::restore::restore;
+use crate::schedule_backup::prune_copies;
 use crate::schedules::is_schedule_restored;
 
 /// The Tier API of any broker. It has no [`Node`] if the broker has no bucket.
@@ -33,6 +34,7 @@ impl JsonApi for TierApi<'_> {
             TierRequest::Restore(_) | TierRequest::Verify { .. } => Operation::Alter,
             TierRequest::RestoreOffsets(_)
             | TierRequest::StoreBackup(_)
+            | TierRequest::BeginScheduleBackup { .. }
             | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
         })
     }
@@ -58,6 +60,10 @@ impl JsonApi for TierApi<'_> {
             TierRequest::StoreBackup(backup) => {
                 store_backup(tier, backup).await.map_err(invalid)?;
                 encode_body(&())
+            }
+            TierRequest::BeginScheduleBackup { topic_id, partition, leader_epoch } => {
+                let sequence = prune_copies(tier, (topic_id, partition), leader_epoch).await;
+                encode_body(&sequence.map_err(invalid)?)
             }
             TierRequest::Verify { topic, partition, offset } => {
                 encode_body(&status::verify(tier, &topic, partition, offset).await?)

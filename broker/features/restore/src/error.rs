@@ -70,6 +70,8 @@ pub enum RestoreError {
          and restore it"
     )]
     TakenOver { url: String },
+    #[error("another broker has become the coordinator, and has written {key}")]
+    Superseded { key: String },
     #[error("the offsets of group {group} could not be committed: {reason}")]
     Offsets { group: String, reason: String },
     #[error("the pending records of {partition} could not be restored: {reason}")]

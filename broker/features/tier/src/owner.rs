@@ -31,7 +31,7 @@ pub(crate) use self::startup::StartupCheck;
 pub use self::startup::stopped_key;
 pub(crate) use self::uploads::UploadCheck;
 use crate::Tier;
-use crate::backup::{list_metadata, newest_metadata};
+use crate::backup::{MetadataKey, list_metadata};
 use crate::error::TierError;
 
 const PREFIX: &str = "owner/";
@@ -248,8 +248,16 @@ impl Tier {
     ///
     /// Only a verified owner announces backups, so a cluster that was rolled back never catches up with the bucket.
     async fn check_backups(&self, owner: BucketOwner) -> Result<OwnerState, TierError> {
-        let newest = newest_metadata(self.bucket(), owner.generation).await?;
-        self.note_listed_backup(newest);
+        let written = self.written_backup();
+        let newest = list_metadata(self.bucket()).await?.pop();
+        if let Some(MetadataKey { generation, .. }) = newest
+            && generation > owner.generation
+        {
+            // A lagging copy of a bucket can have the backups of a generation without its marker.
+            return Ok(OwnerState::Fenced { generation });
+        }
+        let newest = newest.filter(|key| key.generation == owner.generation);
+        self.note_listed_backup(newest, written);
         let unannounced =
             || newest.filter(|key| key.position() > self.image().tier.announced_backup);
         if unannounced().is_some() && !matches!(self.owner_state(), OwnerState::RolledBack(_)) {

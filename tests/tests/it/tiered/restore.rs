@@ -2,6 +2,7 @@
 //!
 //! A test waits for a backup by repeating a dry run on the new cluster while the previous one is still running.
 
+mod backups;
 pub(super) mod contents;
 mod identifiers;
 mod runbook;

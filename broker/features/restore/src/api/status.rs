@@ -33,7 +33,14 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
             lag_bytes: partition.lag_bytes,
             lag_segments: partition.lag_segments,
             failing_partitions: partition.last_error.is_some().into(),
+            waiting_partitions: partition.waiting.is_some().into(),
         };
+        if let Some(cause) = partition.waiting {
+            let name = &partition.topic_partition;
+            broker
+                .waiting
+                .get_or_insert_with(|| format!("the upload of {name} waits, because {cause}"));
+        }
         broker.usage.add(&usage);
         broker.topics.entry(partition.topic_partition.topic.to_string()).or_default().add(&usage);
     }

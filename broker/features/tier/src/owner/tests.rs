@@ -173,6 +173,19 @@ async fn a_restart_waits_only_after_a_crash() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn backups_that_cannot_become_the_newest_or_never_complete_are_reported() {
+    // This broker has no task that writes backups.
+    let broker = TestBroker::start(1, &[]).await;
+    assert_eq!(broker.tier.backup_age().unwrap().error, None);
+    sleep(6 * MINUTE).await;
+    assert!(broker.tier.backup_age().unwrap().error.is_some());
+
+    broker.store.insert("metadata/2-1-1-1", Bytes::new());
+    assert!(broker.tier.verify_owner().await.is_err());
+    assert_eq!(broker.tier.owner_state(), OwnerState::Fenced { generation: 2 });
+}
+
+#[tokio::test(start_paused = true)]
 async fn simultaneous_takeovers_fail() {
     let store = FaultyBackend::new();
     store.set_hook(|request: &Request| match request.operation {

@@ -105,7 +105,7 @@ impl Tier {
         }
     }
 
-    /// Returns a random partition of another leader that has a new manifest.
+    /// Returns a random partition of another leader that has a new upload.
     fn sample_upload(
         &self,
         previous: &MetadataImage,
@@ -115,7 +115,9 @@ impl Tier {
             return None;
         }
         let changed = image.tier.pointers.iter().filter(|(key, pointer)| {
-            pointer.manifest != previous.tier.pointer(**key).manifest
+            let old = previous.tier.pointer(**key);
+            pointer.manifest != old.manifest
+                && pointer.end_offset > old.end_offset
                 && self.led_partition(image, **key).is_none()
         });
         changed.map(|(key, _)| *key).min_by_key(|_| self.random())

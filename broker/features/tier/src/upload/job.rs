@@ -27,12 +27,12 @@ pub(super) struct JobState {
 }
 
 /// Returns the offset at which the next upload begins.
-fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
+pub(super) fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
     pointer.end_offset.max(log.local_log_start_offset())
 }
 
 /// Returns whether an upload that begins at `from` depends on the state of other replicas.
-fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
+pub(super) fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
     // All replicas delete the offsets that a commit skips. A follower that has them takes over and uploads them.
     from > pointer.end_offset && log.may_others_retain_before(from)
         || pointer.manifest.is_none() && log.view().awaits_followers

@@ -20,6 +20,9 @@ pub enum TierRequest {
     Probe,
     /// Uploads a backup for a broker that cannot reach the bucket, and returns null. Needs ClusterAction.
     StoreBackup(RelayedBackup),
+    /// Deletes the old copies of a schedule partition for a leader that cannot reach the bucket, and returns the sequence
+    /// number of the next copy. Needs ClusterAction.
+    BeginScheduleBackup { topic_id: Uuid, partition: i32, leader_epoch: i32 },
     /// Verifies the first remote segment that ends after `offset`, and returns a [`VerifiedSegment`], or null if there
     /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
     Verify { topic: String, partition: i32, offset: i64 },
@@ -66,10 +69,10 @@ pub enum RestoreMode {
     ReadOnly,
 }
 
-/// A backup of offsets that one broker uploads for another.
+/// A backup that one broker uploads for another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayedBackup {
-    /// The key of the object. The receiver replaces its sequence and its time.
+    /// The key of the object. For offsets, the receiver replaces its sequence and its time.
     pub key: String,
     /// The object in Base64.
     pub contents: String,
@@ -171,6 +174,8 @@ pub struct Usage {
     pub lag_segments: u64,
     /// The partitions whose last upload or compaction failed.
     pub failing_partitions: u64,
+    /// The partitions whose sealed segments have been held back for some time, without an error.
+    pub waiting_partitions: u64,
 }
 
 /// The most recent failure of an upload, a read or another task.
@@ -192,10 +197,12 @@ pub struct BrokerStatus {
     pub is_read_only: bool,
     /// Whether the suspension is only the check for a copy of the cluster that follows a crash.
     pub is_starting: bool,
-    /// The age and the cause if a backup is overdue and the broker cannot upload it.
+    /// The age and the cause if a backup is overdue.
     pub overdue_backup: Option<String>,
     /// The cause and the fix if the bucket lacks the last upload of any partition.
     pub missing_upload: Option<String>,
+    /// The name of one waiting partition and the cause.
+    pub waiting: Option<String>,
     /// The totals of the partitions that the broker leads.
     #[serde(flatten)]
     pub usage: Usage,
@@ -215,5 +222,6 @@ impl Usage {
         self.lag_bytes += other.lag_bytes;
         self.lag_segments += other.lag_segments;
         self.failing_partitions += other.failing_partitions;
+        self.waiting_partitions += other.waiting_partitions;
     }
 }

@@ -65,6 +65,9 @@ fn evaluate(status: &TierStatus) -> Vec<Finding> {
         {
             findings.push(problem(format!("on broker {id}, {reason}")));
         }
+        if let Some(reason) = &broker.waiting {
+            findings.push(Finding::advice(Check::Tier, format!("on broker {id}, {reason}")));
+        }
         if let Some(reason) = &broker.suspended {
             let message = format!("broker {id} does not upload: {reason}");
             findings.push(if broker.is_read_only || broker.is_starting {
