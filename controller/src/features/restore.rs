@@ -1,12 +1,12 @@
 //! Restore: recreates the metadata of a lost cluster. The broker that reads the backup decides on the contents.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::mirror;
-use crate::acl::AclBinding;
 use crate::config_rules::{ConfigMap, ConfigRules};
 use crate::error::ApiError;
 use crate::features::mirror::image::{Mirror, MirrorRecord, MirrorTopic};
@@ -17,6 +17,7 @@ use crate::features::tier::image::{
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::record::MetadataRecord;
+use crate::image::security::AccessControlEntry;
 use crate::state::create_topics::{check_name, new_partition};
 use crate::state::limits::MetadataUsage;
 use crate::state::random::SeededRandom;
@@ -32,6 +33,8 @@ pub enum RestoreStep {
         /// The deleted topics that may still have objects.
         deleted_topics: Vec<Uuid>,
     },
+    /// Creates ACLs with new IDs. Those that a mirror has copied stay its own, so that it can revoke them.
+    Acls(Vec<AccessControlEntry>),
     /// Creates paused mirrors. It precedes their topics.
     Mirrors { mirrors: Vec<Arc<Mirror>>, shared_producer_ids_end: i64 },
     /// Creates topics with their previous IDs, on the current brokers.
@@ -41,7 +44,7 @@ pub enum RestoreStep {
     /// Records the credentials of these users and mechanisms as deleted, whether or not they exist.
     DeletedUsers(Vec<(Arc<str>, i8)>),
     /// Creates the last ACLs and ends the restore. These ACLs can revoke the permission to send further steps.
-    Finish { acls: Vec<AclBinding> },
+    Finish { acls: Vec<AccessControlEntry> },
 }
 
 /// A topic from a backup.
@@ -76,7 +79,8 @@ impl Decide for Restore {
     type Outcome = Result<(), ApiError>;
 
     fn flags(&self) -> Flags {
-        Flags { changes_access: matches!(self.step, RestoreStep::Finish { .. }), ..Flags::INTERNAL }
+        let changes_access = matches!(self.step, RestoreStep::Acls(_) | RestoreStep::Finish { .. });
+        Flags { changes_access, ..Flags::INTERNAL }
     }
 
     fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
@@ -96,6 +100,7 @@ impl Decide for Restore {
                 mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, out);
                 Ok(())
             }
+            RestoreStep::Acls(acls) if is_running => create_acls(image, acls, context, out),
             RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
             RestoreStep::Transactions(transactions) if is_running => {
                 let known =
@@ -111,12 +116,13 @@ impl Decide for Restore {
                 Ok(())
             }
             RestoreStep::Finish { acls } if is_running => {
-                let created = acls::create(image, acls, context, out).into_iter().collect();
+                let created = create_acls(image, acls, context, out);
                 out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
                 created
             }
             RestoreStep::Finish { .. } if is_owner => Ok(()),
-            RestoreStep::Mirrors { .. }
+            RestoreStep::Acls(_)
+            | RestoreStep::Mirrors { .. }
             | RestoreStep::Topics(_)
             | RestoreStep::Transactions(_)
             | RestoreStep::DeletedUsers(_)
@@ -150,6 +156,23 @@ fn begin(
     let deleted = |id: &Uuid| TierRecord::DeletedTopic { topic_id: *id, is_empty: false };
     out.extend(deleted_topics.iter().map(deleted).map(MetadataRecord::Tier));
     Ok(())
+}
+
+fn create_acls(
+    image: &MetadataImage,
+    entries: &[AccessControlEntry],
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    let bindings: Vec<_> = entries.iter().map(|entry| entry.binding.clone()).collect();
+    let results = acls::create(image, &bindings, context, out);
+    let origins: BTreeMap<_, _> = entries.iter().map(|it| (&it.binding, &it.origin)).collect();
+    for record in out {
+        if let MetadataRecord::AccessControlEntry(entry) = record {
+            entry.origin = origins.get(&entry.binding).and_then(|origin| Option::clone(origin));
+        }
+    }
+    results.into_iter().collect()
 }
 
 /// Skips the topics that an earlier attempt created, including those that an operator has deleted since.

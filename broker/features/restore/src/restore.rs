@@ -164,7 +164,7 @@ async fn execute(
 
     let config_warnings = access::restore_configs(controller, &backup.image).await?;
     access::restore_quotas(controller, &backup.image).await?;
-    access::restore_acls(controller, &backup.image).await?;
+    access::restore_acls(controller, owner, &access::acls(&backup.image, false)).await?;
 
     let current = tier.image();
     let defaults = topic_defaults(tier);
