@@ -40,6 +40,9 @@ pub(super) struct RestoreArgs {
     /// Give up the records of segments that cannot be used, because other objects are missing.
     #[arg(long)]
     discard_segments: bool,
+    /// End an incomplete restore. The restored topics are deleted from the cluster, but not from the bucket.
+    #[arg(long, conflicts_with_all = ["read_only", "force", "discard_segments"])]
+    abort: bool,
     #[command(flatten)]
     consent: ConfirmArgs,
     #[command(flatten)]
@@ -54,8 +57,23 @@ impl RestoreArgs {
         self.cluster.run(async |_| {
             let (reach, timeout) = (self.cluster.reach(), self.cluster.timeout());
             let targets = reach.nodes().find().map_err(Failure::new)?;
-            self.restore(&reach.connect(&targets, timeout.max(RESTORE_TIMEOUT)).await?).await
+            let cluster = reach.connect(&targets, timeout.max(RESTORE_TIMEOUT)).await?;
+            if self.abort { self.abort(&cluster).await } else { self.restore(&cluster).await }
         })
+    }
+
+    async fn abort(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let deleted_topics =
+            tier::abort_restore(cluster, &self.url, true).await.map_err(failure)?;
+        if self.consent.confirm(
+            &AbortPlan { deleted_topics },
+            &self.output,
+            "Abort the restore?",
+        )? {
+            tier::abort_restore(cluster, &self.url, false).await.map_err(failure)?;
+            print_done("Aborted the restore.");
+        }
+        Ok(())
     }
 
     async fn restore(&self, cluster: &Cluster) -> Result<(), Failure> {
@@ -108,6 +126,26 @@ fn failure(error: ClusterError) -> Failure {
             "{error}; the restore may be incomplete, so run the command again"
         )),
         other => other.into(),
+    }
+}
+
+/// The effect of `--abort`.
+#[derive(serde::Serialize)]
+struct AbortPlan {
+    deleted_topics: Vec<String>,
+}
+
+impl Printable for AbortPlan {
+    fn text(&self) -> String {
+        let names = if self.deleted_topics.is_empty() {
+            "none".to_owned()
+        } else {
+            self.deleted_topics.join(", ")
+        };
+        format!(
+            "Restored topics to delete from this cluster: {names}\n\
+             Their records stay in the bucket. Restored configs, ACLs, quotas, users and mirrors stay in this cluster.\n"
+        )
     }
 }
 

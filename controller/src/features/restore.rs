@@ -45,6 +45,8 @@ pub enum RestoreStep {
     DeletedUsers(Vec<(Arc<str>, i8)>),
     /// Creates the last ACLs and ends the restore. These ACLs can revoke the permission to send further steps.
     Finish { acls: Vec<AccessControlEntry> },
+    /// Deletes the restored topics and gives up the bucket, whose objects stay.
+    Abort,
 }
 
 /// A topic from a backup.
@@ -84,7 +86,7 @@ impl Decide for Restore {
     }
 
     fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
-        false
+        self.step == RestoreStep::Abort
     }
 
     /// Writes the records of a step, or none if it fails.
@@ -121,7 +123,16 @@ impl Decide for Restore {
                 created
             }
             RestoreStep::Finish { .. } if is_owner => Ok(()),
-            RestoreStep::Acls(_)
+            RestoreStep::Abort if is_running => {
+                let restored = image.tier.restored_topics.iter().copied();
+                let existing = restored.filter(|id| image.topics.by_id(id).is_some());
+                out.extend(existing.map(|topic_id| MetadataRecord::RemoveTopic { topic_id }));
+                out.push(MetadataRecord::Tier(TierRecord::RestoreAborted));
+                Ok(())
+            }
+            RestoreStep::Abort if !image.tier.is_attached() => Ok(()),
+            RestoreStep::Abort
+            | RestoreStep::Acls(_)
             | RestoreStep::Mirrors { .. }
             | RestoreStep::Topics(_)
             | RestoreStep::Transactions(_)
@@ -189,6 +200,9 @@ fn create_topics(
             let before = out.len();
             create_topic(image, topic, &mut random, out)?;
             usage.try_add(&out[before..])?;
+            if image.tier.restoring.is_some() {
+                out.push(MetadataRecord::Tier(TierRecord::RestoredTopic(topic.id)));
+            }
         }
     }
     Ok(())

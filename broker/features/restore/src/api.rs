@@ -15,7 +15,7 @@ use crate::backup::relay::store_backup;
 use crate::error::RestoreError;
 use crate::node::Node;
 use crate::offsets::commit_offsets;
-use crate::restore::restore;
+use crate::restore::{abort, restore};
 use crate::schedule_backup::prune_copies;
 use crate::schedules::is_schedule_restored;
 
@@ -31,7 +31,9 @@ impl JsonApi for TierApi<'_> {
     fn operation(request: &TierRequest) -> Option<Operation> {
         Some(match request {
             TierRequest::Status | TierRequest::Probe => Operation::Describe,
-            TierRequest::Restore(_) | TierRequest::Verify { .. } => Operation::Alter,
+            TierRequest::Restore(_)
+            | TierRequest::AbortRestore { .. }
+            | TierRequest::Verify { .. } => Operation::Alter,
             TierRequest::RestoreOffsets(_)
             | TierRequest::StoreBackup(_)
             | TierRequest::BeginScheduleBackup { .. }
@@ -78,6 +80,9 @@ impl JsonApi for TierApi<'_> {
                 };
                 let report = restore(node, &request, operator).await;
                 encode_body(&report.map_err(invalid)?)
+            }
+            TierRequest::AbortRestore { url, dry_run } => {
+                encode_body(&abort(tier, &url, dry_run).await.map_err(invalid)?)
             }
             TierRequest::IsScheduleRestored { topic, partition } => {
                 let result = is_schedule_restored(node.scheduler, &topic, partition);

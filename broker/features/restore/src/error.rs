@@ -40,7 +40,7 @@ pub enum RestoreError {
     BackupDeleted { key: String },
     #[error(
         "a restore of this cluster was started {0} --read-only, which cannot be changed. Repeat that command, or \
-         start a cluster with empty disks"
+         end the restore with --abort"
     )]
     OtherMode(&'static str),
     #[error(
@@ -65,6 +65,13 @@ pub enum RestoreError {
          these topics and run the command again", .0.join(", ")
     )]
     Conflicts(Vec<String>),
+    #[error(
+        "this cluster has deleted topic {topic} of the backup, for example by an aborted restore, and cannot use its ID \
+         again. Start a cluster with empty disks, and run the command there"
+    )]
+    TopicWasDeleted { topic: String },
+    #[error("this cluster has no incomplete restore, so there is nothing to abort")]
+    NotRestoring,
     #[error(
         "another restore has taken over the bucket {url}. If that cluster is lost too, start a cluster with empty disks \
          and restore it"

@@ -41,11 +41,7 @@ pub(crate) async fn restore(
 ) -> Result<RestoreReport, RestoreError> {
     let RestoreRequest { ref url, dry_run, mode, .. } = *request;
     let tier = node.tier;
-    let configured = tier.bucket().url();
-    if configured.trim_end_matches('/') != url.trim_end_matches('/') {
-        let (configured, requested) = (configured.to_owned(), url.clone());
-        return Err(RestoreError::OtherUrl { configured, requested });
-    }
+    check_url(tier, url)?;
     let before = tier.image();
     let backup = read_and_check(node).await?;
     let was_read_only = before.tier.is_read_only;
@@ -72,6 +68,35 @@ pub(crate) async fn restore(
     Ok(report)
 }
 
+/// Ends an incomplete restore, and returns the names of the topics that it had created.
+///
+/// # Errors
+/// No restore is in progress, or the controller is unavailable.
+pub(crate) async fn abort(
+    tier: &Tier,
+    url: &str,
+    dry_run: bool,
+) -> Result<Vec<String>, RestoreError> {
+    check_url(tier, url)?;
+    let image = tier.image();
+    image.tier.restoring.as_ref().ok_or(RestoreError::NotRestoring)?;
+    let topics = image.topics.iter().filter(|it| image.tier.restored_topics.contains(&it.id));
+    let names = topics.map(|topic| topic.name.to_string()).collect();
+    if !dry_run {
+        submit(tier, image.tier.confirmed_owner(), RestoreStep::Abort).await?;
+        tracing::warn!("The restore from {url} was aborted, and its topics were deleted");
+    }
+    Ok(names)
+}
+
+fn check_url(tier: &Tier, url: &str) -> Result<(), RestoreError> {
+    let configured = tier.bucket().url();
+    if configured.trim_end_matches('/') == url.trim_end_matches('/') {
+        return Ok(());
+    }
+    Err(RestoreError::OtherUrl { configured: configured.to_owned(), requested: url.to_owned() })
+}
+
 async fn read_and_check(node: &Node<'_>) -> Result<Backup, RestoreError> {
     let tier = node.tier;
     let started = tier.image().tier.restoring.clone();
@@ -81,6 +106,12 @@ async fn read_and_check(node: &Node<'_>) -> Result<Backup, RestoreError> {
     let image = tier.image();
     check_not_owner(tier, &image)?;
     plan::check_conflicts(&backup, &image)?;
+    // Otherwise the restore would take the topic for one that the operator has deleted between two attempts.
+    if image.tier.restoring.is_none()
+        && let Some(topic) = backup.image.topics.iter().find(|it| image.topics.was_deleted(&it.id))
+    {
+        return Err(RestoreError::TopicWasDeleted { topic: topic.name.to_string() });
+    }
     Ok(backup)
 }
 

@@ -21,3 +21,15 @@ pub async fn restore(
 ) -> Result<RestoreReport, ClusterError> {
     call(cluster, SendTo::Any, &TierRequest::Restore(request)).await
 }
+
+/// Ends the incomplete restore from `url`, and returns the names of the restored topics that this deletes.
+///
+/// # Errors
+/// No restore is in progress, or the request fails.
+pub async fn abort_restore(
+    cluster: &Cluster,
+    url: &str,
+    dry_run: bool,
+) -> Result<Vec<String>, ClusterError> {
+    call(cluster, SendTo::Any, &TierRequest::AbortRestore { url: url.to_owned(), dry_run }).await
+}

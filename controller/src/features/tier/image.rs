@@ -131,6 +131,10 @@ pub enum TierRecord {
     DeletedTopic { topic_id: Uuid, is_empty: bool },
     /// Sets [`TierImage::restoring`].
     Restoring(Option<Arc<str>>),
+    /// Adds a topic to [`TierImage::restored_topics`].
+    RestoredTopic(Uuid),
+    /// Ends an incomplete restore, after which the cluster has no bucket.
+    RestoreAborted,
     /// Sets [`TierImage::announced_backup`].
     AnnouncedBackup(BackupPosition),
     /// Adds an entry to [`TierImage::incomplete_transactions`].
@@ -151,6 +155,8 @@ pub struct TierImage {
     pub deleted_topics: OrdSet<Uuid>,
     /// The key of the metadata backup while a restore is incomplete. Until it ends, nothing may change the bucket.
     pub restoring: Option<Arc<str>>,
+    /// The topics that the incomplete restore has created.
+    pub restored_topics: OrdSet<Uuid>,
     /// The newest metadata backup that may be in the bucket, or zero. It is recorded before the upload, so a newer
     /// backup shows that this metadata has gone back in time.
     pub announced_backup: BackupPosition,
@@ -233,7 +239,16 @@ impl TierImage {
             TierRecord::DeletedTopic { topic_id, is_empty: false } => {
                 self.deleted_topics.insert(topic_id);
             }
-            TierRecord::Restoring(ref backup) => self.restoring.clone_from(backup),
+            TierRecord::Restoring(ref backup) => {
+                self.restoring.clone_from(backup);
+                if backup.is_none() {
+                    self.restored_topics.clear();
+                }
+            }
+            TierRecord::RestoredTopic(topic_id) => _ = self.restored_topics.insert(topic_id),
+            TierRecord::RestoreAborted => {
+                *self = Self { pointers: std::mem::take(&mut self.pointers), ..Self::default() };
+            }
             TierRecord::AnnouncedBackup(position) => self.announced_backup = position,
             TierRecord::IncompleteTransaction(partition, transaction) => {
                 self.incomplete_transactions.entry(partition).or_default().insert(transaction);
@@ -270,7 +285,14 @@ impl TierImage {
         let restoring = self.restoring.clone().map(|backup| TierRecord::Restoring(Some(backup)));
         let backup = Some(self.announced_backup).filter(|it| *it != BackupPosition::default());
         let backup = backup.map(TierRecord::AnnouncedBackup);
-        owner.into_iter().chain(restoring).chain(backup).chain(pointers).chain(deleted)
+        let restored = self.restored_topics.iter().copied().map(TierRecord::RestoredTopic);
+        owner
+            .into_iter()
+            .chain(restoring)
+            .chain(restored)
+            .chain(backup)
+            .chain(pointers)
+            .chain(deleted)
     }
 }
 

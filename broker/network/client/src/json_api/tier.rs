@@ -28,6 +28,9 @@ pub enum TierRequest {
     Verify { topic: String, partition: i32, offset: i64 },
     /// Restores the cluster from its bucket, and returns a [`RestoreReport`]. Needs Alter on the cluster.
     Restore(RestoreRequest),
+    /// Ends an incomplete restore without a request to the bucket, and returns the names of the restored topics that it
+    /// deletes. Needs Alter on the cluster.
+    AbortRestore { url: String, dry_run: bool },
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
