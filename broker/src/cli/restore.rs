@@ -19,8 +19,8 @@ use super::zone::ZoneArgs;
 /// The minimum timeout of the restore request, whose duration grows with the number of partitions.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-const PROMPT: &str = "Restore this backup? The previous cluster permanently \
-                      loses the ability to write to the bucket.";
+const PROMPT: &str =
+    "Restore this backup? Any other cluster loses the ability to write to the bucket.";
 
 const READ_ONLY_PROMPT: &str = "Restore this backup? This cluster can never write to the bucket.";
 
@@ -40,8 +40,11 @@ pub(super) struct RestoreArgs {
     /// Give up the records of segments that cannot be used, because other objects are missing.
     #[arg(long)]
     discard_segments: bool,
+    /// Give the bucket back to this cluster, after it was fenced by a restore or started from old disks.
+    #[arg(long, conflicts_with = "read_only")]
+    reclaim: bool,
     /// End an incomplete restore. The restored topics are deleted from the cluster, but not from the bucket.
-    #[arg(long, conflicts_with_all = ["read_only", "force", "discard_segments"])]
+    #[arg(long, conflicts_with_all = ["read_only", "force", "discard_segments", "reclaim"])]
     abort: bool,
     #[command(flatten)]
     consent: ConfirmArgs,
@@ -83,8 +86,9 @@ impl RestoreArgs {
             (false, false) => (RestoreMode::TakeOver, PROMPT),
         };
         let send = async |dry_run, mode| {
-            let Self { discard_segments, .. } = *self;
-            let request = RestoreRequest { url: self.url.clone(), dry_run, mode, discard_segments };
+            let Self { discard_segments, reclaim, .. } = *self;
+            let request =
+                RestoreRequest { url: self.url.clone(), dry_run, mode, discard_segments, reclaim };
             tier::restore(cluster, request).await.map_err(failure)
         };
         let mut preview = None;

@@ -18,6 +18,8 @@ use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
+use crate::image::topics::PartitionRegistration;
+use crate::state::create_partitions::auto_assigned_partitions;
 use crate::state::create_topics::{check_name, new_partition};
 use crate::state::limits::MetadataUsage;
 use crate::state::random::SeededRandom;
@@ -47,6 +49,11 @@ pub enum RestoreStep {
     Finish { acls: Vec<AccessControlEntry> },
     /// Deletes the restored topics and gives up the bucket, whose objects stay.
     Abort,
+    /// Replaces the pointers of a cluster that has lost its bucket, and creates the topics and partitions that it lacks.
+    /// The configs are added to those of an existing topic.
+    Adopt(Vec<RestoredTopic>),
+    /// Makes such a cluster the owner again.
+    Resume,
 }
 
 /// A topic from a backup.
@@ -94,6 +101,8 @@ impl Decide for Restore {
         let Self { owner, step } = self;
         let is_owner = image.tier.is_attached() && image.tier.confirmed_owner() == *owner;
         let is_running = is_owner && image.tier.restoring.is_some();
+        let generations = image.tier.writing_owner().zip(*owner);
+        let is_reclaiming = generations.is_some_and(|(old, new)| old.generation < new.generation);
         let result = match step {
             RestoreStep::Begin { backup, deleted_topics } => {
                 begin(image, *owner, backup, deleted_topics, out)
@@ -102,7 +111,9 @@ impl Decide for Restore {
                 mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, out);
                 Ok(())
             }
-            RestoreStep::Acls(acls) if is_running => create_acls(image, acls, context, out),
+            RestoreStep::Acls(acls) if is_running || is_reclaiming => {
+                create_acls(image, acls, context, out)
+            }
             RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
             RestoreStep::Transactions(transactions) if is_running => {
                 let known =
@@ -122,7 +133,13 @@ impl Decide for Restore {
                 out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
                 created
             }
-            RestoreStep::Finish { .. } if is_owner => Ok(()),
+            RestoreStep::Adopt(topics) if is_reclaiming => adopt(image, topics, context, out),
+            RestoreStep::Resume if is_reclaiming => {
+                let record = owner.map(|owner| TierRecord::Owner { owner, claimant: None });
+                out.extend(record.map(MetadataRecord::Tier));
+                Ok(())
+            }
+            RestoreStep::Finish { .. } | RestoreStep::Resume if is_owner => Ok(()),
             RestoreStep::Abort if is_running => {
                 let restored = image.tier.restored_topics.iter().copied();
                 let existing = restored.filter(|id| image.topics.by_id(id).is_some());
@@ -132,6 +149,8 @@ impl Decide for Restore {
             }
             RestoreStep::Abort if !image.tier.is_attached() => Ok(()),
             RestoreStep::Abort
+            | RestoreStep::Adopt(_)
+            | RestoreStep::Resume
             | RestoreStep::Acls(_)
             | RestoreStep::Mirrors { .. }
             | RestoreStep::Topics(_)
@@ -208,6 +227,56 @@ fn create_topics(
     Ok(())
 }
 
+/// Skips the partitions that already have their new leader epoch.
+fn adopt(
+    image: &MetadataImage,
+    topics: &[RestoredTopic],
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    if let Some(reason) = brokers_without_bucket(image) {
+        return Err(ApiError::new(ErrorCode::InvalidConfig, reason));
+    }
+    create_topics(image, topics, context, out)?;
+    let mut random = SeededRandom::new(context.seed);
+    for RestoredTopic { name, id, configs, partitions, .. } in topics {
+        let Some(topic) = image.topics.by_id(id) else { continue };
+        out.extend(config_records(name, configs));
+        let mut states: Vec<_> =
+            topic.partitions().map(|it| PartitionRegistration::clone(it)).collect();
+        let missing = partitions.len().saturating_sub(states.len());
+        if let Some(first) = states.first().filter(|_| missing > 0) {
+            let replicas = first.replicas.len().saturating_sub(first.removing_replicas.len());
+            states.extend(auto_assigned_partitions(image, missing, replicas, &mut random)?);
+        }
+        for ((partition_id, new), mut registration) in (0..).zip(partitions).zip(states) {
+            if registration.leader_epoch >= new.leader_epoch {
+                continue;
+            }
+            // The new epoch makes each replica compare its log with the pointer.
+            registration.leader_epoch = new.leader_epoch;
+            registration.partition_epoch += 1;
+            out.push(MetadataRecord::Partition { topic_id: *id, partition_id, registration });
+            let partition = (*id, partition_id);
+            let old = image.tier.pointer(partition);
+            out.extend(new.pointer.map(|pointer| {
+                let version = pointer.version.max(old.version);
+                let pointer = ManifestPointer { version, ..pointer.starting_at(old.start_offset) };
+                MetadataRecord::Tier(TierRecord::Pointer { partition, pointer })
+            }));
+        }
+    }
+    Ok(())
+}
+
+fn config_records(topic: &Arc<str>, configs: &ConfigMap) -> impl Iterator<Item = MetadataRecord> {
+    configs.iter().map(|(key, value)| MetadataRecord::Config {
+        resource: ConfigResource::topic(topic.clone()),
+        name: key.clone(),
+        value: Some(value.clone()),
+    })
+}
+
 /// Creates a topic with a given ID and given leader epochs. Its configs are not validated, because the target of a
 /// schedule topic may be restored later or have been deleted before the backup.
 pub(super) fn create_topic(
@@ -232,11 +301,7 @@ pub(super) fn create_topic(
         image.mirrors.get(&state.mirror).ok_or_else(concurrent_restore)?;
         out.push(MetadataRecord::Mirror(MirrorRecord::Topic(topic_id, state.clone())));
     }
-    out.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
-        resource: ConfigResource::topic(name.clone()),
-        name: key.clone(),
-        value: Some(value.clone()),
-    }));
+    out.extend(config_records(name, configs));
     for ((partition_id, partition), replicas) in (0..).zip(partitions).zip(assignments) {
         let mut registration = new_partition(image, replicas)
             .ok_or_else(|| unplaced("All brokers are currently fenced.".to_owned()))?;

@@ -21,7 +21,7 @@ pub enum RestoreError {
     #[error(
         "this cluster has already claimed or restored the bucket {url}, so there is nothing to restore. A new cluster \
          claims a bucket that is empty. If you expected a backup, check the URL. To restore again, start a cluster with \
-         empty disks"
+         empty disks. If this cluster was fenced or started from old disks, pass --reclaim"
     )]
     AlreadyOwner { url: String },
     #[error(
@@ -30,7 +30,7 @@ pub enum RestoreError {
     NoBackup { url: String },
     #[error(
         "the cluster that owns {url} is still running. To rehearse a restore, pass --read-only. To replace that \
-         cluster, stop it first, or pass --force to fence it permanently"
+         cluster, stop it first, or pass --force to fence it"
     )]
     OwnerRunning { url: String },
     #[error(
@@ -56,7 +56,8 @@ pub enum RestoreError {
     Corrupt { key: String, reason: String },
     #[error(
         "the bucket has segments of these partitions that the restore cannot use, and whose records it would delete: {}. \
-         If the bucket is a copy, copy the missing manifests and segments to it. To give up these records, pass \
+         If the bucket is a copy, copy the missing manifests and segments to it. With --reclaim, these may be the \
+         records of the other cluster. To give them up, pass \
          --discard-segments", .0.join(", ")
     )]
     UnusableSegments(Vec<String>),
@@ -70,6 +71,10 @@ pub enum RestoreError {
          again. Start a cluster with empty disks, and run the command there"
     )]
     TopicWasDeleted { topic: String },
+    #[error(
+        "--reclaim needs a cluster that was fenced by a restore or started from old disks, but here {state}"
+    )]
+    NothingToReclaim { state: String },
     #[error("this cluster has no incomplete restore, so there is nothing to abort")]
     NotRestoring,
     #[error(

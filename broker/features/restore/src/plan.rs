@@ -1,6 +1,7 @@
 //! Decides which topics and offsets a restore creates, and reports the losses. These functions perform no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
@@ -59,12 +60,20 @@ pub(crate) fn check_conflicts(
     backup: &Backup,
     current: &MetadataImage,
 ) -> Result<(), RestoreError> {
+    check_names(topics_to_restore(backup, current), current)
+}
+
+/// Like [`check_conflicts`], for these topics of a backup.
+pub(crate) fn check_names<'a>(
+    topics: impl Iterator<Item = &'a TopicImage>,
+    current: &MetadataImage,
+) -> Result<(), RestoreError> {
     let conflict = |topic: &TopicImage| {
         let same = current.topics.by_name(&topic.name).map(|existing| &existing.name);
         let name = same.or_else(|| current.topics.colliding(&topic.name))?;
         current.topics.by_id(&topic.id).is_none().then(|| name.to_string())
     };
-    let names: Vec<String> = topics_to_restore(backup, current).filter_map(conflict).collect();
+    let names: Vec<String> = topics.filter_map(conflict).collect();
     if names.is_empty() { Ok(()) } else { Err(RestoreError::Conflicts(abbreviated(names))) }
 }
 
@@ -138,11 +147,8 @@ impl Inputs<'_> {
             let pointer = self.pointer((topic.id, index));
             partitions.push(RestoredPartition { leader_epoch: LeaderEpoch(epoch), pointer });
         }
-        let brokers = &self.current.brokers;
-        let usable = brokers.unfenced().filter(|it| brokers.accepts_replicas(it.id)).count();
         let previous = replication_factor(topic);
-        let restored = self.current.topics.by_id(&topic.id);
-        let factor = restored.map_or(previous.min(usable.max(1)), |it| replication_factor(it));
+        let factor = new_replication_factor(topic, self.current);
         report.topics.push(TopicReport {
             name: topic.name.to_string(),
             is_tiered: self.backup.image.is_tiered(&topic.name),
@@ -154,9 +160,7 @@ impl Inputs<'_> {
         });
         let mut configs: ConfigMap =
             self.changed_defaults().map(|(key, value)| (key.into(), value.into())).collect();
-        let own = self.backup.image.configs.get(&ConfigResource::topic(topic.name.clone()));
-        configs.extend(own.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
-        configs.retain(|key, _| !BROKER_LIST_KEYS.contains(&&**key));
+        configs.extend(own_configs(&self.backup.image, topic));
         Ok(RestoredTopic {
             name: topic.name.clone(),
             id: topic.id,
@@ -291,6 +295,24 @@ fn mirror_state(backup: &Backup, topic: &TopicImage) -> Option<MirrorTopic> {
 fn owning_feature(backup: &Backup, topic: &TopicImage) -> Option<&'static str> {
     let feature = backup.feature_topics.iter().find(|feature| feature.topic() == &*topic.name)?;
     Some(feature.description())
+}
+
+/// Returns the configs that are set on a topic of `image`, except for those that name brokers.
+pub(crate) fn own_configs<'a>(
+    image: &'a MetadataImage,
+    topic: &TopicImage,
+) -> impl Iterator<Item = (Arc<str>, Arc<str>)> + use<'a> {
+    let own = image.configs.get(&ConfigResource::topic(topic.name.clone())).into_iter().flatten();
+    let kept = own.filter(|(key, _)| !BROKER_LIST_KEYS.contains(&&***key));
+    kept.map(|(key, value)| (key.clone(), value.clone()))
+}
+
+/// Returns the replication factor that a topic of a backup has in the cluster `current` once it is restored.
+pub(crate) fn new_replication_factor(topic: &TopicImage, current: &MetadataImage) -> usize {
+    let brokers = &current.brokers;
+    let usable = brokers.unfenced().filter(|it| brokers.accepts_replicas(it.id)).count();
+    let restored = current.topics.by_id(&topic.id);
+    restored.map_or(replication_factor(topic).min(usable.max(1)), |it| replication_factor(it))
 }
 
 /// Returns the highest number of replicas that a partition has once its reassignment is complete.

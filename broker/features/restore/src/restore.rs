@@ -9,12 +9,14 @@
 //!    and the users.
 //! 6. Restore the ACLs of the cluster and end the restore in one step, because they can deny the operator another try.
 
+mod reclaim;
+
 use std::time::Duration;
 
 use broker_client::json_api::tier::{RestoreMode, RestoreReport, RestoreRequest};
 use broker_security::standard::Requester;
 use broker_tier::Tier;
-use broker_tier::owner::{is_owner_running, read_markers, take_over};
+use broker_tier::owner::{is_owner_running, read_markers, stopped_brokers, take_over};
 use controller::MetadataImage;
 use controller::command::{Restore, RestoreStep, RestoredTopic};
 use controller::features::tier::image::BucketOwner;
@@ -22,7 +24,7 @@ use controller::image::configs::ConfigResource;
 
 use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
-use crate::plan::{self, Inputs};
+use crate::plan::{self, Inputs, list_warning};
 use crate::source::{Backup, Manifests, Rules, read_backup, read_manifests};
 use crate::{access, feature_topics, offsets, schedules, transactions};
 
@@ -42,15 +44,23 @@ pub(crate) async fn restore(
     let RestoreRequest { ref url, dry_run, mode, .. } = *request;
     let tier = node.tier;
     check_url(tier, url)?;
+    let dry_run = dry_run || mode == RestoreMode::CheckOwner;
+    if request.reclaim {
+        let report = reclaim::restore(tier, request, dry_run).await?;
+        if !dry_run {
+            log(&report, operator);
+        }
+        return Ok(report);
+    }
     let before = tier.image();
     let backup = read_and_check(node).await?;
     let was_read_only = before.tier.is_read_only;
     if before.tier.restoring.is_some() && was_read_only != (mode == RestoreMode::ReadOnly) {
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
-    let dry_run = dry_run || mode == RestoreMode::CheckOwner;
     // This rejects unusable segments before the previous cluster is fenced.
     let mut report = preview(tier, &backup, request, operator).await?;
+    let shutdown = shutdown_warning(tier, &backup).await?.filter(|_| mode != RestoreMode::ReadOnly);
     if checks_owner(request) && before.tier.restoring.is_none() {
         check_owner_stopped(tier, &backup).await?;
     }
@@ -61,7 +71,7 @@ pub(crate) async fn restore(
     report.is_resumed = before.tier.restoring.is_some();
     let config = tier.config();
     let warning = access::acl_warning(&backup.image, &before, config.authorizer.as_ref(), operator);
-    report.warnings.extend(warning);
+    report.warnings.extend(warning.into_iter().chain(shutdown));
     if !dry_run {
         log(&report, operator);
     }
@@ -122,6 +132,17 @@ fn check_not_owner(tier: &Tier, image: &MetadataImage) -> Result<(), RestoreErro
     Ok(())
 }
 
+/// Returns a warning if the owner may only be stopped, which the challenge cannot detect.
+async fn shutdown_warning(tier: &Tier, backup: &Backup) -> Result<Option<String>, RestoreError> {
+    let stopped = stopped_brokers(tier.bucket(), backup.key.generation).await?;
+    Ok(list_warning(
+        "If the previous cluster will start again, use --read-only. Otherwise it is fenced until you run barnabas \
+         restore --reclaim on it. These of its brokers were shut down cleanly",
+        stopped,
+    ))
+}
+
+/// Returns whether a request includes the check that the owner has stopped.
 fn checks_owner(request: &RestoreRequest) -> bool {
     request.mode == RestoreMode::CheckOwner
         || (request.mode == RestoreMode::TakeOver && !request.dry_run)

@@ -28,7 +28,7 @@ use tokio::time::sleep;
 pub use self::challenge::is_owner_running;
 use self::decision::Decision;
 pub(crate) use self::startup::StartupCheck;
-pub use self::startup::stopped_key;
+pub use self::startup::stopped_brokers;
 pub(crate) use self::uploads::UploadCheck;
 use crate::Tier;
 use crate::backup::{MetadataKey, list_metadata};
@@ -89,7 +89,8 @@ impl fmt::Display for OwnerState {
                 f,
                 "this cluster is fenced, because another cluster was restored from its bucket \
                  (generation {generation}). It no longer uploads or deletes objects: move its \
-                 clients to the restored cluster"
+                 clients to the restored cluster. If that restore was a mistake, stop the other \
+                 cluster and run barnabas restore --reclaim on this one"
             ),
         }
     }
@@ -270,7 +271,7 @@ impl Tier {
                 "the backup {key} in the bucket is newer than this cluster's metadata, so the nodes \
                  were probably started from an old copy of their disks, or barnabas storage only-voter \
                  was run on a node with outdated metadata. This cluster does not upload \
-                 or delete objects: stop it, start a cluster with empty disks, and run barnabas restore {url}"
+                 or delete objects. Unless it is a copy of a cluster that is still in use, run barnabas restore {url} --reclaim"
             ))
         }))
     }

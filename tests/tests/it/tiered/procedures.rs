@@ -15,6 +15,7 @@ use crate::commands::{run_cli, run_cli_until};
 mod changed_url;
 mod full_bucket;
 mod lagging_copy;
+mod reclaim;
 mod rehearsal;
 mod remedies;
 mod takeover;

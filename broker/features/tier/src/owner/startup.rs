@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use broker_bucket::ObjectInfo;
+use broker_bucket::{Bucket, BucketError, ObjectInfo};
 use bytes::Bytes;
 use controller::features::tier::image::{BackupPosition, BucketOwner};
 use protocol_codec::BrokerId;
@@ -41,8 +41,18 @@ pub(crate) enum StartupCheck {
 }
 
 /// Returns the key of the object that a broker leaves at a clean shutdown.
-pub fn stopped_key(generation: u64, broker: BrokerId) -> String {
+fn stopped_key(generation: u64, broker: BrokerId) -> String {
     format!("{STOPPED_PREFIX}{generation}-{broker}")
+}
+
+/// Returns the IDs of the brokers of a generation that were shut down cleanly and have not started since.
+///
+/// # Errors
+/// The bucket cannot be listed.
+pub async fn stopped_brokers(bucket: &Bucket, generation: u64) -> Result<Vec<String>, BucketError> {
+    let prefix = format!("{STOPPED_PREFIX}{generation}-");
+    let objects = bucket.list(super::PREFIX).await?;
+    Ok(objects.iter().filter_map(|it| it.key.strip_prefix(&prefix)).map(str::to_owned).collect())
 }
 
 impl Tier {

@@ -56,6 +56,9 @@ pub struct RestoreRequest {
     /// Accepts the loss of the segments that the restore cannot use. Otherwise they make it fail.
     #[serde(default)]
     pub discard_segments: bool,
+    /// Gives the bucket back to a cluster that was fenced or rolled back, and restores only its tiered topics.
+    #[serde(default)]
+    pub reclaim: bool,
 }
 
 /// The effect of a restore on the bucket and its owner.
