@@ -16,6 +16,7 @@ mod operator;
 pub(crate) mod plan;
 mod random;
 pub(crate) mod report;
+mod restores;
 mod tiering;
 mod topics;
 mod workloads;
@@ -46,6 +47,8 @@ pub(crate) fn simulate(plan: Plan, log: Targets) -> ! {
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         if plan.has(Feature::Mirroring) {
             LocalSet::new().block_on(&runtime, Box::pin(mirroring::run(plan)));
+        } else if plan.has(Feature::Restores) {
+            LocalSet::new().block_on(&runtime, Box::pin(restores::run(plan)));
         } else {
             LocalSet::new().block_on(&runtime, run(World::new(plan)));
         }

@@ -66,6 +66,8 @@ pub(crate) enum Feature {
 
     /// Two clusters mirror each other in turn. Only `--with` enables it.
     Mirroring,
+    /// The cluster is lost and restored from its bucket. Only `--with` enables it.
+    Restores,
 }
 
 #[derive(Clone, Debug)]
@@ -178,7 +180,7 @@ impl Plan {
         let rarity = pick(&[2, 2, 3]);
         let is_enabled = |feature: &Feature| match feature {
             Feature::FlushEveryMessage | Feature::DataLoss => one_in(8),
-            Feature::Mirroring => false,
+            Feature::Mirroring | Feature::Restores => false,
             // A random number would change the other features of the seeds in regressions.txt.
             Feature::Schemas => seed % 4 == 3,
             _ => one_in(rarity),
@@ -210,6 +212,24 @@ impl Plan {
         first.peer_brokers = second.brokers.clone().collect();
         second.peer_brokers = first.brokers.clone().collect();
         [first, second]
+    }
+
+    /// Returns the plan for [`Feature::Restores`], which deletes no records and has only ordinary topics.
+    pub(super) fn for_restores(mut self) -> Self {
+        use Feature::*;
+        let unused = [
+            DelayedDelivery,
+            IdlePartitions,
+            Schemas,
+            RecreateTopic,
+            DeleteRecords,
+            ChangeRetention,
+            Heal,
+            DataLoss,
+        ];
+        self.features.retain(|feature| !unused.contains(feature));
+        self.features.insert(Tiering);
+        self
     }
 
     fn small_cluster(&self, id: MachineId) -> Self {
