@@ -311,6 +311,7 @@ fn log_report(words: &[&str], image: &MetadataImage) -> LogReport {
     let state = match words[1].split(':').collect::<Vec<_>>()[..] {
         ["absent"] => LogState::Absent,
         ["offline"] => LogState::Offline,
+        ["damaged", high_watermark] => LogState::Damaged { high_watermark: number(high_watermark) },
         ref numbers => LogState::Present(LogEnd {
             last_epoch: LeaderEpoch::from_wire(number(numbers[0])),
             end_offset: number(numbers[1]),
