@@ -67,6 +67,7 @@ pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
 pub use log::read::{LogSlices, ReadError};
+pub use log::repair::{RepairLogError, Repaired};
 pub use log::replication_view::ReplicationView;
 pub use log::tiering::{RemoteAgreement, RemoteRange};
 pub use log::transactions::{CommittedRead, EndTransaction};
@@ -74,8 +75,8 @@ pub use log::waiters::{AdvancedOffset, Durable, NotDurable};
 pub use log::{CommitLimit, Log};
 pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{
-    CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement, RecoveryReport,
-    TickReport, Truncation,
+    AllowedLoss, CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement,
+    RecoveryReport, Reopening, TickReport, Truncation,
 };
 pub use protocol_codec::TopicPartition;
 pub use rate_limiter::RateLimiter;

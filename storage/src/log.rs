@@ -57,6 +57,7 @@
 //! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
 //! | `sealed.rs` | sealed segments, for checksumming |
+//! | `repair.rs` | finding damaged batches, and replacing them with those of another replica |
 //! | `checkpoint.rs` | advancing the recovery point of a running log |
 //! | `close.rs` | clean shutdown and deletion |
 //! | `copy.rs`, `location.rs` | moving to another log directory |
@@ -97,6 +98,7 @@ mod producers;
 pub mod read;
 pub mod recover;
 mod removal_offset;
+pub mod repair;
 pub(crate) mod replace;
 pub mod replication_view;
 pub mod retention;

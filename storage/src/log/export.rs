@@ -175,6 +175,9 @@ impl Log {
             let candidates = with_next_base(segments, first).take(EXPORT_SEGMENTS_MAX);
             for (count, (segment, next_base)) in (1..).zip(candidates) {
                 let Some(next_base) = next_base.filter(|next| *next <= until) else { break };
+                if let Some(damage) = self.blocking_damage(segment) {
+                    return Err(damage.to_error(segment).into());
+                }
                 let position = self.size_before(segment, from)?;
                 let len = segment.size().saturating_sub(position);
                 if size > 0 && size + len > bytes_target {

@@ -58,11 +58,16 @@ pub(super) fn missing_snapshot(
     before: &[Arc<Segment>],
     base_offset: Offset,
 ) -> Result<Option<Vec<u8>>, SegmentError> {
-    if read(fs, &names::path(dir, base_offset, SNAPSHOT_SUFFIX)).is_ok() {
+    if has_snapshot(fs, dir, base_offset) {
         return Ok(None);
     }
     let producers = state_before(fs, dir, before, base_offset)?;
     Ok(Some(snapshot::encode(&producers)))
+}
+
+/// Returns whether `dir` has a valid snapshot at `offset`.
+pub(super) fn has_snapshot(fs: &dyn Fs, dir: &Path, offset: Offset) -> bool {
+    read(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX)).is_ok()
 }
 
 /// Makes the snapshot at `offset` durable, first writing `content` if given.

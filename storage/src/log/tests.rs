@@ -11,6 +11,7 @@ mod following;
 mod invariants;
 mod open_files;
 mod recovery;
+mod repair;
 mod replicas;
 mod retention;
 mod retries;

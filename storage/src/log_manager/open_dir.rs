@@ -189,7 +189,7 @@ impl DirLoader<'_> {
             let opening = isolated(|| self.open_log(&partition, &path, config, now_ms));
             let result = opening.unwrap_or_else(|reason| {
                 let reason = format!("a thread panicked while opening it: {reason}");
-                Err(FailedLog { path: path.clone(), reason, topic_id: None })
+                Err(FailedLog { path: path.clone(), reason, topic_id: None, is_damaged: false })
             });
             let result = result.transpose();
             if let Some(result) = result {
@@ -213,7 +213,12 @@ impl DirLoader<'_> {
         config: &Arc<LogConfig>,
         now_ms: i64,
     ) -> Result<Option<LogEntry>, FailedLog> {
-        let failed = |topic_id, reason| FailedLog { path: path.to_owned(), reason, topic_id };
+        let failed = |topic_id, reason| FailedLog {
+            path: path.to_owned(),
+            reason,
+            topic_id,
+            is_damaged: false,
+        };
         let stored_id = self.read_topic_id(path).map_err(|error| {
             let reason =
                 format!("cannot read the partition.metadata in {}: {error}", path.display());
@@ -272,7 +277,10 @@ impl DirLoader<'_> {
                 if is_io(&error) {
                     self.fail(&error.to_string());
                 }
-                Err(failed(topic_id, error.to_string()))
+                Err(FailedLog {
+                    is_damaged: error.is_damage(),
+                    ..failed(topic_id, error.to_string())
+                })
             }
         }
     }

@@ -97,7 +97,21 @@ impl Segment {
         SegmentError::Io { path: self.log_path(), source }
     }
 
+    /// Fails if `batch` overlaps the next one.
+    pub(crate) fn check_successor(&self, fs: &dyn Fs, batch: &BatchAt) -> Result<(), SegmentError> {
+        match self.header_at(fs, batch.end(), self.size()) {
+            Ok(Some(next)) if next.header.base_offset < batch.header.next_offset() => {
+                Err(self.corrupt(batch.position, "the batch overlaps the next one"))
+            }
+            // The next batch is verified on its own.
+            Ok(_) | Err(SegmentError::Corrupt { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the error for a corruption, and requests an inspection of the segment.
     pub(crate) fn corrupt(&self, position: u64, reason: impl ToString) -> SegmentError {
+        self.suspect();
         let reason = reason.to_string();
         SegmentError::Corrupt { path: self.log_path(), position, reason }
     }

@@ -15,6 +15,7 @@ use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
+use crate::files::damaged::JOURNAL_LOST_FILE;
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
 use crate::files::partition_metadata;
 use crate::files::sealed_checksums::{
@@ -274,6 +275,10 @@ fn check_small_file(
             (Remedy::DeletePartitionMetadata, read)
         }
         Some(FileKind::MetadataSnapshot) => (Remedy::RestoreFile, check_batches(fs, &file)),
+        _ if name == JOURNAL_LOST_FILE => {
+            let message = "the log may lack acknowledged records, because the journal was corrupt";
+            (Remedy::AcceptJournalLoss, Err((None, message.to_owned())))
+        }
         _ => return,
     };
     if let (remedy, Err((position, message))) = found {

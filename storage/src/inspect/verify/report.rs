@@ -38,6 +38,8 @@ pub enum Remedy {
     RestoreFile,
     /// The journal may hold the only copy of acknowledged records.
     RestoreJournal,
+    /// The file marks a log that may lack the records of a corrupt journal.
+    AcceptJournalLoss,
     /// The metadata has no other local copy, and its files must be restored together.
     RestoreMetadata,
 }
@@ -58,6 +60,7 @@ impl Remedy {
             Self::DeletePartitionMetadata => "delete-partition-metadata",
             Self::RestoreFile => "restore-file",
             Self::RestoreJournal => "restore-journal",
+            Self::AcceptJournalLoss => "accept-journal-loss",
             Self::RestoreMetadata => "restore-metadata",
         }
     }
@@ -93,6 +96,10 @@ impl fmt::Display for Remedy {
             Self::RestoreFile => "restore the file from a backup",
             Self::RestoreJournal => {
                 "restore the file from a backup; the partitions were verified without it"
+            }
+            Self::AcceptJournalLoss => {
+                "the broker copies the records from another replica; if there is none, 'barnabas \
+                 storage repair' continues with the data in the segment files"
             }
             Self::RestoreMetadata => {
                 "if this node is the only controller, restore the whole directory from a backup \

@@ -10,6 +10,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::data_dirs::log_dir::is_out_of_space;
+use crate::files::damaged::is_set_aside;
 use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, write_all_at};
 
 /// The part of the file name between the base offset and the truncation position.
@@ -131,6 +132,7 @@ pub(super) fn prune(fs: &dyn Fs, dir: &Path) {
     let mut kept: Vec<(Reverse<i64>, PathBuf)> = entries
         .into_iter()
         .filter(|entry| !entry.is_dir && is_saved_tail(&entry.name))
+        .filter(|entry| !is_set_aside(&entry.name))
         .filter_map(|entry| {
             let path = dir.join(&entry.name);
             fs.metadata(&path).ok().map(|metadata| (Reverse(metadata.modified_ms), path))
