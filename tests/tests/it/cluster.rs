@@ -30,6 +30,7 @@ mod rate_limit;
 mod readiness;
 mod reassignment;
 mod rejoin;
+mod repair;
 mod roles;
 mod runbooks;
 mod shutdown;

@@ -6,6 +6,8 @@ use protocol_codec::Offset;
 use protocol_codec::messages::fetch::{FetchPartition, PartitionData};
 use storage::Log;
 
+use crate::repair::Health;
+
 /// The state of a follower's log, in its request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerTags {
@@ -17,6 +19,9 @@ pub struct FollowerTags {
     pub is_start_expired: bool,
     /// The follower's disk is full, so the leader decides whether to send records.
     pub is_disk_full: bool,
+    pub health: Health,
+    /// The sender needs batches for a damaged segment, which any replica may supply. It does not fetch as a follower.
+    pub is_repair: bool,
 }
 
 /// The state of a leader's log, in its response.
@@ -33,13 +38,15 @@ pub struct LeaderTags {
 
 impl FollowerTags {
     /// Returns the tags for `log`, except that the fetcher sets `is_disk_full`.
-    pub(crate) fn of(log: &Log) -> Self {
+    pub(crate) fn of(log: &Log, health: Health) -> Self {
         let confirmed_start = log.confirmed_start_offset();
         Self {
             confirmed_start,
             removal_offset: log.may_be_compacted().then(|| log.removal_offset()),
             is_start_expired: confirmed_start < log.log_start_offset() && log.is_start_expired(),
             is_disk_full: false,
+            health,
+            is_repair: false,
         }
     }
 
@@ -50,6 +57,8 @@ impl FollowerTags {
             removal_offset: Offset::from_wire(partition.barnabas_removal_offset),
             is_start_expired: partition.barnabas_start_expired,
             is_disk_full: partition.barnabas_disk_full,
+            health: Health::from_wire(partition.barnabas_health),
+            is_repair: partition.barnabas_repair,
         }
     }
 
@@ -61,6 +70,8 @@ impl FollowerTags {
             barnabas_removal_offset: Offset::to_wire(self.removal_offset),
             barnabas_start_expired: self.is_start_expired,
             barnabas_disk_full: self.is_disk_full,
+            barnabas_health: self.health as i8,
+            barnabas_repair: self.is_repair,
             ..FetchPartition::default()
         }
     }

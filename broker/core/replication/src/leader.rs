@@ -28,6 +28,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use crate::fetch_tags::FollowerTags;
 use crate::isr_reason::IsrReason;
+use crate::repair::Health;
 
 mod full_disks;
 mod idle_fetch;
@@ -101,6 +102,7 @@ struct FollowerState {
     log_start: Option<Offset>,
     /// See [`FollowerTags::is_start_expired`].
     is_start_expired: bool,
+    health: Health,
     recopy: Recopy,
     is_isr_eligible: bool,
     is_disk_full: bool,
@@ -213,6 +215,7 @@ impl FollowerState {
             end: None,
             log_start: None,
             is_start_expired: false,
+            health: Health::Intact,
             recopy: Recopy::None,
             is_isr_eligible: false,
             is_disk_full: false,
@@ -236,6 +239,7 @@ impl FollowerState {
         self.is_disk_full = fetch.is_disk_full;
         self.log_start = fetch.log_start;
         self.is_start_expired = fetch.tags.is_start_expired;
+        self.health = fetch.tags.health;
         (self.end, self.leader_end, self.fetched_ms) = (Some(fetch.offset), log_end, now_ms);
     }
 

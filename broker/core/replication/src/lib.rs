@@ -12,6 +12,7 @@
 //! | [`partition::isr_changes`] | sends ISR changes to the controller |
 //! | [`partition::isr_checks`] | the periodic check for lagging followers |
 //! | [`partition::start_checks`] | finds and repairs replicas that lack old records |
+//! | [`repair`] | the state and the counters of the repairs of damaged replicas |
 //! | [`fetch_tags`] | the tagged fields of a follower's fetch |
 //! | [`replica_manager::log_reports`] | reports the logs of leaderless partitions for unclean recovery |
 //! | [`replica_manager::fetcher`] | the replica fetchers |
@@ -49,6 +50,7 @@ pub mod partition;
 pub mod produce_wait;
 pub mod purgatory;
 pub mod remote_log;
+pub mod repair;
 pub mod replica_manager;
 pub mod throttle;
 

@@ -22,7 +22,7 @@ mod suspension;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use broker_config::Durability;
@@ -52,6 +52,7 @@ use crate::completeness::Completeness;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
+use crate::repair::Repairs;
 
 pub(crate) use completeness::StartComparison;
 pub use replica_summary::ReplicaSummary;
@@ -68,6 +69,7 @@ pub struct ReplicaContext {
     pub isr_changes: IsrChangeQueue,
     pub isr_checks: IsrChecks,
     pub start_checks: StartChecks,
+    pub repairs: Repairs,
     pub isr_counters: IsrCounters,
 }
 
@@ -105,6 +107,8 @@ pub struct Partition {
     common_end: Mutex<Option<CutoverPoint>>,
     /// No other lock is taken while this one is held.
     completeness: Mutex<Completeness>,
+    /// See [`Partition::health`].
+    health: AtomicI8,
     this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
@@ -170,6 +174,7 @@ impl Partition {
             isr_check: ScheduledCheck::default(),
             common_end: Mutex::default(),
             completeness: Mutex::default(),
+            health: AtomicI8::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
             counters,
@@ -438,7 +443,8 @@ impl Partition {
         Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
     }
 
-    /// Reads records for a follower, up to the log end offset.
+    /// Reads records for a follower, up to the log end offset. A follower outside the ISR gets only verified batches,
+    /// because it cannot detect a damaged base offset or leader epoch, and reads older data than the others.
     ///
     /// # Errors
     /// The offset is out of range, or the read failed.
@@ -446,12 +452,15 @@ impl Partition {
     pub fn read_as_follower(
         &self,
         log: &Log,
+        follower: BrokerId,
         offset: Offset,
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<PartitionData, ReadError> {
-        // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
-        let slices = if self.replication().is_adding {
+        let slices = if !log.view().are_replicas_in_sync && !self.is_in_sync(follower) {
+            log.read_checked(offset, max_bytes, Offset::MAX, min_one_batch)?
+        } else if self.replication().is_adding {
+            // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
             log.read_whole_batches(offset, max_bytes, min_one_batch)?
         } else {
             log.read(offset, max_bytes, Offset::MAX, min_one_batch)?

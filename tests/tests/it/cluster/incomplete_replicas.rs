@@ -14,8 +14,6 @@ use tests::schedule::{PartitionClient, Record};
 use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic_on;
 
-use super::runbooks::run_offline;
-
 /// Creates a topic with three records, each in its own segment.
 fn fill(cluster: &Cluster, topic: &str, replicas: &[i32]) {
     let mut client = Client::connect(&cluster.bootstrap_of(1));
@@ -156,7 +154,7 @@ fn a_share_group_skips_no_record_while_an_incomplete_replica_leads() {
 }
 
 #[test]
-fn a_replica_without_a_middle_segment_fails_to_load_and_is_repaired() {
+fn a_replica_without_a_middle_segment_is_repaired() {
     let mut cluster = Cluster::start(&[SMALL_SEGMENTS]);
     cluster.wait_until_healthy();
     fill(&cluster, "gap", &NODES);
@@ -167,11 +165,8 @@ fn a_replica_without_a_middle_segment_fails_to_load_and_is_repaired() {
     });
     cluster.stop(2);
     fs::remove_file(dir.join(&name)).unwrap();
-    cluster.launch(2);
-    let _ = cluster.broker(2).process().wait_for_line(&format!("{name}, is missing"));
-    cluster.kill(2);
-    run_offline(["storage", "repair"], &cluster.data_of(2));
     cluster.start_all();
+    let _ = cluster.broker(2).process().wait_for_line("Repaired a damaged segment");
     cluster.wait_until_healthy();
     check_on_every_replica(&cluster.bootstrap(), "gap", &expected);
 }

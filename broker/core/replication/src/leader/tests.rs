@@ -382,6 +382,8 @@ fn a_follower_discards_its_log_only_while_two_other_replicas_are_in_sync() {
         [(2, &[][..], true), (2, &[follower][..], false), (1, &[][..], false)]
     {
         let mut scenario = Scenario::with_isr(&[0, 1, 2]);
+        assert!(!scenario.leader.start_recopy(follower, 2), "broker 1 is not known to be intact");
+        scenario.fetch(1, 10, 0);
         assert!(scenario.leader.start_recopy(follower, 2));
         assert!(!scenario.leader.start_recopy(BrokerId(1), 2));
         assert_eq!(scenario.proposed(1), Some(vec![0, 1]));

@@ -4,6 +4,7 @@
 //! the disk.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::Log;
@@ -12,6 +13,7 @@ use super::Partition;
 use crate::completeness::{OwnLog, Remedy};
 use crate::fetch_tags::LeaderTags;
 use crate::leader::{FollowerFetch, FollowerStart, LeaderState};
+use crate::repair::{Health, RepairKind};
 
 /// The result of comparing this replica's log start offset with those of the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +32,23 @@ pub(crate) enum StartComparison {
 }
 
 impl Partition {
+    /// Returns the damage of this replica's open log.
+    #[inline]
+    pub(crate) fn health(&self) -> Health {
+        Health::from_wire(self.health.load(Ordering::Acquire))
+    }
+
+    /// Sets the result of [`Partition::health`], and returns the previous one.
+    pub(crate) fn set_health(&self, health: Health) -> Health {
+        Health::from_wire(self.health.swap(health as i8, Ordering::AcqRel))
+    }
+
+    /// Records that this follower has discarded its log in order to repair it.
+    pub(crate) fn note_recopy(&self) {
+        self.set_health(Health::Intact);
+        self.shared.repairs.record(RepairKind::Log);
+    }
+
     /// Schedules a call of [`Partition::compare_starts`], if there are other replicas.
     pub(crate) fn schedule_start_check(&self) {
         if self.has_followers() && self.completeness.lock().schedule_check() {
@@ -121,7 +140,7 @@ impl Partition {
             self.shared.start_checks.record_recopy(self, id, fetch.broker_epoch);
         }
         let (start, confirmed) = (log.log_start_offset(), log.confirmed_start_offset());
-        if fetch.log_start > Some(start) {
+        if fetch.log_start > Some(start) || fetch.tags.health == Health::NeedsCopy {
             self.schedule_start_check();
         }
         if confirmed >= start {
@@ -167,11 +186,15 @@ impl Partition {
             Some(state) if state.has_active_recopy(self.shared.clock.monotonic_ms()) => {
                 return StartComparison::Recopying;
             }
-            state => state.map(|state| state.followers_starting_after(start)).unwrap_or_default(),
+            state => state.map(|state| state.incomplete_followers(start)).unwrap_or_default(),
         };
         let mut result = StartComparison::Complete;
         later.retain(|follower| {
-            let remedy = self.apply_remedy(log, follower.offset);
+            let remedy = if follower.needs_copy {
+                Remedy::Repair
+            } else {
+                self.apply_remedy(log, follower.offset)
+            };
             match remedy {
                 Remedy::Wait => result = StartComparison::Undecided,
                 Remedy::Tolerate => result = StartComparison::Tolerated,
@@ -201,7 +224,7 @@ impl Partition {
 
     /// Makes an in-sync follower copy the log again. Returns `false` if the ISR cannot spare the follower now.
     pub(crate) fn start_recopy(self: &Arc<Self>, follower: BrokerId) -> bool {
-        let Some(log) = self.log() else { return false };
+        let Some(log) = self.log().filter(|log| !log.is_under_repair()) else { return false };
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let has_started = self
             .followers

@@ -194,7 +194,12 @@ impl Draft {
         let Some(export) = export else { return Ok(false) };
         tier.count(Some(key), |counters| counters.copy_requests += 1);
         let (epochs, last_epoch) = (export.epochs.clone(), export.last_epoch);
-        let segment = writer.write_segment(export).await?;
+        let (start, end) = (export.base_offset, export.end_offset);
+        let segment = writer.write_segment(export).await.inspect_err(|error| {
+            if matches!(error, TierError::Log(_)) {
+                writer.partition().log.suspect(start, end);
+            }
+        })?;
         self.manifest.push(segment, &epochs).map_err(TierError::log)?;
         (self.pointer.end_offset, self.pointer.last_epoch) = (segment.end_offset, last_epoch);
         Ok(true)

@@ -14,6 +14,7 @@ use broker_replication::partition::isr_changes::IsrChangeQueue;
 use broker_replication::partition::isr_checks::IsrChecks;
 use broker_replication::partition::start_checks::StartChecks;
 use broker_replication::partition::{IsrCounters, ReplicaContext};
+use broker_replication::repair::{RepairKind, Repairs};
 use broker_security::tls::NodeTls;
 use controller::command::{RemoveExpiredTokens, ReplicaDirectory};
 use node_common::broker_epoch::BrokerEpoch;
@@ -48,8 +49,10 @@ pub(super) fn replica_manager(
         isr_changes: IsrChangeQueue::default(),
         isr_checks: IsrChecks::default(),
         start_checks: StartChecks::default(),
+        repairs: Repairs::default(),
         isr_counters: IsrCounters::default(),
     };
+    (0..recovery.damaged_journals).for_each(|_| shared.repairs.record(RepairKind::Journal));
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
 }
 
@@ -94,7 +97,7 @@ pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     });
 }
 
-/// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
+/// Starts the replication tasks: ISR changes, repairs, follower lag checks and replica fetchers.
 pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     let (isr_broker, controller, own) =
         (broker.clone(), broker.controller().clone(), broker.node().epoch.clone());
@@ -103,6 +106,8 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     });
     let (replicas, controller) = (broker.replicas().clone(), broker.controller().clone());
     spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
+    let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
+    spawn(async move { replicas.context().repairs.run(&node, &replicas).await });
     let lag_broker = broker.clone();
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());

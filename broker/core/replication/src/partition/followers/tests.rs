@@ -48,6 +48,7 @@ fn lead_with_clock(logs: &Arc<LogManager>, clock: Clock) -> Arc<Partition> {
         isr_changes: Default::default(),
         isr_checks: Default::default(),
         start_checks: Default::default(),
+        repairs: Default::default(),
         isr_counters: Default::default(),
     };
     shared.epoch.set(1);

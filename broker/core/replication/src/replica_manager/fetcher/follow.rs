@@ -17,6 +17,7 @@ use crate::Partition;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
 use crate::follower::{FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action};
 use crate::remote_log::{Bootstrap, RemoteLog};
+use crate::repair::Health;
 
 /// The backoff before fetching a partition again after a local write failure.
 pub(super) const WRITE_FAILURE_BACKOFF: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
         offset: end,
         last_fetched_epoch: log.epoch_for_offset(end - 1),
         log_start_offset: log.log_start_offset(),
-        tags: FollowerTags::of(log),
+        tags: FollowerTags::of(log, partition.health()),
     })
 }
 
@@ -121,12 +122,7 @@ impl Partition {
             _ if leader.tags.must_recopy && self.replication().is_in_sync_here => {
                 Followup::Backoff(RETRY_BACKOFF)
             }
-            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.restart(
-                log,
-                &leader,
-                Offset::MAX,
-                "the leader has earlier records than this replica",
-            ),
+            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.recopy(log, &leader),
             FollowerAction::StartAt(offset) => self.restart(
                 log,
                 &leader,
@@ -138,6 +134,19 @@ impl Partition {
                 Followup::Backoff(RETRY_BACKOFF)
             }
         }
+    }
+
+    /// Discards a log that is incomplete or damaged, at the request of the leader.
+    fn recopy(&self, log: &Arc<Log>, leader: &LeaderLog) -> Followup {
+        let cause = match self.health() {
+            Health::Intact => "the leader has earlier records than this replica",
+            Health::Damaged | Health::NeedsCopy => "a segment is damaged",
+        };
+        let followup = self.restart(log, leader, Offset::MAX, cause);
+        if followup == Followup::Advanced {
+            self.note_recopy();
+        }
+        followup
     }
 
     /// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
