@@ -6,6 +6,7 @@
 mod audit;
 mod availability;
 mod client;
+mod damage;
 mod faults;
 mod health;
 mod ledger;

@@ -42,6 +42,8 @@ pub(super) const FAULTS: &[Feature] = &[
     BucketFaults,
     ReplaceNode,
     RestoreNode,
+    DamageFile,
+    DamageFile,
 ];
 
 /// Selects the faults of the network and the scheduler.
@@ -218,6 +220,11 @@ fn stop(world: &World, node: &Node, fault: Feature) {
     match fault {
         Shutdown => return node.shut_down(),
         Kill => node.kill(),
+        DamageFile => {
+            note_loss(world, node);
+            node.is_damage_pending.set(true);
+            return if one_in(2) { node.shut_down() } else { node.power_off() };
+        }
         _ => {
             note_loss(world, node);
             node.power_off();
@@ -246,6 +253,12 @@ fn is_tolerated(world: &World, node: &Node, fault: Feature) -> bool {
         PowerFailure => is_only_loss || plan.has(FlushEveryMessage) || plan.has(DataLoss),
         FailingDisk => is_only_loss,
         ReplaceNode => is_only_loss && has_copies,
+        // A second damage could destroy the evidence of the first, and `DataLoss` could remove the intact copies.
+        DamageFile => {
+            world.degraded_node.get().is_none()
+                && plan.min_insync_replicas > 1
+                && !plan.has(DataLoss)
+        }
         RestoreNode => is_only_loss && has_copies && node.backup.borrow().is_some(),
         _ => true,
     }

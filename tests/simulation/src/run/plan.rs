@@ -46,6 +46,8 @@ pub(crate) enum Feature {
     BucketFaults,
     ReplaceNode,
     RestoreNode,
+    /// A node stops, and one file of a partition or of a log directory is damaged.
+    DamageFile,
 
     RecreateTopic,
     AddPartitions,
@@ -183,6 +185,7 @@ impl Plan {
             Feature::Mirroring | Feature::Restores => false,
             // A random number would change the other features of the seeds in regressions.txt.
             Feature::Schemas => seed % 4 == 3,
+            Feature::DamageFile => seed % 5 < 2,
             _ => one_in(rarity),
         };
         Self {
@@ -248,6 +251,7 @@ impl Plan {
             RecreateTopic,
             ChangeRetention,
             Heal,
+            DamageFile,
             DataLoss,
         ] {
             features.remove(&unused);
@@ -288,6 +292,9 @@ impl Plan {
     /// Returns the configs of a node as `key=value`, except for its directories.
     pub(super) fn node_configs(&self, id: MachineId) -> Vec<String> {
         let mut configs = self.identity(id);
+        if self.has(Feature::DamageFile) {
+            configs.push("barnabas.scrub.interval.ms=3000".to_owned());
+        }
         for prefix in
             ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
         {

@@ -72,6 +72,9 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         "ForgetsProducers" | "IdlePartitionSleeps" => (replicas > 1, &[IdlePartitions]),
         "SnapshotKeepsLastBatch" => (replicas == 1, &[Shutdown]),
         "IgnoresRemovalOffset" => (min_insync > 1, &[Compaction, RestoreNode]),
+        "AcceptsShortSegment" => {
+            ((replicas, min_insync) == (3, 2) && !plan.has(Reassign), &[DamageFile])
+        }
         "UnfencedMarkers" => (is_cluster, &[Transactions, UnreliableNetwork]),
         "SkipsVerification" | "EndsAnyTransaction" => (true, &[Transactions, UnreliableNetwork]),
         "SendsMarkersOnce" | "CompletesEarly" | "RespondsBeforeCommit" => {
