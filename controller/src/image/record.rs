@@ -127,6 +127,8 @@ pub struct PartitionChange {
     pub eligible_leader_replicas: Option<Vec<BrokerId>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_known_elr: Option<Vec<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incomplete_replicas: Option<Vec<BrokerId>>,
     /// Increments [`PartitionRegistration::possible_losses`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_possible_loss: bool,

@@ -156,6 +156,7 @@ fn partition_registration(partition: PartitionRecord) -> PartitionRegistration {
             partition.eligible_leader_replicas.unwrap_or_default(),
         ),
         last_known_elr: broker_ids(partition.last_known_elr.unwrap_or_default()),
+        incomplete_replicas: Vec::new(),
         leader: BrokerId::from_wire(partition.leader),
         leader_recovery_state: partition.leader_recovery_state,
         leader_epoch: LeaderEpoch(partition.leader_epoch),
@@ -178,6 +179,7 @@ fn partition_change(change: PartitionChangeRecord) -> PartitionChange {
         directories: change.directories,
         eligible_leader_replicas: change.eligible_leader_replicas.map(broker_ids),
         last_known_elr: change.last_known_elr.map(broker_ids),
+        incomplete_replicas: None,
         is_possible_loss: false,
     }
 }

@@ -52,7 +52,7 @@ fn resource() -> impl Strategy<Value = ConfigResource> {
 }
 
 fn partition() -> impl Strategy<Value = PartitionRegistration> {
-    let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids());
+    let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids(), ids());
     let numbers = (optional_id(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000, 0..3);
     (replicas, numbers).prop_map(|(lists, numbers)| PartitionRegistration {
         replicas: lists.0,
@@ -62,6 +62,7 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
         adding_replicas: lists.4,
         eligible_leader_replicas: lists.5,
         last_known_elr: lists.6,
+        incomplete_replicas: lists.7,
         leader: numbers.0,
         leader_recovery_state: numbers.1,
         leader_epoch: LeaderEpoch(numbers.2),
@@ -71,7 +72,7 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
 }
 
 fn change() -> impl Strategy<Value = PartitionChange> {
-    let lists = vec(option::of(ids()), 6);
+    let lists = vec(option::of(ids()), 7);
     let others = (
         option::of(optional_id()),
         option::of(any::<i8>()),
@@ -90,6 +91,7 @@ fn change() -> impl Strategy<Value = PartitionChange> {
             adding_replicas: next(),
             eligible_leader_replicas: next(),
             last_known_elr: next(),
+            incomplete_replicas: next(),
             leader: others.0,
             leader_recovery_state: others.1,
             directories: others.2,

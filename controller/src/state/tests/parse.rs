@@ -443,11 +443,13 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
         flushed: words.contains(&"flushed"),
         take_over: words.contains(&"take-over"),
         resign: words.contains(&"resign"),
+        incomplete: Vec::new(),
     };
     for word in
         words[2..].iter().filter(|word| !["stale", "flushed", "take-over", "resign"].contains(word))
     {
         match word.split_once('=').unwrap() {
+            ("incomplete", ids) => change.incomplete = ids.split(',').map(number).collect(),
             ("leader-epoch", by) => change.leader_epoch.0 += number::<i32>(by),
             ("partition-epoch", by) => change.partition_epoch += number::<i32>(by),
             (other, _) => panic!("unknown {other}"),

@@ -264,6 +264,7 @@ fn show_topic(image: &MetadataImage, name: &str, out: &mut String) {
         let lists = [
             ("elr", &partition.eligible_leader_replicas),
             ("last known elr", &partition.last_known_elr),
+            ("incomplete", &partition.incomplete_replicas),
             ("adding", &partition.adding_replicas),
             ("removing", &partition.removing_replicas),
         ];

@@ -9,10 +9,12 @@ use tests::configs;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::replica::{start_offset, wait_for_start};
-use tests::runbook::{assign, check_on_every_replica, read_all, start_reassignment};
+use tests::runbook::{assign, check_on_every_replica, partitions, read_all, start_reassignment};
 use tests::schedule::{PartitionClient, Record};
 use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic_on;
+
+use crate::commands::run_cli;
 
 /// Creates a topic with three records, each in its own segment.
 fn fill(cluster: &Cluster, topic: &str, replicas: &[i32]) {
@@ -120,9 +122,41 @@ fn start_with_incomplete_follower() -> Cluster {
 fn a_reassignment_does_not_remove_the_only_complete_replica() {
     let mut cluster = start_with_incomplete_follower();
     start_reassignment(&cluster.bootstrap(), "pair", &[vec![2]]);
-    let _ = cluster.broker(1).process().wait_for_line("Requesting the leadership");
+    let _ = cluster.broker(1).process().wait_for_line("broker 2 lacks the records below offset 1");
     assert_eq!(cluster.leader("pair", 0, 2), 1);
     assert_eq!(read_all(&cluster.bootstrap(), "pair").len(), 3);
+    let report = run_cli(&cluster.bootstrap(), "doctor").failed();
+    assert!(report.contains("broker 1 has records that another replica lacks"), "{report}");
+}
+
+#[test]
+fn a_reassignment_waits_until_one_of_two_remaining_replicas_is_repaired() {
+    let mut cluster = Cluster::start(&[SMALL_SEGMENTS]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "shrunk", &NODES);
+    let expected = read_all(&cluster.bootstrap(), "shrunk");
+    // This config keeps the leader from repairing its followers before the reassignment.
+    let set_min_isr = |cluster: &Cluster, count| {
+        let mut client = Client::connect(&cluster.bootstrap_of(1));
+        configs::set(&mut client, (configs::TOPIC, "shrunk"), &[("min.insync.replicas", count)]);
+    };
+    set_min_isr(&cluster, "3");
+    for id in [2, 3] {
+        cluster.stop(id);
+        fs::remove_file(cluster.data_of(id).join(format!("shrunk-0/{:020}.log", 0))).unwrap();
+        cluster.start_all();
+        cluster.wait_until_healthy();
+    }
+    start_reassignment(&cluster.bootstrap(), "shrunk", &[vec![2, 3]]);
+    set_min_isr(&cluster, "2");
+    wait_until("node 1 is removed", || {
+        partitions(&cluster.bootstrap(), "shrunk").filter(|it| it[0].replica_nodes == [2, 3])
+    });
+    wait_until("the complete replica leads", || {
+        let leader = cluster.leader("shrunk", 0, 1);
+        start_offset(&cluster, leader, "shrunk").filter(|start| *start == 0)
+    });
+    assert!(read_all(&cluster.bootstrap(), "shrunk") == expected);
 }
 
 #[test]

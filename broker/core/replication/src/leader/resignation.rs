@@ -36,6 +36,7 @@ impl LeaderState {
         let isr: Vec<_> = in_sync
             .map(|it| InSyncReplica { broker_id: it.id, broker_epoch: it.broker_epoch })
             .collect();
+        self.incomplete.proposed = self.incomplete_replicas();
         self.change = PendingIsr::InFlight(isr.clone());
         Some(self.proposal(isr))
     }

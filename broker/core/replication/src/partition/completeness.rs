@@ -12,7 +12,7 @@ use storage::Log;
 use super::Partition;
 use crate::completeness::{OwnLog, Remedy};
 use crate::fetch_tags::LeaderTags;
-use crate::leader::{FollowerFetch, FollowerStart, LeaderState};
+use crate::leader::{FollowerFetch, FollowerStart, LeaderState, OwnStart};
 use crate::repair::{Health, RepairKind};
 
 /// The result of comparing this replica's log start offset with those of the others.
@@ -85,6 +85,16 @@ impl Partition {
         log.confirmed_start_offset() < log.log_start_offset()
             && !log.is_start_expired()
             && self.completeness.lock().expects_takeover(self.shared.clock.monotonic_ms())
+    }
+
+    /// Returns the state of this leader's log for its report of the incomplete replicas.
+    #[inline]
+    pub(super) fn own_start(&self, log: &Log, is_damaged: bool) -> OwnStart {
+        let log_start = log.log_start_offset();
+        let confirmed_start = log.confirmed_start_offset();
+        let is_unexplained = confirmed_start < log_start && !log.is_start_expired();
+        let awaits_takeover = is_unexplained && self.may_be_incomplete(log);
+        OwnStart { log_start, confirmed_start, is_unexplained, awaits_takeover, is_damaged }
     }
 
     /// Records the leader's log start offset and confirmed start offset.
@@ -202,6 +212,10 @@ impl Partition {
             }
             remedy == Remedy::Repair
         });
+        if let Some(state) = self.followers.lock().as_mut() {
+            state.set_has_incomplete_follower(!later.is_empty());
+        }
+        self.schedule_isr_check();
         if later.is_empty() { result } else { StartComparison::FollowersIncomplete(later) }
     }
 

@@ -201,6 +201,7 @@ impl Partition {
         }
         let before = offsets(log);
         let is_damaged = self.health() != Health::Intact;
+        state.set_own_start(self.own_start(log, is_damaged));
         if (log.has_failed() || is_damaged && state.has_intact_successors(before))
             && let Some(proposal) = state.resign(before, min_isr, now_ms)
         {
@@ -295,6 +296,7 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
         isr: &registration.isr,
         has_elr: registration.has_elr(),
         last_remaining: registration.last_remaining_replica(),
+        incomplete: &registration.incomplete_replicas,
     }
 }
 
