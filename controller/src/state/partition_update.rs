@@ -129,8 +129,8 @@ impl<'a> PartitionUpdate<'a> {
             incomplete_replicas: changed(self.incomplete, &current.incomplete_replicas),
             leader_recovery_state: (self.leader_recovery_state != current.leader_recovery_state)
                 .then_some(self.leader_recovery_state),
-            is_possible_loss: current.leader.is_none()
-                && self.leader.is_some_and(|id| !current.is_in_isr_or_elr(id)),
+            // Even an ELR member is elected by recovery if its log directory is gone.
+            is_possible_loss: self.recovery.is_some(),
         };
         let nothing = PartitionChange { topic_id, partition_id, ..PartitionChange::default() };
         Ok((change != nothing).then_some(change))
