@@ -315,8 +315,8 @@ impl LogLoader<'_> {
     fn check_no_segment_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
         let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset()).collect();
         let size_of = |index: usize| self.segments.get(index).map(|segment| segment.size());
-        let (start, first_dirty) = (self.open.log_start_offset, self.open.first_dirty_offset);
-        let Some(lost) = checksums.find_lost_segment(&bases, start, first_dirty, size_of) else {
+        let Some(lost) = checksums.find_lost_segment(&bases, self.open.log_start_offset, size_of)
+        else {
             return Ok(());
         };
         Err(self.durable_data_error(SegmentError::Corrupt {

@@ -358,3 +358,18 @@ fn a_leader_that_cannot_be_patched_resigns_and_copies_the_log() {
     wait_for_batches(&cluster, "orders", &expected);
     cluster.wait_until_healthy();
 }
+
+#[test]
+fn a_lost_segment_in_the_compacted_part_of_a_log_is_repaired() {
+    // No two records have the same key, and no two segments fit into one, so the cleaner changes no file.
+    let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+    let (mut cluster, expected) = start_with_topic(&[("log.cleaner.backoff.ms", "50")], &configs);
+    let checkpoint = cluster.data_of(1).join("cleaner-offset-checkpoint");
+    wait_until("node 1 has compacted the log", || {
+        fs::read_to_string(&checkpoint).ok().filter(|text| text.contains("orders 0 16"))
+    });
+    cluster.stop(1);
+    fs::remove_file(dir_of(&cluster, 1, "orders").join(MIDDLE)).unwrap();
+    cluster.start_all();
+    wait_for_batches(&cluster, "orders", &expected);
+}
