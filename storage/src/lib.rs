@@ -61,6 +61,7 @@ pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};
 pub use log::job::LogJob;
+pub use log::lost_markers::UploadedTransaction;
 pub use log::producer_state::admission::{Admission, Occupancy, ProducerCharge};
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use log::producer_state::{

@@ -54,7 +54,7 @@
 //! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
-//! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
+//! | `lost_markers.rs` | writing the markers of uploaded transactions again |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
 //! | `sealed.rs` | sealed segments, for checksumming |
 //! | `repair.rs` | finding damaged batches, and replacing them with those of another replica |
@@ -91,6 +91,7 @@ mod location;
 #[cfg(test)]
 pub(crate) mod locks;
 mod log_end;
+pub(crate) mod lost_markers;
 mod offsets;
 pub mod prefix_retention;
 pub mod producer_state;
@@ -114,7 +115,6 @@ pub mod tiering;
 pub mod timestamps;
 pub mod transactions;
 pub mod truncate;
-mod uploaded_transactions;
 pub mod waiters;
 mod writer;
 

@@ -308,6 +308,8 @@ pub(super) fn create_topic(
         registration.leader_epoch = partition.leader_epoch;
         out.push(MetadataRecord::Partition { topic_id, partition_id, registration });
         out.extend(partition.pointer.map(|pointer| {
+            // The markers after the end offset are lost, and the first leader writes new ones.
+            let pointer = ManifestPointer { markers_end: None, ..pointer };
             MetadataRecord::Tier(TierRecord::Pointer {
                 partition: (topic_id, partition_id),
                 pointer,

@@ -216,22 +216,34 @@ fn replay_batch(
         producers.update(&ProducerBatch::from(header), Offset(header.base_offset));
         return Ok(());
     }
-    if header.size() > CONTROL_BATCH_BYTES_MAX {
-        return Err(segment.corrupt(at.position, "the control batch is too large"));
-    }
-    if header.records_count == 0 {
-        // Compaction has removed the marker, after all records of its transaction.
-        return Ok(());
-    }
-    let batch = segment.read_batch(fs, at)?;
-    let marker = EndTransactionMarker::from_batch(&batch.view())
-        .map_err(|error| segment.corrupt(at.position, error))?;
+    let Some(marker) = read_marker(fs, segment, at)? else { return Ok(()) };
     let state = producer_marker(header, marker);
     let completed = producers.end_transaction(&state, Offset(header.base_offset));
     if let Some(completed) = completed.filter(|_| !marker.committed) {
         on_abort(completed.into());
     }
     Ok(())
+}
+
+/// Returns the transaction marker in a batch, or `None` if it has none.
+pub(super) fn read_marker(
+    fs: &dyn Fs,
+    segment: &Segment,
+    at: &BatchAt,
+) -> Result<Option<EndTransactionMarker>, SegmentError> {
+    if !at.header.attributes.is_control() || !at.header.has_producer_id() {
+        return Ok(None);
+    }
+    if at.header.size() > CONTROL_BATCH_BYTES_MAX {
+        return Err(segment.corrupt(at.position, "the control batch is too large"));
+    }
+    if at.header.records_count == 0 {
+        // Compaction has removed the marker, after all records of its transaction.
+        return Ok(None);
+    }
+    let batch = segment.read_batch(fs, at)?;
+    let marker = EndTransactionMarker::from_batch(&batch.view());
+    marker.map(Some).map_err(|error| segment.corrupt(at.position, error))
 }
 
 impl From<CompletedTxn> for AbortedTxn {

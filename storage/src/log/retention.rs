@@ -352,13 +352,10 @@ impl Log {
                 remote_end: None,
             });
         }
-        // With outdated metadata, the log starts after its released records, but their copies must stay.
-        let expired_end =
-            remote.map_or(Offset::MAX, |range| range.start_offset.max(self.stored_start_offset()));
         let log_start = self.log_start_offset();
         let mut limits = RetentionLimits {
             size: self.size(),
-            start_offset: log_start.min(expired_end),
+            start_offset: log_start,
             end_offset: Offset::ZERO,
             bytes: config.effective_local_retention_bytes(),
             ms: config.effective_local_retention_ms(),

@@ -7,20 +7,17 @@
 pub(crate) mod file;
 mod offsets;
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 
-use self::file::{START_OFFSETS_FILE, StoredOffsets};
 pub(super) use self::offsets::StartOffsets;
 use super::Log;
 use super::atomic_offset::AtomicOffset;
 use super::tiering::RemoteRange;
 use super::waiters::AdvancedOffset;
 use super::writer::Writer;
-use crate::fs::replace_file;
 
 /// The [`StartOffsets`] of a log. The atomic fields are derived from them, and only [`LogStart::update`] writes them.
 #[derive(Debug)]
@@ -173,13 +170,5 @@ impl Log {
         if let Some(listener) = listener {
             listener(AdvancedOffset::LogStart);
         }
-    }
-
-    /// Makes `stored` durable, and then applies it. The caller has held `maintenance_lock` since it read the current
-    /// values, which excludes other writers of the file, a truncation, a move and the deletion.
-    pub(super) fn store_start_offsets(&self, stored: StoredOffsets) -> io::Result<()> {
-        replace_file(self.fs(), &self.path().join(START_OFFSETS_FILE), &stored.encode())?;
-        self.start.update(|offsets| offsets.on_stored(stored));
-        Ok(())
     }
 }

@@ -9,6 +9,7 @@ mod durability;
 mod faults;
 mod following;
 mod invariants;
+mod lost_markers;
 mod open_files;
 mod recovery;
 mod repair;
@@ -18,7 +19,6 @@ mod retries;
 mod tiering;
 mod transactions;
 mod truncation;
-mod uploaded_transactions;
 
 use std::path::Path;
 use std::sync::Arc;

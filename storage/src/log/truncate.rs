@@ -282,7 +282,6 @@ impl Log {
         writer.next_offset = offset;
         writer.commit.truncate(offset);
         writer.durability.truncate(writer.end());
-        writer.transactions_checked_in = None;
         self.publish_durability(writer);
         self.first_dirty_offset.truncate(offset);
         self.publish_end(writer, None);

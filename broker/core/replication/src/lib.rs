@@ -23,7 +23,7 @@
 //! | [`purgatory`] | delayed fetches |
 //! | [`produce_wait`] | a produce that waits until its records are committed |
 //! | [`fetch_session`] | incremental fetch sessions (KIP-227) |
-//! | [`remote_log`] | the interface through which a follower skips the records in remote storage |
+//! | [`remote_log`] | the interface through which a replica skips the records in remote storage |
 //! | [`node`], [`inter_broker`] | this node's identity, and its requests to other brokers |
 //! | [`connectivity`], [`connectivity_monitor`] | detects unreachable brokers |
 //! | [`error_mapping`] | Kafka's error codes for internal errors |

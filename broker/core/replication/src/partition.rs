@@ -55,6 +55,7 @@ use crate::purgatory::{OffsetKind, Purgatory};
 use crate::repair::Repairs;
 
 pub(crate) use completeness::StartComparison;
+pub(crate) use remote::LeaderBootstrap;
 pub use replica_summary::ReplicaSummary;
 pub use state::Leadership;
 
@@ -256,7 +257,10 @@ impl Partition {
         let is_new_role = before.leadership() != leadership || before.role() == Role::Resetting;
         self.set_metadata(registration, write_mode, is_new_role);
         let isr_changed = if is_new_role {
-            self.state.start_epoch(leadership, self.take_role(registration, before.role().leads()));
+            // A copying leader may not have received the markers of all uploaded transactions yet.
+            let has_led =
+                before.role().leads() && before.leadership().epoch >= write_mode.first_local_epoch;
+            self.state.start_epoch(leadership, self.take_role(registration, has_led));
             None
         } else {
             self.update_leader_state(registration)
@@ -279,9 +283,9 @@ impl Partition {
         self.publish_view(registration, mode.first_local_epoch, is_new_role);
     }
 
-    /// Sets the log's role, and returns the role that the caller must publish. `has_led` is true if the log was the
-    /// leader in the previous epoch, so that it matches tiered storage.
-    fn take_role(&self, registration: &PartitionRegistration, has_led: bool) -> Role {
+    /// Sets the log's role, and returns the role that the caller must publish. `matches_remote` is true if the log is
+    /// known to continue tiered storage.
+    fn take_role(&self, registration: &PartitionRegistration, matches_remote: bool) -> Role {
         let is_leader = registration.leader == Some(self.shared.node_id);
         let Some(log) = &self.log else {
             return if is_leader { Role::Leader } else { Role::Follower };
@@ -291,8 +295,8 @@ impl Partition {
         if is_leader {
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
-            let needs_reset =
-                self.may_need_truncation(log) || !has_led && remote::may_need_reset(log, epoch);
+            let needs_reset = self.may_need_truncation(log)
+                || !matches_remote && remote::may_need_reset(log, epoch);
             if !needs_reset {
                 self.init_leader_state(log, registration);
                 return Role::Leader;

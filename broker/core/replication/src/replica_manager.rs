@@ -237,7 +237,8 @@ impl ReplicaManager {
         }
         self.apply_pointers(delta, image);
         if delta.topics_deleted.is_empty() && delta.partitions_changed.is_empty() {
-            return self.reset_leaders(&[], image);
+            self.reset_leaders(&[], image, None);
+            return;
         }
         let mut topics = LocalTopics::clone(&self.topics.load());
         let mut deleted = Vec::new();
@@ -279,7 +280,7 @@ impl ReplicaManager {
         self.topics.store(Arc::new(topics));
         // This must follow the store above, because a fetcher drops partitions that it cannot find in the snapshot.
         changes.updated.iter().for_each(|partition| self.follow(partition));
-        self.reset_leaders(&changes.updated, image);
+        self.reset_leaders(&changes.updated, image, None);
         self.log_reporter.note_changed(&changes.updated);
         let images = ImageTransition { before: &delta.previous, now: image };
         let unclean = images.log_changes(self.shared.node_id, &changes.updated, &changes.isr);

@@ -207,6 +207,7 @@ fn advance(old: ManifestPointer, id: ObjectId, mut manifest: Manifest) -> Option
         manifest: Some(id),
         end_offset,
         last_epoch: manifest.epoch_for_offset(end_offset - 1),
+        markers_end: old.markers_end.filter(|_| end_offset == old.end_offset),
         size_bytes: manifest.size(),
         max_timestamp_ms: manifest.max_timestamp_ms(),
         ..old

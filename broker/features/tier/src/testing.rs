@@ -142,6 +142,7 @@ fn remote_range(pointer: &ManifestPointer) -> RemoteRange {
         last_epoch: pointer.last_epoch,
         min_local_offset: pointer.min_local_offset,
         commit_epoch: pointer.manifest.map(|id| id.leader_epoch),
+        markers_end: pointer.markers_end,
     }
 }
 

@@ -46,6 +46,10 @@ pub struct ManifestPointer {
     /// Replicas serve no local record below this offset, because compaction has changed these records in the bucket or
     /// may have changed them differently on each replica.
     pub min_local_offset: Offset,
+    /// If transactions are open at `end_offset`, an offset after their markers in the uploader's log, and the leader
+    /// epoch of the record before it. A new leader without that record reads their outcomes from the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub markers_end: Option<(Offset, LeaderEpoch)>,
 }
 
 impl Default for ManifestPointer {
@@ -67,6 +71,7 @@ impl ManifestPointer {
             max_timestamp_ms: -1,
             first_dirty_offset: start_offset,
             min_local_offset: Offset(0),
+            markers_end: None,
         }
     }
 

@@ -112,7 +112,7 @@ fn verify_once(
         report,
         next_offset: None,
         latest_epoch: -1,
-        open: OpenTransactions::of_log(fs, dir),
+        open: OpenTransactions::default(),
         epochs_reported: false,
     };
     walk.open.set_log_start(first.unwrap_or_default());

@@ -90,6 +90,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
             is_cluster && replicas == 1 && plan.local_retention_ms < 0,
             &[Tiering, DataLoss, RestoreNode],
         ),
+        "LeaderKeepsLostMarkers" => (true, &[Tiering, Transactions, DataLoss, RestoreNode]),
         "BootstrapForgetsProducers" => {
             (min_insync > 1 && !plan.mixes_tiering, &[Tiering, ReplaceNode])
         }

@@ -308,6 +308,7 @@ fn a_newer_manifest_keeps_the_start_offset_of_the_backup() {
             start_offset: Offset(start),
             end_offset: Offset(200),
             last_epoch: Some(LeaderEpoch(EPOCH)),
+            markers_end: None,
             size_bytes: 1000 * segments,
             max_timestamp_ms: 7,
             first_dirty_offset: Offset(start),

@@ -194,6 +194,7 @@ impl Draft {
         let Some(export) = export else { return Ok(false) };
         tier.count(Some(key), |counters| counters.copy_requests += 1);
         let (epochs, last_epoch) = (export.epochs.clone(), export.last_epoch);
+        self.pointer.markers_end = export.markers_end;
         let (start, end) = (export.base_offset, export.end_offset);
         let segment = writer.write_segment(export).await.inspect_err(|error| {
             if matches!(error, TierError::Log(_)) {

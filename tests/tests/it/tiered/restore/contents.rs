@@ -231,10 +231,10 @@ fn a_transaction_that_was_uploaded_in_part_is_aborted() {
     let (mut second, report) = old.replace(&bucket, &no_cleaner);
     assert_eq!(second.values("orders"), ["before", "other"]);
     assert_contains(&report, &["count as aborted: orders-0 at offset 2."]);
-    // After this upload, only the metadata knows the transaction.
+    // After this upload, the last segment has the abort marker that the restored leader has written.
     let _ = second.cli.run_with("produce orders -K :", "e:after\n").ok();
     configs::set(&mut second.client, (configs::TOPIC, "orders"), &[("local.retention.ms", "100")]);
-    wait_until_uploaded(&mut second.client, ORDERS, 7);
+    wait_until_uploaded(&mut second.client, ORDERS, 8);
 
     let (mut third, _) = second.replace(&bucket, &cleaner);
     let _ = third.broker.process().wait_for_line("Compacted the remote segments");

@@ -179,6 +179,7 @@ async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_j
             last_epoch: Some(LEADER_EPOCH),
             min_local_offset: Offset::ZERO,
             commit_epoch: Some(LEADER_EPOCH),
+            markers_end: None,
         }));
         let fetch = FollowerFetch {
             broker_id: BrokerId(2),
@@ -343,19 +344,21 @@ async fn a_leader_is_not_reset_to_the_uploads_of_a_later_leader() {
         append_one_record(log);
         log.become_follower(epoch);
         log.set_remote(Some(storage::RemoteRange {
-            start_offset: Offset::ZERO,
+            start_offset: Offset(5),
             end_offset: Offset(5),
             last_epoch: Some(LEADER_EPOCH),
             min_local_offset: Offset::ZERO,
             commit_epoch: Some(LeaderEpoch(commit_epoch)),
+            markers_end: None,
         }));
-        partition.reset_to_remote(&PartitionRegistration {
+        let registration = PartitionRegistration {
             replicas: BrokerId::list_from_wire(&[0, 1, 2]),
             isr: BrokerId::list_from_wire(&[0, 1]),
             leader: Some(BrokerId(0)),
             leader_epoch: epoch,
             ..PartitionRegistration::default()
-        });
+        };
+        partition.reset_to_remote(&registration, None, &mut None);
         assert_eq!(log.log_end_offset(), Offset(expected_end));
     }
 }

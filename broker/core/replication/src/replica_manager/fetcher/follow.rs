@@ -251,12 +251,6 @@ impl Partition {
         records: &Bytes,
         now_ms: i64,
     ) -> Followup {
-        let release = move |log: LogJob<'_>| log.release_uploaded_transactions(epoch);
-        if !log.check_uploaded_transactions(epoch)
-            && !run_job(log, "release the uploaded transactions", release)
-        {
-            return Followup::Backoff(WRITE_FAILURE_BACKOFF);
-        }
         if records.is_empty() {
             return Followup::UpToDate;
         }

@@ -25,7 +25,7 @@ use super::{FetcherId, Inbox, PartitionKey, RETRY_BACKOFF, key};
 use crate::Partition;
 use crate::ReplicaManager;
 use crate::node::NodeContext;
-use crate::remote_log::{Bootstrap, BootstrapStep};
+use crate::remote_log::{Bootstrap, BootstrapRole, BootstrapStep};
 use crate::throttle::Transfer;
 
 /// The Fetch version used between brokers.
@@ -401,7 +401,7 @@ impl ReplicaFetcher {
             Followup::Bootstrap => {
                 if let Some(remote) = &self.node.remote_log {
                     let new = || remote.clone().bootstrap(key);
-                    self.bootstraps.entry(key).or_insert_with(new).require();
+                    self.bootstraps.entry(key).or_insert_with(new).require(BootstrapRole::Follower);
                 }
                 // The local metadata may not show the leader's last upload yet.
                 self.pause(key, RETRY_BACKOFF);
