@@ -244,7 +244,10 @@ impl Log {
         }
         let first_base_offset = self.stored_start_offset();
         let start = first_base_offset.max(log_start_offset);
-        self.start.update(|offsets| offsets.advance_local(start));
+        self.start.update(|offsets| {
+            offsets.advance_local(start);
+            offsets.on_checkpointed(start);
+        });
         let mut writer = self.lock_writer();
         // Epochs before the first segment may belong to the remote range, which is not known yet.
         let first_epoch = writer.epochs.entries().first().copied();

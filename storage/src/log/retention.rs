@@ -86,7 +86,7 @@ impl Log {
     /// Advances the log start offset to `offset` and returns the new value. A lower offset changes nothing. The next
     /// [`Log::delete_old_segments`] deletes the segments before it. `offset` also becomes the confirmed start offset.
     ///
-    /// The change is durable once `log-start-offset-checkpoint` has been written.
+    /// See [`Log::durable_start_offset`] for the effect of a crash.
     ///
     /// # Errors
     /// Fails if `offset` is above the high watermark, or if the log is tiered or not writable.
@@ -243,12 +243,12 @@ impl Log {
                 self.fs().sync_dir(self.path()).map_err(|source| self.retention_error(source))?;
             }
         }
-        if no_sync.is_none()
-            && let Err((error, operation)) = self.sync_dir(self.path())
-        {
+        drop(no_sync);
+        if let Err((error, operation)) = self.sync_dir(self.path()) {
             self.handle_sync_error(&error, &operation);
             self.check_writable()?;
         }
+        self.make_start_durable(|offsets| offsets.on_removal_synced(first.base_offset()));
         Ok(old.len())
     }
 

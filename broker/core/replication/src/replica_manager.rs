@@ -10,6 +10,7 @@ pub mod log_reports;
 mod moved;
 mod remote;
 mod repairs;
+mod start_checkpoints;
 mod start_checks;
 mod topics;
 

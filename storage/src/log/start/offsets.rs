@@ -23,6 +23,10 @@ pub(crate) struct StartOffsets {
     confirmed: Offset,
     /// The end of the records that retention has deleted, in this process and with the current limits.
     expired_end: Offset,
+    /// The base offset of the first segment that a crash can leave.
+    durable_base: Offset,
+    /// The value of `local` that a checkpoint has made durable.
+    checkpointed: Offset,
     stored: StoredOffsets,
     remote: Option<RemoteRange>,
 }
@@ -34,6 +38,8 @@ impl StartOffsets {
             local: base_offset,
             confirmed: Offset::ZERO,
             expired_end: Offset::ZERO,
+            durable_base: base_offset,
+            checkpointed: Offset::ZERO,
             stored: StoredOffsets::NONE,
             remote: None,
         }
@@ -54,6 +60,17 @@ impl StartOffsets {
     pub(crate) fn confirmed_start(&self) -> Offset {
         let committed = self.remote.map_or(Offset::ZERO, |range| range.start_offset);
         self.confirmed.max(committed).min(self.log_start())
+    }
+
+    /// Returns the lowest log start offset that this replica can have after a crash.
+    pub(crate) fn durable_start(&self) -> Offset {
+        let committed = self.remote.map_or(Offset::ZERO, |range| range.start_offset);
+        self.durable_base.max(self.checkpointed).max(committed).min(self.log_start())
+    }
+
+    /// Returns whether the names of the segments do not durably record `local`.
+    pub(crate) fn needs_checkpoint(&self) -> bool {
+        self.local > self.durable_base
     }
 
     /// Returns the offset below which the local copies of the records in `range` must not be read.
@@ -117,6 +134,16 @@ impl StartOffsets {
         self.advance_local(offset);
     }
 
+    /// Records that the removal of the segments before `offset` is durable.
+    pub(crate) fn on_removal_synced(&mut self, offset: Offset) {
+        self.durable_base = self.durable_base.max(offset.min(self.local));
+    }
+
+    /// Records that the checkpoint hides the records before `offset`.
+    pub(crate) fn on_checkpointed(&mut self, offset: Offset) {
+        self.checkpointed = self.checkpointed.max(offset.min(self.local));
+    }
+
     /// Records that the retention limits have changed, so that they may keep a new copy of the deleted records.
     pub(crate) fn forget_expiry(&mut self) {
         self.expired_end = Offset::ZERO;
@@ -149,6 +176,8 @@ impl StartOffsets {
         self.local = self.local.min(log_end);
         self.confirmed = self.confirmed.min(log_end);
         self.expired_end = self.expired_end.min(log_end);
+        self.durable_base = self.durable_base.min(log_end);
+        self.checkpointed = self.checkpointed.min(log_end);
         self.stored.removal = self.stored.removal.min(log_end);
     }
 
@@ -156,6 +185,7 @@ impl StartOffsets {
     pub(crate) fn restart_at(&mut self, offset: Offset) {
         self.truncate_to(offset);
         self.local = offset;
+        self.durable_base = offset;
     }
 
     /// Panics in a debug build if an invariant is violated.

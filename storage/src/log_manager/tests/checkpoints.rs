@@ -93,6 +93,41 @@ fn ignores_corrupt_checkpoints() {
     assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(5));
 }
 
+/// A checkpoint runs at each fsync of the retention pass, and the power fails right after it.
+#[test]
+fn a_start_offset_survives_a_crash_once_it_is_reported_as_durable() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    append_durably(&log, 5);
+    log.roll().unwrap();
+    append_durably(&log, 5);
+    log.delete_records_before(Offset(5)).unwrap();
+    assert_eq!(log.durable_start_offset(), Offset::ZERO);
+    manager.checkpoint_log_start_offsets();
+    assert_eq!(log.durable_start_offset(), Offset(5));
+
+    let (states, mem) = (Arc::new(Mutex::new(Vec::new())), machine.mem.clone());
+    let (captured, weak) = (Arc::clone(&states), Arc::downgrade(&manager));
+    machine.faulty.on_each_sync(move || {
+        if let Some(manager) = weak.upgrade().filter(|manager| !manager.is_checkpointing()) {
+            manager.checkpoint_log_start_offsets();
+            captured.lock().push(mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
+        }
+    });
+    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    machine.faulty.on_each_sync(|| {});
+    let states = std::mem::take(&mut *states.lock());
+    assert!(!states.is_empty());
+    for mem in states {
+        let faulty = FaultyFs::new(Arc::new(mem.clone()));
+        let (restarted, _) = Machine { mem, faulty, ..Machine::new(&["/a"]) }.start();
+        assert_eq!(restarted.get(&partition(0)).unwrap().log_start_offset(), Offset(5));
+    }
+    manager.checkpoint_log_start_offsets();
+    assert!(read(&machine, LOG_START_CHECKPOINT).is_empty());
+}
+
 #[test]
 fn failed_checkpoint_write_takes_directory_offline() {
     let machine = Machine::new(&["/a", "/b"]);

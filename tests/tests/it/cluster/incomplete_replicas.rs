@@ -102,6 +102,27 @@ fn only_deletions_that_hold_for_all_replicas_spread() {
     }
 }
 
+#[test]
+fn deleted_records_stay_deleted_when_all_replicas_crash() {
+    let mut cluster = Cluster::start(&[]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "trimmed", &NODES);
+    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+    let topics = vec![delete_records::DeleteRecordsTopic { name: "trimmed".into(), partitions }];
+    let request = delete_records::Request { topics, timeout_ms: 30_000 };
+    let response = Client::connect(&cluster.bootstrap_of(1)).call(2, &request);
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 2, "{response:?}");
+    NODES.into_iter().for_each(|id| cluster.kill(id));
+
+    // The former leader stays offline.
+    [2, 3].into_iter().for_each(|id| cluster.launch(id));
+    for id in [2, 3] {
+        cluster.wait_until_serving(id);
+        let start = wait_until("the replica responds", || start_offset(&cluster, id, "trimmed"));
+        assert_eq!(start, 2, "node {id}");
+    }
+}
+
 /// Starts a cluster in which node 1 leads the topic `pair`, and the follower on node 2 lacks offset 0.
 fn start_with_incomplete_follower() -> Cluster {
     let mut cluster = Cluster::start(&[

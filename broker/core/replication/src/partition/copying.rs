@@ -187,6 +187,7 @@ impl Partition {
         }
         log.delete_records_before(start_offset)?;
         self.wake_waiters();
+        self.request_start_checkpoint();
         Ok(None)
     }
 

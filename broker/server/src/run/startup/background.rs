@@ -108,6 +108,8 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     spawn(async move { replicas.context().repairs.run(&node, &replicas).await });
+    let replicas = broker.replicas().clone();
+    spawn(async move { replicas.checkpoint_starts().await });
     let lag_broker = broker.clone();
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());

@@ -55,7 +55,8 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
         leader_epoch,
         offset: end,
         last_fetched_epoch: log.epoch_for_offset(end - 1),
-        log_start_offset: log.log_start_offset(),
+        // The leader relies on this offset for DeleteRecords and for confirmations.
+        log_start_offset: log.durable_start_offset(),
         tags: FollowerTags::of(log, partition.health()),
     })
 }
