@@ -21,7 +21,9 @@ use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, retry_with_reserve};
-use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
+use crate::files::checkpoint::offsets::{
+    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
+};
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -125,7 +127,7 @@ impl LogJob<'_> {
     ) -> Result<(), TruncateError> {
         self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
         // After a crash, the old entries would hide the new copy, or declare it compacted.
-        for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
+        for name in [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT, CLEANER_CHECKPOINT] {
             self.dir().write_checkpoint(self.fs(), name, |current| {
                 let mut offsets = current.clone();
                 if let Some(entry) = offsets.get_mut(&self.topic_partition) {

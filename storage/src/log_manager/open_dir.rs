@@ -85,8 +85,12 @@ impl ManagedDir {
             }
         }
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
-        let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
+        let mut log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
         let confirmed_starts = self.read_checkpoint(CONFIRMED_START_CHECKPOINT)?;
+        if log_starts.is_empty() && offsets::is_lost(self.fs(), path, LOG_START_CHECKPOINT) {
+            // Every deletion that ends inside a segment is confirmed, or its offset is in the metadata.
+            log_starts.clone_from(&confirmed_starts);
+        }
         let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
         let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
         let checkpoints = [
@@ -120,7 +124,7 @@ impl ManagedDir {
         })
     }
 
-    /// Treats a corrupt checkpoint as empty. That only makes recovery scan more, or exposes deleted records again.
+    /// Treats a corrupt checkpoint as empty. That makes recovery scan more, or use the confirmed start offsets.
     fn read_checkpoint(&self, name: &'static str) -> Option<HashMap<TopicPartition, Offset>> {
         let path = self.log_dir().path();
         let offsets = match offsets::read(self.fs(), path, name) {

@@ -88,7 +88,7 @@ impl fmt::Display for Remedy {
             Self::DeleteChecksums => "stop the broker and delete the file: it is rebuilt",
             Self::DeleteCheckpoint => "stop the broker and delete the file: startup does not need it",
             Self::EditLogStart => {
-                "stop the broker and correct the line by hand: without it, deleted records may reappear"
+                "stop the broker and delete the file: the confirmed start offsets then replace it"
             }
             Self::DeletePartitionMetadata => {
                 "stop the broker and delete the file: the topic ID is restored from the metadata"
