@@ -29,6 +29,8 @@ pub struct FollowerTags {
 pub struct LeaderTags {
     /// The confirmed start offset, if it is below the log start offset.
     pub confirmed_start: Option<Offset>,
+    /// The size of the leader's log if `confirmed_start` is set, and otherwise zero.
+    pub log_bytes: u64,
     /// The removal offset, if it is above the fetch offset.
     pub removal_offset: Option<Offset>,
     pub is_tiered: bool,
@@ -83,6 +85,7 @@ impl LeaderTags {
         Self {
             confirmed_start: Offset::from_wire(data.barnabas_confirmed_start),
             removal_offset: Offset::from_wire(data.barnabas_removal_offset),
+            log_bytes: u64::try_from(data.barnabas_log_bytes).unwrap_or(0),
             is_tiered: data.barnabas_tiered,
             must_recopy: data.barnabas_recopy,
         }
@@ -92,6 +95,7 @@ impl LeaderTags {
     pub fn encode(self, data: &mut PartitionData) {
         data.barnabas_confirmed_start = Offset::to_wire(self.confirmed_start);
         data.barnabas_removal_offset = Offset::to_wire(self.removal_offset);
+        data.barnabas_log_bytes = i64::try_from(self.log_bytes).unwrap_or(i64::MAX);
         data.barnabas_tiered = self.is_tiered;
         data.barnabas_recopy = self.must_recopy;
     }

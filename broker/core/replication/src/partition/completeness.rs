@@ -122,8 +122,10 @@ impl Partition {
         log_start: Offset,
     ) -> LeaderTags {
         let Some(log) = self.log() else { return LeaderTags::default() };
+        let confirmed_start = Some(log.confirmed_start_offset()).filter(|start| *start < log_start);
         LeaderTags {
-            confirmed_start: Some(log.confirmed_start_offset()).filter(|start| *start < log_start),
+            confirmed_start,
+            log_bytes: confirmed_start.map_or(0, |_| log.size()),
             removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
             is_tiered: log.config().remote_storage_enable,
             // Only a follower outside the ISR discards its log, so a healthy partition needs no lock here.

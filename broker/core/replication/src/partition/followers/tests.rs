@@ -197,14 +197,18 @@ async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_j
 
 #[tokio::test(start_paused = true)]
 async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_deleted() {
-    for (confirmed, losses) in [(-1, 0), (0, 1)] {
+    for (confirmed, retention_bytes, losses) in [(-1, -1, 0), (0, -1, 1), (0, 500, 0), (0, 501, 1)]
+    {
         let logs = open_logs();
         let partition = lead(&logs);
+        let log = partition.log().unwrap();
+        log.update_config(LogConfig { retention_bytes, ..LogConfig::clone(&log.config()) });
         receive(&partition, 1, 0, LeaderTags::default());
         let data = protocol_codec::messages::fetch::PartitionData {
             error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
             log_start_offset: 10,
             barnabas_confirmed_start: confirmed,
+            barnabas_log_bytes: 500,
             ..Default::default()
         };
         assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);

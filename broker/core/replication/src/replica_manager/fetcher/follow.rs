@@ -168,9 +168,10 @@ impl Partition {
         // A broker that returns after a long time fetches before its clock is confirmed.
         let wall_ms = Some(self.estimated_wall_ms());
         let job = move |log: LogJob<'_>| {
-            // A log that lacks the newer records cannot determine whether the leader has applied `retention.bytes`.
+            // This log lacks the newer records, so its `retention.bytes` applies to the size of the leader's log.
+            let limit = u64::try_from(log.config().retention_bytes);
             let unexpired_from = leader.tags.confirmed_start.filter(|_| {
-                log.config().retention_bytes < 0
+                !limit.is_ok_and(|limit| leader.tags.log_bytes >= limit)
                     && !matches!(
                         log.retention_before(offset, wall_ms),
                         Ok(PrefixRetention::Expired)
