@@ -51,6 +51,7 @@
 //! | `job.rs` | the changes that run on the job queue of the log directory |
 //! | `truncate.rs` | truncation |
 //! | `retention.rs`, `deleted_files.rs` | retention; removing the files of segments |
+//! | `split.rs` | deleting the committed part of a segment on a full disk |
 //! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
@@ -108,6 +109,7 @@ mod roll;
 mod sealed;
 #[cfg(test)]
 mod sole_replica;
+mod split;
 pub(crate) mod start;
 pub mod sync_queue;
 mod tick;

@@ -164,7 +164,7 @@ impl Log {
         true
     }
 
-    fn seal(&self, segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
+    pub(super) fn seal(&self, segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
         for segment in segments {
             let operation = |error| (error, format!("cannot write the indexes of {segment}"));
             for file in segment.seal(self.fs()).map_err(operation)?.into_iter().flatten() {

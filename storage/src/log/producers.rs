@@ -5,6 +5,7 @@
 //! becomes the only record of their producers.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -134,7 +135,7 @@ pub(super) fn load(
     for offset in offsets.into_iter().filter(|offset| !is_of_segment(*offset)) {
         remove(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX));
     }
-    replay(fs, segments, from, &mut producers, &mut |_| {})?;
+    replay(fs, segments, from..Offset::MAX, &mut producers, &mut |_| {})?;
     Ok(producers)
 }
 
@@ -162,7 +163,7 @@ pub(super) fn state_before(
             break;
         }
     }
-    replay(fs, segments, from, &mut producers, &mut |_| {})?;
+    replay(fs, segments, from..base_offset, &mut producers, &mut |_| {})?;
     Ok(producers)
 }
 
@@ -177,14 +178,15 @@ pub(super) fn remove(fs: &dyn Fs, path: &Path) {
     }
 }
 
-/// Applies all batches from offset `from` to `producers`, calling `on_abort` for each aborted transaction.
+/// Applies the batches that begin at `offsets` to `producers`, calling `on_abort` for each aborted transaction.
 pub(super) fn replay(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
-    from: Offset,
+    offsets: Range<Offset>,
     producers: &mut ProducerStateManager,
     on_abort: &mut dyn FnMut(AbortedTxn),
 ) -> Result<(), SegmentError> {
+    let from = offsets.start;
     let first = segments.partition_point(|segment| segment.base_offset() <= from);
     for segment in &segments[first.saturating_sub(1)..] {
         if segment.size() == 0 {
@@ -193,7 +195,7 @@ pub(super) fn replay(
         let position = segment.position_before(fs, from)?;
         let mut scan = segment.scan_in_bulk(fs, position)?;
         while let Some(at) = scan.next()? {
-            if Offset(at.header.base_offset) >= from {
+            if offsets.contains(&Offset(at.header.base_offset)) {
                 replay_batch(fs, segment, &at, producers, on_abort)?;
             }
         }

@@ -15,6 +15,7 @@ use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::read::with_next_base;
+use super::split::ExpiredPrefix;
 use super::tiering::RemoteAgreement;
 use super::{Log, Unwritable, deleted_files, producers};
 use crate::Violation;
@@ -105,7 +106,8 @@ impl Log {
 
     /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
     /// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload, and a
-    /// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`.
+    /// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`. On a full disk, it also deletes the
+    /// committed part of the first segment.
     ///
     /// # Errors
     /// Fails on an I/O error or corruption, or if the log is not writable.
@@ -122,7 +124,8 @@ impl Log {
             self.roll_for_cleaning(&config, now.latest_ms)?;
         }
         if self.deletable(&config, now)?.segments.is_empty() {
-            return Ok(0);
+            let Some(prefix) = self.expired_prefix(&config, now)? else { return Ok(0) };
+            return self.delete_prefix(&prefix).map(usize::from);
         }
         // Exclude a flush, which would write the indexes of deleted segments; a truncation or compaction, which would
         // change the selection; and a recreation of the partition, whose new files would be renamed.
@@ -285,7 +288,7 @@ impl Log {
 
     /// Writes the leader epochs of a tiered log, which recovery cannot rebuild from deleted segments. An outdated file
     /// would make the log appear to have diverged from the bucket, so a full disk removes the file instead.
-    fn persist_remote_epochs(&self) -> io::Result<()> {
+    pub(super) fn persist_remote_epochs(&self) -> io::Result<()> {
         if !self.is_tiered() || !self.lock_writer().durability.has_unwritten_epochs() {
             return Ok(());
         }
@@ -336,6 +339,44 @@ impl Log {
     ) -> Result<DeletableSegments, SegmentError> {
         let limits = self.retention_limits(config)?;
         self.with_segments(|segments| self.deletable_of(segments, &limits, now))
+    }
+
+    /// On a full disk, selects the committed part of the first segment if it may be deleted and the rest is uncommitted.
+    fn expired_prefix(
+        &self,
+        config: &LogConfig,
+        now: ClockReading,
+    ) -> Result<Option<ExpiredPrefix>, RetentionError> {
+        if !self.dir().is_full() || self.high_watermark() == self.log_end_offset() {
+            return Ok(None);
+        }
+        let truncations = self.writer.lock().durability.truncations();
+        let high_watermark = self.high_watermark();
+        let limits = self.retention_limits(config)?;
+        let prefix = self.with_segments(|segments| -> Result<_, SegmentError> {
+            let Some(segment) = segments.first().filter(|first| first.size() > 0) else {
+                return Ok(None);
+            };
+            let kept = segment.find_offset(self.fs(), high_watermark, segment.size())?;
+            let Some(kept) = kept.filter(|batch| batch.position > 0) else { return Ok(None) };
+            let end_offset = high_watermark.min(Offset(kept.header.base_offset));
+            let is_excess = u64::try_from(limits.bytes)
+                .is_ok_and(|limit| limits.size.saturating_sub(limit) >= kept.position);
+            let is_deletable = end_offset <= limits.start_offset
+                || end_offset <= limits.end_offset
+                    && (is_excess || self.is_too_old(segment, limits.ms, limits.is_tiered, now)?);
+            let segment = Arc::clone(segment);
+            Ok(is_deletable.then_some(ExpiredPrefix {
+                segment,
+                end_offset,
+                position: kept.position,
+                truncations,
+            }))
+        })?;
+        if let Some(prefix) = &prefix {
+            self.check_deletion(prefix.end_offset, limits.remote_end)?;
+        }
+        Ok(prefix)
     }
 
     fn retention_limits(&self, config: &LogConfig) -> Result<RetentionLimits, SegmentError> {
@@ -449,7 +490,7 @@ impl Log {
         Ok(now.earliest_ms.saturating_sub(newest_ms) > limit_ms)
     }
 
-    fn retention_error(&self, source: io::Error) -> RetentionError {
+    pub(super) fn retention_error(&self, source: io::Error) -> RetentionError {
         if !is_out_of_space(&source) {
             let reason = format!("cannot delete segments of {}: {source}", self.topic_partition);
             self.context().dir.take_offline(&reason);

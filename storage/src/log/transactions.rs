@@ -273,6 +273,6 @@ fn aborted_in(
 ) -> Result<Vec<AbortedTxn>, SegmentError> {
     let mut aborted = Vec::new();
     let from = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-    producers::replay(fs, segments, from, producers, &mut |txn| aborted.push(txn))?;
+    producers::replay(fs, segments, from..Offset::MAX, producers, &mut |txn| aborted.push(txn))?;
     Ok(aborted)
 }

@@ -197,7 +197,13 @@ fn is_equal(log: &dyn File, start: u64, end: u64, other: &dyn File) -> io::Resul
     Ok(equal)
 }
 
-fn copy_range(fs: &dyn Fs, log: &dyn File, start: u64, end: u64, to: &Path) -> io::Result<()> {
+pub(in crate::log) fn copy_range(
+    fs: &dyn Fs,
+    log: &dyn File,
+    start: u64,
+    end: u64,
+    to: &Path,
+) -> io::Result<()> {
     let copy = fs.open(to, OpenMode::Create)?;
     for_each_chunk(log, start, end, &mut |position, bytes| {
         write_all_at(&*copy, &mut [IoSlice::new(bytes)], position - start)
