@@ -97,7 +97,7 @@ pub struct LogManagerConfig {
     pub default_log_config: LogConfig,
     /// `num.recovery.threads.per.data.dir`. Also used to close logs.
     pub recovery_threads_per_data_dir: usize,
-    /// Maximum number of fsync threads per log directory. With 0, the caller must run
+    /// Maximum number of fsync threads per log directory, and of threads that delete segments. With 0, the caller must run
     /// [`crate::log::sync_queue::SyncQueue::run_pending`].
     pub sync_threads_per_data_dir: usize,
     /// Maximum number of open segment files across all log directories.

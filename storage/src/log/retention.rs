@@ -116,6 +116,14 @@ impl Log {
         now: impl Into<ClockReading>,
     ) -> Result<usize, RetentionError> {
         let now: ClockReading = now.into();
+        if self.prepare_retention(now)? { self.apply_retention(now) } else { Ok(0) }
+    }
+
+    /// Runs the part of [`Log::delete_old_segments`] that needs no fsync. Returns whether anything can be deleted.
+    pub(crate) fn prepare_retention(
+        self: &Arc<Self>,
+        now: ClockReading,
+    ) -> Result<bool, RetentionError> {
         let config = self.config.load();
         if config.remote_storage_enable && !config.remote_log_copy_disable {
             self.roll_for_upload(&config, now.latest_ms)?;
@@ -123,6 +131,16 @@ impl Log {
         if config.rolls_when_idle {
             self.roll_for_cleaning(&config, now.latest_ms)?;
         }
+        Ok(!self.deletable(&config, now)?.segments.is_empty()
+            || self.expired_prefix(&config, now)?.is_some())
+    }
+
+    /// Runs the rest of [`Log::delete_old_segments`].
+    pub(crate) fn apply_retention(
+        self: &Arc<Self>,
+        now: ClockReading,
+    ) -> Result<usize, RetentionError> {
+        let config = self.config.load();
         if self.deletable(&config, now)?.segments.is_empty() {
             let Some(prefix) = self.expired_prefix(&config, now)? else { return Ok(0) };
             return self.delete_prefix(&prefix).map(usize::from);
