@@ -16,7 +16,7 @@ use storage_types::AbortedTxn;
 use super::transactions::producer_marker;
 use super::{Log, Writer};
 use crate::files::names;
-use crate::fs::{Fs, OpenMode, read_file, write_whole};
+use crate::fs::{Fs, OpenMode, read_file, rewrite_at, write_whole};
 use crate::log::producer_state::{
     CompletedTxn, ProducerBatch, ProducerStateEntry, ProducerStateManager, snapshot,
 };
@@ -79,10 +79,16 @@ pub(super) fn persist_snapshot(
     content: Option<&[u8]>,
 ) -> io::Result<()> {
     let path = names::path(dir, offset, SNAPSHOT_SUFFIX);
+    let file = fs.open(&path, OpenMode::Create)?;
     if let Some(content) = content {
-        write(fs, &path, content)?;
+        write_whole(&*file, content)?;
+    } else {
+        // The file was closed without an fsync, so the error of its writeback may have been lost.
+        let content = read_file(fs, &path, snapshot::SNAPSHOT_BYTES_MAX)?;
+        snapshot::decode(&content).map_err(io::Error::other)?;
+        rewrite_at(&*file, &content, 0)?;
     }
-    fs.open(&path, OpenMode::ReadWrite)?.sync_data()?;
+    file.sync_data()?;
     fs.sync_dir(dir)
 }
 

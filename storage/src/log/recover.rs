@@ -9,7 +9,8 @@
 //! - Otherwise it is a torn write, or a hole that a power failure left in `acks<=1` data. The log is truncated
 //!   there, and the removed bytes are saved and logged.
 //!
-//! Recovered data is fsynced before the log is used, because consumers will see it.
+//! Recovered data is made durable before the log is used, because consumers will see it. Whatever was not known to be
+//! durable is written again before the fsync ([`crate::fs::rewrite_at`]).
 //!
 //! | file | contents |
 //! |---|---|
@@ -144,6 +145,8 @@ struct LogLoader<'a> {
     path: Arc<Path>,
     segments: Vec<Arc<Segment>>,
     epochs: LeaderEpochCache,
+    /// The contents of the leader epoch checkpoint.
+    epoch_file: Vec<u8>,
     epochs_changed: bool,
     /// The leader epoch checkpoint is missing or corrupt.
     epochs_lost: bool,
@@ -170,6 +173,7 @@ impl Log {
             path: Arc::clone(&path),
             segments: Vec::new(),
             epochs: LeaderEpochCache::new(),
+            epoch_file: Vec::new(),
             epochs_changed: false,
             epochs_lost: false,
             recovery: LogRecovery::default(),
@@ -183,7 +187,7 @@ impl Log {
         loader.read_epochs()?;
         let next_offset = loader.next_offset()?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
-        let epochs_written = loader.write_epochs()?;
+        let epochs_written = loader.write_epochs(next_offset)?;
         loader.check_sealed_files(&checksums, &names)?;
         let LogLoader { segment_dir, segments, epochs, recovery, .. } = loader;
         let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
@@ -333,7 +337,10 @@ impl LogLoader<'_> {
     fn read_epochs(&mut self) -> Result<(), OpenLogError> {
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         let decoded = match read_file(self.fs, &path, EPOCHS_BYTES_MAX) {
-            Ok(bytes) => LeaderEpochCache::decode(&bytes).map_err(|error| error.to_string()),
+            Ok(bytes) => {
+                self.epoch_file = bytes;
+                LeaderEpochCache::decode(&self.epoch_file).map_err(|error| error.to_string())
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.epochs_lost = true;
                 return Ok(());

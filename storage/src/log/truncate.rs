@@ -357,7 +357,7 @@ impl Log {
     /// Fsyncs `partition.metadata` and the directory. Without the topic ID, the files could be mistaken for those of a
     /// recreated topic.
     pub(super) fn sync_metadata_and_dir(&self) -> io::Result<()> {
-        partition_metadata::sync(self.fs(), self.path())?;
+        partition_metadata::sync(self.fs(), self.path(), self.topic_id.get().copied())?;
         self.fs().sync_dir(self.path())
     }
 

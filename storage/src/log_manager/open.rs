@@ -126,7 +126,11 @@ impl ManagedDir {
         flush_timer: &FlushTimer,
         producer_count: &Arc<AtomicUsize>,
     ) -> io::Result<Self> {
-        let fs = &WatchedFs::wrap(fs, dir.log_dir.io());
+        let watched = WatchedFs::wrap(fs, dir.log_dir.io(), dir.log_dir.path());
+        let fs = &watched.unwrap_or_else(|error| {
+            dir.log_dir.take_offline(&format!("cannot open the directory: {error}"));
+            Arc::clone(fs)
+        });
         let mut started = JournalStartup::default();
         let mut has_lost_journal = false;
         if !dir.log_dir.is_offline() {

@@ -223,13 +223,13 @@ impl DirLoader<'_> {
             topic_id,
             is_damaged: false,
         };
-        let stored_id = self.read_topic_id(path).map_err(|error| {
+        let recovery_point = self.recovery_points.get(partition).copied().unwrap_or_default();
+        let stored_id = self.recover_topic_id(path, recovery_point).map_err(|error| {
             let reason =
-                format!("cannot read the partition.metadata in {}: {error}", path.display());
+                format!("cannot use the partition.metadata in {}: {error}", path.display());
             self.fail(&reason);
             failed(None, reason)
         })?;
-        let recovery_point = self.recovery_points.get(partition).copied().unwrap_or_default();
         let topic_id = match stored_id {
             StoredTopicId::Present(topic_id) => Some(topic_id),
             // A recovery point proves that the file was once fsynced, so it is missing for another reason.
@@ -302,10 +302,15 @@ impl DirLoader<'_> {
         self.dir.log_dir().take_offline(reason);
     }
 
-    /// Reads the topic ID from `partition.metadata`.
-    fn read_topic_id(&self, path: &Path) -> io::Result<StoredTopicId> {
+    /// Reads the topic ID from `partition.metadata`, and writes it again unless it is known to be durable.
+    fn recover_topic_id(&self, path: &Path, recovery_point: Offset) -> io::Result<StoredTopicId> {
         match partition_metadata::read(self.dir.fs(), path) {
-            Ok(Some(topic_id)) => Ok(StoredTopicId::Present(topic_id)),
+            Ok(Some(topic_id)) => {
+                if !self.is_clean && recovery_point == Offset::ZERO {
+                    partition_metadata::rewrite(self.dir.fs(), path, topic_id)?;
+                }
+                Ok(StoredTopicId::Present(topic_id))
+            }
             Ok(None) | Err(PartitionMetadataError::Blank) => Ok(StoredTopicId::Missing),
             Err(PartitionMetadataError::Io(error))
                 if error.kind() != io::ErrorKind::InvalidData =>

@@ -159,12 +159,12 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         Ok(Some(batch))
     }
 
-    /// Verifies the checksum of the batch that `next` just returned.
-    pub(crate) fn verify(
-        &mut self,
+    /// Verifies the checksum of the batch that `next` just returned, and returns its bytes.
+    pub(crate) fn verify<'b>(
+        &'b mut self,
         batch: &BatchAt,
-        buffer: &mut Vec<u8>,
-    ) -> Result<(), SegmentError> {
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<&'b [u8], SegmentError> {
         let size = batch.header.size();
         let segment = self.segment;
         let bytes = if size <= self.window.as_ref().len() {
@@ -177,7 +177,8 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         };
         BatchView::read(bytes)
             .and_then(|view| view.verify_checksum())
-            .map_err(|error| segment.corrupt(batch.position, error))
+            .map_err(|error| segment.corrupt(batch.position, error))?;
+        Ok(bytes)
     }
 
     fn header_bytes(&mut self) -> Result<&[u8], SegmentError> {

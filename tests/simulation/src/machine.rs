@@ -83,6 +83,19 @@ impl Machine {
         }
     }
 
+    /// Ends the errors of a failing disk. The page cache may keep bytes that have not reached the disk.
+    pub(crate) fn end_disk_errors(&self) {
+        // A real node detects the write errors when it checks these.
+        self.running_markers.lock().clear();
+        for disk in &self.disks {
+            disk.faults.lock().error_probability = 0.0;
+            disk.files().discard_write_errors();
+            if kernel::random(|rng| rng.u8(..4)) == 0 {
+                disk.files().evict_clean_pages();
+            }
+        }
+    }
+
     pub(crate) fn replace_disk(&self, index: usize) {
         self.disks[index].replace(MemFs::new());
         self.disks[index].faults.lock().full_until = Duration::ZERO;

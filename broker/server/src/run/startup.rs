@@ -379,7 +379,12 @@ impl Node {
         background::watch_dynamic_configs(broker, logs);
         background::start_cleaner(broker, logs)?;
         background::start_log_moves(broker, logs);
-        background::start_ticking(logs, broker.clock(), self.all_offline.clone())?;
+        background::start_ticking(
+            logs,
+            self.host.clone(),
+            broker.clock(),
+            self.all_offline.clone(),
+        )?;
         let scrub = settings::scrub(&broker.config());
         self.scrubber = Some(Scrubber::start(logs, scrub).map_err(StartError::Thread)?);
 

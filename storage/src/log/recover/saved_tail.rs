@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::damaged::is_set_aside;
-use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, write_all_at};
+use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, rewrite_at, write_all_at};
 
 /// The part of the file name between the base offset and the truncation position.
 pub(crate) const CUT_INFIX: &str = ".log.cut-";
@@ -178,6 +178,9 @@ fn free_name(
         }
         let earlier = fs.open(&to, OpenMode::ReadWrite)?;
         if earlier.len()? == end - start && is_equal(log, start, end, &*earlier)? {
+            for_each_chunk(log, start, end, &mut |position, bytes| {
+                rewrite_at(&*earlier, bytes, position - start)
+            })?;
             earlier.sync_data()?;
             return Ok(None);
         }

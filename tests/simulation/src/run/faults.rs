@@ -194,8 +194,9 @@ pub(super) fn inject(
             disk.faults.lock().error_probability = pick(&[0.02, 1.0]);
             after(world, duration, || {
                 if node.has_failed_disk.get() {
-                    tracing::info!("Rebooting node {} to repair its disk", node.id);
-                    node.power_off();
+                    let reboots = one_in(3);
+                    tracing::info!(reboots, "Repairing the disk of node {}", node.id);
+                    if reboots { node.power_off() } else { node.repair_disks() }
                 }
             });
         }

@@ -95,10 +95,16 @@ impl Node {
     /// Cuts the power. This also ends the errors of a failing disk.
     pub(super) fn power_off(&self) {
         kernel::power_off(self.id);
-        self.kill();
+        self.repair_disks();
         self.machine.lose_page_cache();
-        self.machine.disks.iter().for_each(|disk| disk.faults.lock().error_probability = 0.0);
-        self.has_failed_disk.set(false);
+    }
+
+    /// Ends the errors of a failing disk, and kills the process without a reboot.
+    pub(super) fn repair_disks(&self) {
+        self.kill();
+        if self.has_failed_disk.take() {
+            self.machine.end_disk_errors();
+        }
     }
 
     fn damage_file(&self) {

@@ -28,7 +28,7 @@ use storage::{CleanerClock, ClockReading, LogManager, RecoveryReport, TickReport
 use tokio::sync::{Notify, watch};
 
 use super::super::settings;
-use super::StartError;
+use super::{Host, StartError};
 use crate::broker::Broker;
 use crate::coordinator_log::ReplicaLog;
 use crate::share::ShareManager;
@@ -264,15 +264,26 @@ pub(super) fn start_log_moves(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
 /// Starts retention and checkpoints. `all_offline` becomes true once no log directory is left.
 pub(super) fn start_ticking(
     logs: &Arc<LogManager>,
+    host: Arc<dyn Host>,
     clock: Clock,
     all_offline: watch::Sender<bool>,
 ) -> Result<(), StartError> {
+    let runtime = tokio::runtime::Handle::current();
     let on_report = move |report: TickReport| {
         for (dir, reason) in &report.newly_offline {
             tracing::error!(dir = %dir.display(), "Log directory is offline: {reason}");
         }
         if report.all_offline {
             all_offline.send_replace(true);
+        }
+        for (dir, _) in report.newly_offline {
+            let host = host.clone();
+            // The directory may have lost writes. Its disk may also hang, so this thread must not wait for it.
+            runtime.spawn_blocking(move || {
+                if let Err(error) = host.remove_running_marker(&dir) {
+                    tracing::warn!(dir = %dir.display(), %error, "Failed to remove the running marker");
+                }
+            });
         }
     };
     logs.start_ticking(move || clock.read(), on_report).map_err(StartError::Thread)
