@@ -102,9 +102,9 @@ impl fmt::Display for Remedy {
                  storage repair' continues with the data in the segment files"
             }
             Self::RestoreMetadata => {
-                "if this node is the only controller, restore the whole directory from a backup \
-                 taken while the node was stopped: later changes to topics, configs and other \
-                 metadata are lost, but no records"
+                "start the node, which repairs its metadata if a good copy exists; otherwise \
+                 restore the whole directory from a backup taken while the node was stopped: later \
+                 changes to topics, configs and other metadata are lost, but no records"
             }
         })
     }

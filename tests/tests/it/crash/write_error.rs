@@ -7,6 +7,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use protocol_codec::messages::create_topics;
 use storage::files::running_marker;
 use storage::fs::{Fs, RealFs, WatchedFs};
 use tests::barnabas::{Barnabas, Node};
@@ -147,7 +148,8 @@ fn a_write_error_invalidates_the_running_marker() {
 fn each_log_directory_of_a_file_system_receives_its_write_error() {
     for mkfs in FILE_SYSTEMS {
         let mut machine = Machine::new(mkfs);
-        let (dir, real): (_, Arc<dyn Fs>) = (machine.node.data(), Arc::new(RealFs));
+        let dir = machine.node.data();
+        let real: Arc<dyn Fs> = Arc::new(RealFs);
         std::fs::create_dir_all(dir.join("orders-0")).unwrap();
         let both = [(); 2].map(|()| WatchedFs::wrap(&real, &Arc::default(), &dir).unwrap());
         std::fs::write(machine.segment(), RECORD).unwrap();
@@ -155,5 +157,41 @@ fn each_log_directory_of_a_file_system_receives_its_write_error() {
         for fs in both.iter().chain(&both) {
             fs.sync_all(&dir).unwrap_err();
         }
+    }
+}
+
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn metadata_survives_a_failed_write_of_the_raft_store() {
+    for mkfs in FILE_SYSTEMS {
+        let mut machine = Machine::new(mkfs);
+        let mut broker = machine.node.start();
+        machine.disk.fail_writes_of("failed-topic");
+        // The entry spans several pages, which later writes do not touch again.
+        let topic = |number| create_topics::CreatableTopic {
+            name: format!("failed-topic-{number:0200}").into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request = create_topics::Request {
+            topics: (0..100).map(topic).collect(),
+            timeout_ms: 30_000,
+            ..Default::default()
+        };
+        let mut client = Client::connect(&broker.bootstrap());
+        client.send(7, &request);
+        assert!(!broker.process().wait_for_end().success());
+        machine.disk.limit(DiskLimits::default());
+
+        let (broker, load) = machine.start_with_records();
+        let mut broker = machine.cut_power(broker);
+        load.check(&broker.bootstrap());
+        let output = broker.process().output();
+        assert!(
+            !output.contains("Repairing the metadata"),
+            "both copies must be durable: {output}"
+        );
+        broker.stop();
     }
 }
