@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod chaos;
+mod damaged_metadata;
 mod dedicated;
 mod deleted_topics;
 mod describe_producers;

@@ -44,6 +44,7 @@ pub(super) const FAULTS: &[Feature] = &[
     RestoreNode,
     DamageFile,
     DamageFile,
+    CorruptMetadata,
 ];
 
 /// Selects the faults of the network and the scheduler.
@@ -239,6 +240,7 @@ fn stop(world: &World, node: &Node, fault: Feature) {
             tracing::info!("Replacing the disks {disks:?} of node {}", node.id);
             disks.into_iter().for_each(|index| node.machine.replace_disk(index));
         }
+        CorruptMetadata => node.machine.corrupt_metadata(),
         RestoreNode => node.machine.restore(node.backup.take().expect("the fault is tolerated")),
         _ => {}
     }
@@ -260,6 +262,7 @@ fn is_tolerated(world: &World, node: &Node, fault: Feature) -> bool {
                 && plan.min_insync_replicas > 1
                 && !plan.has(DataLoss)
         }
+        CorruptMetadata => is_only_loss && plan.voters.clone().count() > 1,
         RestoreNode => is_only_loss && has_copies && node.backup.borrow().is_some(),
         _ => true,
     }

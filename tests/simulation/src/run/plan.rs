@@ -48,6 +48,8 @@ pub(crate) enum Feature {
     RestoreNode,
     /// A node stops, and one file of a partition or of a log directory is damaged.
     DamageFile,
+    /// A controller cannot read its Raft store.
+    CorruptMetadata,
 
     RecreateTopic,
     AddPartitions,

@@ -194,13 +194,10 @@ pub(super) fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     Some(ControllerEndpoint { host: advertised.host.as_str().into(), port: advertised.port })
 }
 
-pub(super) fn open_store(
-    host: &dyn Host,
-    metadata_dir: &Path,
-) -> Result<Box<dyn RaftStore>, StartError> {
+fn open_store(host: &dyn Host, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StartError> {
     host.open_raft_store(metadata_dir).map_err(store_error)
 }
 
-fn store_error(error: StoreError) -> StartError {
+pub(super) fn store_error(error: StoreError) -> StartError {
     controller::StartError::Node(RaftNodeError::from(error)).into()
 }
