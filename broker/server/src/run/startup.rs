@@ -30,6 +30,7 @@ use broker_quorum::peers::QuorumPeers;
 use broker_quota::Quotas;
 use broker_replication::connectivity::Connectivity;
 use broker_replication::connectivity_monitor;
+use broker_replication::repair::RepairKind;
 use broker_security::advice;
 use broker_security::authenticator::Authenticator;
 use broker_security::kerberos::{self, KerberosError};
@@ -222,7 +223,7 @@ pub(super) async fn start(
     let discovered =
         RegistrationDeadline::start(&config).limit(search.run(&locked, &*host)).await?;
     let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
-    let quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
+    let mut quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
     let killed_epoch = host.take_running_markers(&settings::data_dirs(&config).log_dirs);
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
@@ -260,6 +261,9 @@ pub(super) async fn start(
     let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
     let controller =
         quorum.start_controller(&*host, &metadata_dir, &config, format.features, follow)?;
+    if quorum.has_repaired_metadata {
+        replicas.context().repairs.record(RepairKind::Metadata);
+    }
     let parts = BrokerParts {
         node_id,
         epoch: epoch.clone(),

@@ -40,6 +40,11 @@ fn damage_both_copies(data: &Path) {
     flip(&file(data, "copy"), "orders");
 }
 
+fn assert_reports_repair(bootstrap: &str) {
+    let doctor = run_cli(bootstrap, "doctor").stdout;
+    assert!(doctor.contains("has made 1 repair(s)"), "{doctor}");
+}
+
 fn cluster_with_topic() -> Cluster {
     let cluster = Cluster::start(&[]);
     create_topic(&cluster, 1, "orders");
@@ -83,6 +88,7 @@ fn single_node_keeps_its_topics_and_latest_acls() {
         broker = node.start();
         let _ = broker.process().wait_for_line(FROM_DISK);
         assert_eq!(run_cli(&bootstrap, "acl list").ok(), acls);
+        assert_reports_repair(&bootstrap);
     }
     load.check(&bootstrap);
 
@@ -130,5 +136,7 @@ fn controller_that_has_lost_both_copies_waits_for_both_others() {
     assert_eq!(fs::read(file(&data, "damaged/copy")).unwrap(), damaged);
     cluster.wait_until_serving(id);
     cluster.wait_until_serving(absent);
+    cluster.wait_until_healthy();
+    assert_reports_repair(&cluster.bootstrap_of(id));
     assert_rejoined(&mut cluster, id);
 }

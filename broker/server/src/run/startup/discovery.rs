@@ -40,6 +40,7 @@ struct StoredMetadata {
     /// `None` if there is no store, or if it is corrupt.
     image: Option<MetadataImage>,
     is_restored: bool,
+    is_repaired: bool,
     is_corrupt: bool,
 }
 
@@ -91,13 +92,14 @@ impl ClusterSearch<'_> {
                 None => self.bootstrap(&identity, locked, stored.is_corrupt).await,
             }
         };
-        let quorum = respond_during(self.listeners, &identity, self.authorizer, search).await?;
+        let mut quorum = respond_during(self.listeners, &identity, self.authorizer, search).await?;
         if stored.is_corrupt {
             tracing::warn!(
                 "Repairing the metadata from the other controllers. The corrupt files are set aside"
             );
             host.set_raft_store_aside(&config.controller.metadata_log_dir).map_err(store_error)?;
         }
+        quorum.has_repaired_metadata = stored.is_corrupt || stored.is_repaired;
         Ok(Some(quorum))
     }
 
@@ -109,6 +111,7 @@ impl ClusterSearch<'_> {
             Ok(StoredMetadata {
                 image: Some(bootstrap::stored_image(&*store)?),
                 is_restored: store.is_restored(),
+                is_repaired: store.repaired_damage().is_some(),
                 is_corrupt: false,
             })
         };
@@ -141,6 +144,7 @@ impl ClusterSearch<'_> {
             role: QuorumRole::Member,
             peers: Some(peers),
             known_voters,
+            has_repaired_metadata: false,
         }
     }
 
@@ -201,7 +205,13 @@ impl ClusterSearch<'_> {
             }
             BootstrapAction::Wait { .. } | BootstrapAction::WaitForCreator { .. } => {}
         }
-        Ok(StartupQuorum { identity: identity.clone(), role, peers: Some(peers), known_voters })
+        Ok(StartupQuorum {
+            identity: identity.clone(),
+            role,
+            peers: Some(peers),
+            known_voters,
+            has_repaired_metadata: false,
+        })
     }
 
     /// Fails if another node runs at this node's address in `controller.quorum.voters`, as with a copied config file.
