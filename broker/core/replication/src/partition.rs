@@ -258,8 +258,9 @@ impl Partition {
         self.set_metadata(registration, write_mode, is_new_role);
         let isr_changed = if is_new_role {
             // A copying leader may not have received the markers of all uploaded transactions yet.
-            let has_led =
-                before.role().leads() && before.leadership().epoch >= write_mode.first_local_epoch;
+            let has_led = before.role().leads()
+                && before.leadership().epoch >= write_mode.first_local_epoch
+                && !remote::follows_restore(before.leadership().epoch, leadership.epoch);
             self.state.start_epoch(leadership, self.take_role(registration, has_led));
             None
         } else {

@@ -41,6 +41,11 @@ fn a_cluster_on_old_disks_takes_its_tiered_topics_from_the_bucket() {
     let _ = connect_to_leader(&cluster, ORDERS).call(9, &request);
     let report = restore(&bootstrap, &bucket, "--reclaim --yes --force").ok();
     assert!(report.contains("so copy them first: orders-0 (10 to 29)"), "{report}");
+    wait_until("the same leader has reset its log", || {
+        list_offset(&mut connect_to_leader(&cluster, ORDERS), ORDERS, LATEST)
+            .ok()
+            .filter(|end| *end == 30)
+    });
     check_orders(&bootstrap, 0..30);
     upload(&cluster, 30..40);
     check_orders(&bootstrap, 0..40);
