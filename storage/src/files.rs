@@ -3,7 +3,6 @@
 
 pub mod checkpoint;
 pub mod clean_shutdown;
-pub(crate) mod damaged;
 pub mod meta_properties;
 pub(crate) mod names;
 pub mod partition_metadata;

@@ -17,7 +17,6 @@ mod pending;
 mod restarts;
 mod ticking;
 mod truncating;
-mod write_errors;
 
 use std::path::Path;
 use std::sync::mpsc;

@@ -5,7 +5,6 @@
 
 mod bootstrap;
 mod chaos;
-mod damaged_metadata;
 mod dedicated;
 mod deleted_topics;
 mod describe_producers;
@@ -31,7 +30,6 @@ mod rate_limit;
 mod readiness;
 mod reassignment;
 mod rejoin;
-mod repair;
 mod roles;
 mod runbooks;
 mod shutdown;

@@ -7,4 +7,3 @@ mod full_disk;
 mod injected;
 mod kill;
 mod power_failure;
-mod write_error;

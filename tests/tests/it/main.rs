@@ -35,7 +35,6 @@ mod records;
 mod recovery;
 mod registry;
 mod rewriting;
-mod rollback;
 mod schedule;
 mod security;
 mod share_groups;

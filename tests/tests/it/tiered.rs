@@ -28,7 +28,6 @@ mod read;
 mod replicas;
 mod restore;
 mod switching;
-mod transactions;
 mod uploads;
 
 /// A topic name and a partition index.

@@ -1,4 +1,4 @@
-//! Restores configs, quotas, users and ACLs.
+//! Restores configs, quotas, users and ACLs with the controller's ordinary commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,11 +9,10 @@ use broker_security::{CLUSTER_NAME, Decision, Operation, ResourceType};
 use controller::acl::{AclBinding, RESOURCE_TYPES, code_name};
 use controller::command::{
     AlterClientQuotas, AlterConfigs, AlterUserScramCredentials, ConfigChange, ConfigOperation,
-    ConfigOperations, QuotaAlteration, Restore, RestoreStep,
+    ConfigOperations, CreateAcls, QuotaAlteration,
 };
-use controller::features::tier::image::BucketOwner;
 use controller::image::configs::ConfigResourceType;
-use controller::image::security::{AccessControlEntry, AclsImage, ScramCredential};
+use controller::image::security::{AclsImage, ScramCredential};
 use controller::{ControllerHandle, MetadataImage};
 
 use crate::error::RestoreError;
@@ -23,10 +22,10 @@ use crate::plan::list_warning;
 const ELEMENTS_PER_COMMAND: usize = 250;
 
 /// Returns the ACLs of the cluster resource, or all others.
-pub(crate) fn acls(image: &MetadataImage, of_cluster: bool) -> Vec<AccessControlEntry> {
+pub(crate) fn acls(image: &MetadataImage, of_cluster: bool) -> Vec<AclBinding> {
     let is_cluster = |acl: &AclBinding| code_name(RESOURCE_TYPES, acl.resource_type) == "CLUSTER";
-    let entries = image.acls.iter().filter(|entry| is_cluster(&entry.binding) == of_cluster);
-    entries.map(|entry| (**entry).clone()).collect()
+    let bindings = image.acls.iter().map(|entry| &entry.binding);
+    bindings.filter(|acl| is_cluster(acl) == of_cluster).cloned().collect()
 }
 
 /// Returns a warning if the restored ACLs have no effect, or deny `operator` the administration of the cluster.
@@ -44,11 +43,7 @@ pub(crate) fn acl_warning(
                 .to_owned(),
         );
     };
-    let merged: AclsImage = acls(backup, true)
-        .into_iter()
-        .chain(acls(current, true))
-        .map(|entry| entry.binding)
-        .collect();
+    let merged: AclsImage = acls(backup, true).into_iter().chain(acls(current, true)).collect();
     let index = AclIndex::default().updated(&AclsImage::default(), &merged);
     let found = index.find(operator, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
     let is_allowed = authorizer.super_users.contains(operator.principal)
@@ -112,14 +107,14 @@ pub(crate) async fn restore_quotas(
     Ok(())
 }
 
-/// Creates ACLs in the restore with this `owner`.
+/// Restores the ACLs of all resources except the cluster.
 pub(crate) async fn restore_acls(
     controller: &ControllerHandle,
-    owner: Option<BucketOwner>,
-    acls: &[AccessControlEntry],
+    backup: &MetadataImage,
 ) -> Result<(), RestoreError> {
-    for chunk in acls.chunks(ELEMENTS_PER_COMMAND) {
-        controller.submit(Restore { owner, step: RestoreStep::Acls(chunk.to_vec()) }).await??;
+    for chunk in acls(backup, false).chunks(ELEMENTS_PER_COMMAND) {
+        let results = controller.submit(CreateAcls { acls: chunk.to_vec() }).await?;
+        results.into_iter().collect::<Result<(), _>>()?;
     }
     Ok(())
 }

@@ -15,8 +15,7 @@ use crate::backup::relay::store_backup;
 use crate::error::RestoreError;
 use crate::node::Node;
 use crate::offsets::commit_offsets;
-use crate::restore::{abort, restore};
-use crate::schedule_backup::prune_copies;
+use crate::restore::restore;
 use crate::schedules::is_schedule_restored;
 
 /// The Tier API of any broker. It has no [`Node`] if the broker has no bucket.
@@ -31,12 +30,9 @@ impl JsonApi for TierApi<'_> {
     fn operation(request: &TierRequest) -> Option<Operation> {
         Some(match request {
             TierRequest::Status | TierRequest::Probe => Operation::Describe,
-            TierRequest::Restore(_)
-            | TierRequest::AbortRestore { .. }
-            | TierRequest::Verify { .. } => Operation::Alter,
+            TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
             TierRequest::RestoreOffsets(_)
             | TierRequest::StoreBackup(_)
-            | TierRequest::BeginScheduleBackup { .. }
             | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
         })
     }
@@ -63,14 +59,10 @@ impl JsonApi for TierApi<'_> {
                 store_backup(tier, backup).await.map_err(invalid)?;
                 encode_body(&())
             }
-            TierRequest::BeginScheduleBackup { topic_id, partition, leader_epoch } => {
-                let sequence = prune_copies(tier, (topic_id, partition), leader_epoch).await;
-                encode_body(&sequence.map_err(invalid)?)
-            }
             TierRequest::Verify { topic, partition, offset } => {
                 encode_body(&status::verify(tier, &topic, partition, offset).await?)
             }
-            TierRequest::Restore(request) => {
+            TierRequest::Restore { url, dry_run, mode } => {
                 let connection = &caller.context().connection;
                 let groups = connection.groups();
                 let operator = Requester {
@@ -78,11 +70,8 @@ impl JsonApi for TierApi<'_> {
                     groups: &groups,
                     address: connection.peer.ip(),
                 };
-                let report = restore(node, &request, operator).await;
+                let report = restore(node, &url, dry_run, mode, operator).await;
                 encode_body(&report.map_err(invalid)?)
-            }
-            TierRequest::AbortRestore { url, dry_run } => {
-                encode_body(&abort(tier, &url, dry_run).await.map_err(invalid)?)
             }
             TierRequest::IsScheduleRestored { topic, partition } => {
                 let result = is_schedule_restored(node.scheduler, &topic, partition);

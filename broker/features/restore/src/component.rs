@@ -11,7 +11,6 @@ use broker_schedule::Scheduler;
 use broker_tier::Tier;
 use controller::BoxFuture;
 
-use crate::backup::relay::Peers;
 use crate::backup::start_backups;
 use crate::gate::RestoreGate;
 use crate::schedule_backup::start_schedule_backups;
@@ -32,14 +31,14 @@ impl Component for Backups {
     fn on_start(self: Arc<Self>) -> BoxFuture<()> {
         Box::pin(async move {
             let node = self.node.clone();
-            let peers: Peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
+            let peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
             start_backups(
                 &self.tier,
                 (self.groups.clone(), self.shares.clone()),
                 self.features.clone(),
-                peers.clone(),
+                peers,
             );
-            start_schedule_backups(&self.tier, self.scheduler.clone(), peers);
+            start_schedule_backups(&self.tier, self.scheduler.clone());
             self.gate.start().await;
         })
     }

@@ -17,7 +17,6 @@ mod oauth;
 mod partitions;
 mod policies;
 mod registry;
-mod repairs;
 mod schedule;
 mod tier;
 
@@ -31,7 +30,7 @@ pub use self::schedule::problems as delivery_problems;
 use super::status::{self, ClusterView};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 11] = [
+pub const BROKER_CHECKS: [Check; 10] = [
     Check::Config,
     Check::Disks,
     Check::Balancer,
@@ -42,7 +41,6 @@ pub const BROKER_CHECKS: [Check; 11] = [
     Check::Groups,
     Check::Clocks,
     Check::Invariants,
-    Check::Repairs,
 ];
 
 /// Runs all checks. `timeout` limits the description of the cluster, and then the remaining checks, which run

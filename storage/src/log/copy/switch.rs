@@ -167,9 +167,7 @@ impl LogCopy {
                 log.ensure_txn_index(&self.pass.list, number)?;
             }
             let dir = Arc::clone(&destination.segment_dir);
-            let copied = copy.segment.copied_to(log.fs(), dir, copy.is_sealed)?;
-            copied.inherit_health(&copy.segment);
-            segments.push(Arc::new(copied));
+            segments.push(Arc::new(copy.segment.copied_to(log.fs(), dir, copy.is_sealed)?));
         }
         locations.toggle_switch();
         Ok(Some(FrozenLog {

@@ -10,7 +10,7 @@ use protocol_codec::Offset;
 use crate::fs::{Fs, read_file};
 use crate::log::recover::{OpenLogError, OpenLogParams};
 
-/// The name of the file. A log that was never compacted has none.
+/// The name of the file. A log that has neither been compacted nor released records has none.
 pub(crate) const START_OFFSETS_FILE: &str = "barnabas-start-offsets";
 
 const VERSION: u32 = 1;
@@ -23,6 +23,9 @@ const FILE_BYTES_MAX: u64 = 4096;
 pub(crate) struct StoredOffsets {
     /// The offset below which compaction may have removed tombstones and markers. See `removal_offset.rs`.
     pub(crate) removal: Offset,
+    /// The end of the records that only the bucket may serve. See `uploaded_transactions.rs`. It is `None` if it was
+    /// lost, which hides the uploaded records, and no others.
+    pub(crate) released_end: Option<Offset>,
 }
 
 /// An error reading [`START_OFFSETS_FILE`].
@@ -35,15 +38,18 @@ pub(crate) enum ReadError {
 
 impl StoredOffsets {
     /// The offsets of a log that needs no file.
-    pub(crate) const NONE: Self = Self { removal: Offset::ZERO };
+    pub(crate) const NONE: Self = Self { removal: Offset::ZERO, released_end: Some(Offset::ZERO) };
 
     /// The offsets that are safe whatever a corrupt file contained.
-    pub(super) const UNKNOWN: Self = Self { removal: Offset::MAX };
+    pub(super) const UNKNOWN: Self = Self { removal: Offset::MAX, released_end: None };
 
     /// Returns the contents of the file.
     pub(crate) fn encode(self) -> Vec<u8> {
         let removal = self.removal;
-        with_checksum(&format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\n"))
+        let released = self.released_end.map_or("unknown".to_owned(), |end| end.to_string());
+        let lines =
+            format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\nreleased {released}\n");
+        with_checksum(&lines)
     }
 
     /// Reads the file in the partition directory `dir`.
@@ -72,7 +78,11 @@ impl StoredOffsets {
             Ok(version) if version > VERSION => return Err(ReadError::NewerVersion(version)),
             _ => return Err(ReadError::Corrupt),
         }
-        Ok(Self { removal: offset(field("removal")?)? })
+        let released_end = match field("released")? {
+            "unknown" => None,
+            digits => Some(offset(digits)?),
+        };
+        Ok(Self { removal: offset(field("removal")?)?, released_end })
     }
 }
 
@@ -89,7 +99,7 @@ pub(in crate::log) fn load(
     if !names.iter().any(|name| name == START_OFFSETS_FILE) {
         // Kafka removes tombstones without writing the file.
         let removal = open.first_dirty_offset.unwrap_or_default();
-        return Ok(StoredOffsets { removal });
+        return Ok(StoredOffsets { removal, ..StoredOffsets::NONE });
     }
     let path = open.path.join(START_OFFSETS_FILE);
     match StoredOffsets::read(fs, &open.path) {
@@ -115,7 +125,7 @@ mod tests {
 
     #[test]
     fn decodes_what_it_encodes_and_detects_every_flipped_bit() {
-        let some = StoredOffsets { removal: Offset(1200) };
+        let some = StoredOffsets { removal: Offset(1200), released_end: Some(Offset(7)) };
         for stored in [some, StoredOffsets::NONE, StoredOffsets::UNKNOWN] {
             let bytes = stored.encode();
             assert_eq!(StoredOffsets::decode(&bytes).unwrap(), stored);
@@ -132,7 +142,7 @@ mod tests {
 
     #[test]
     fn rejects_a_newer_version() {
-        let newer = with_checksum("barnabas-start-offsets 2\nremoval 1\n");
+        let newer = with_checksum("barnabas-start-offsets 2\nremoval 1\nreleased 0\n");
         assert!(matches!(StoredOffsets::decode(&newer), Err(ReadError::NewerVersion(2))));
     }
 }

@@ -3,10 +3,10 @@
 //! Both clusters share one ledger, which has the history of the writable one. A cutover removes the records that it may
 //! lose, so the ordinary audit applies to both clusters afterwards.
 
-pub(super) mod clients;
+mod clients;
 mod cutover;
 mod divergence;
-pub(super) mod injector;
+mod injector;
 mod mirror;
 mod replicas;
 

@@ -102,7 +102,6 @@ impl QueuedProposal {
             flushed: self.proposal.flushed,
             take_over: false,
             resign: self.proposal.resign,
-            incomplete: self.proposal.incomplete.clone(),
         }
     }
 }

@@ -15,7 +15,6 @@
 
 pub(crate) mod follow;
 pub mod session;
-mod start_reports;
 pub mod suspected_leaders;
 mod task;
 

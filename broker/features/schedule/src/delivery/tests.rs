@@ -57,8 +57,8 @@ impl Host for Arc<TestBroker> {
         Ok(())
     }
 
-    fn new_producer_id(&self) -> ProducerId {
-        ProducerId(1)
+    async fn new_producer_id(&self) -> Result<ProducerId, ErrorCode> {
+        Ok(ProducerId(1))
     }
 }
 

@@ -36,8 +36,6 @@ pub(super) struct StartupQuorum {
     pub(super) peers: Option<Arc<QuorumPeers>>,
     /// The node IDs of the voters according to the local metadata or to other nodes.
     pub(super) known_voters: Vec<BrokerId>,
-    /// Whether this startup has replaced damaged metadata.
-    pub(super) has_repaired_metadata: bool,
 }
 
 /// The role in which a node starts.
@@ -69,7 +67,6 @@ impl StartupQuorum {
             role: QuorumRole::Creator(vec![local]),
             peers: None,
             known_voters: Vec::new(),
-            has_repaired_metadata: false,
         }
     }
 
@@ -86,7 +83,7 @@ impl StartupQuorum {
     }
 
     pub(super) fn start_controller(
-        &mut self,
+        &self,
         host: &dyn Host,
         metadata_dir: &Path,
         config: &Arc<LiveConfig>,
@@ -130,7 +127,6 @@ impl StartupQuorum {
             return Ok(ControllerNode::observe(controller_config, listener, peers)?);
         }
         let mut store = open_store(host, metadata_dir)?;
-        self.has_repaired_metadata |= store.repaired_damage().is_some();
         if let QuorumRole::EmptyVoter = self.role {
             store.set_restored(true).map_err(store_error)?;
         }
@@ -198,10 +194,13 @@ pub(super) fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     Some(ControllerEndpoint { host: advertised.host.as_str().into(), port: advertised.port })
 }
 
-fn open_store(host: &dyn Host, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StartError> {
+pub(super) fn open_store(
+    host: &dyn Host,
+    metadata_dir: &Path,
+) -> Result<Box<dyn RaftStore>, StartError> {
     host.open_raft_store(metadata_dir).map_err(store_error)
 }
 
-pub(super) fn store_error(error: StoreError) -> StartError {
+fn store_error(error: StoreError) -> StartError {
     controller::StartError::Node(RaftNodeError::from(error)).into()
 }
