@@ -5,6 +5,8 @@
 //! has metadata. The voter with the lowest ID creates it, provided that the others expect it to. They then join it like
 //! any existing cluster. No cluster is created while a node has partition logs, because they show that a cluster existed
 //! and that its metadata is missing.
+//!
+//! A node whose metadata is corrupt discards it when it joins, so it waits until other voters have every committed entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,6 +53,8 @@ pub struct BootstrapNode {
     pub new_cluster_id: Arc<str>,
     /// Whether the node's log directories hold partitions.
     pub has_logs: bool,
+    /// Whether the node has metadata that it cannot read.
+    pub is_corrupt: bool,
 }
 
 /// The next action of a [`BootstrapNode`].
@@ -98,6 +102,12 @@ pub enum BootstrapError {
          IDs. Format the nodes again with IDs from `kafka-storage random-uuid`"
     )]
     SimilarDirectoryIds(BrokerId, BrokerId),
+    #[error(
+        "its metadata is corrupt, and only the voters {intact:?} have reported intact metadata. They may \
+         lack committed changes, so this node keeps its files. Start the other controllers. If their \
+         metadata is corrupt too, see \"Corrupt metadata\" in docs/reference/file-formats.md"
+    )]
+    TooFewCopies { intact: Vec<BrokerId> },
 }
 
 impl BootstrapNode {
@@ -129,8 +139,11 @@ impl BootstrapNode {
             };
             let cluster = reported.find(has_other_voter).cloned();
             let lost = BootstrapError::SoleVoterLost(first.from.node_id);
-            return cluster.map(BootstrapAction::Join).ok_or(lost);
+            let cluster = cluster.ok_or(lost)?;
+            self.check_copies(&cluster.voters, peers)?;
+            return Ok(BootstrapAction::Join(cluster));
         }
+        self.check_copies(&[], peers)?;
         let action = self.plan_new_cluster(peers);
         if let BootstrapAction::Create(cluster) = &action {
             check_raft_ids(&cluster.voters)?;
@@ -142,6 +155,22 @@ impl BootstrapNode {
             }
             (_, action) => Ok(action),
         }
+    }
+
+    /// Fails on a corrupt node, unless every majority of the `voters` includes one with intact metadata.
+    fn check_copies(
+        &self,
+        voters: &[Voter],
+        peers: &BTreeMap<BrokerId, PeerInfo>,
+    ) -> Result<(), BootstrapError> {
+        let has_copy = |peer: &&PeerInfo| peer.membership.is_some() && voters.contains(&peer.from);
+        let intact: Vec<_> =
+            peers.values().filter(has_copy).map(|peer| peer.from.node_id).collect();
+        let majority = voters.len() / 2 + 1;
+        if self.is_corrupt && (intact.is_empty() || intact.len() + majority <= voters.len()) {
+            return Err(BootstrapError::TooFewCopies { intact });
+        }
+        Ok(())
     }
 
     fn plan_new_cluster(&self, peers: &BTreeMap<BrokerId, PeerInfo>) -> BootstrapAction {

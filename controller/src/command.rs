@@ -53,8 +53,8 @@ pub use crate::state::elections::{
 };
 pub use crate::state::features::{Bootstrap, FeatureUpdate, UpdateFeatures, UpgradeType};
 pub use crate::state::heartbeat::{BrokerHeartbeat, BrokerIntent, HeartbeatState, LinkReport};
-pub use crate::state::producer_ids::{AllocateProducerIds, ProducerIdsBlock};
 pub use crate::state::reassignments::{AlterPartitionReassignments, Reassignment};
+pub use crate::state::rollback::SkipLeaderEpochs;
 pub use crate::state::scram::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 pub use crate::state::unclean_recovery::{LogEnd, LogReport, LogState, ReportLogs};
 use crate::state::{CommandDecision, Decide, DecisionContext, Flags, decide};
@@ -143,7 +143,6 @@ macro_rules! commands {
 commands! {
     decided:
         AdvanceStartOffsets,
-        AllocateProducerIds,
         AlterClientQuotas,
         AlterConfigs,
         AlterPartition,
@@ -174,6 +173,7 @@ commands! {
         ReportLogs,
         Restore,
         SetBucketOwner,
+        SkipLeaderEpochs,
         UnfenceBroker,
         UnregisterBroker,
         UnregisterController,

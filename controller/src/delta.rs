@@ -35,7 +35,6 @@ pub struct MetadataDelta {
     /// Whether the voter set or the controller registrations changed.
     pub voters_changed: bool,
     pub features_changed: bool,
-    pub producer_ids_changed: bool,
     /// Whether ACLs, SCRAM credentials or delegation tokens changed.
     pub security_changed: bool,
     pub client_quotas_changed: bool,
@@ -55,7 +54,6 @@ impl MetadataDelta {
             voters_changed: previous.voters != image.voters
                 || previous.controllers != image.controllers,
             features_changed: previous.features != image.features,
-            producer_ids_changed: previous.producer_ids != image.producer_ids,
             security_changed: !image.has_same_security(previous),
             client_quotas_changed: previous.client_quotas != image.client_quotas,
             ..MetadataDelta::default()
@@ -128,7 +126,6 @@ impl MetadataDelta {
             && !self.has_deletions
             && !self.voters_changed
             && !self.features_changed
-            && !self.producer_ids_changed
             && !self.security_changed
             && !self.client_quotas_changed
             && !self.mirrors_changed

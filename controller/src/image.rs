@@ -15,7 +15,6 @@ pub mod client_quotas;
 pub mod configs;
 pub mod controllers;
 pub mod features;
-pub mod producer_ids;
 pub mod security;
 pub mod topics;
 pub mod voters;
@@ -29,7 +28,6 @@ use self::client_quotas::ClientQuotasImage;
 use self::configs::{ConfigResource, ConfigsImage};
 use self::controllers::ControllersImage;
 use self::features::FeaturesImage;
-use self::producer_ids::ProducerIdsImage;
 use self::security::{AclsImage, DelegationTokensImage, ScramImage};
 use self::topics::TopicsImage;
 use self::voters::VoterSet;
@@ -49,7 +47,6 @@ pub struct MetadataImage {
     pub brokers: BrokersImage,
     pub configs: ConfigsImage,
     pub features: FeaturesImage,
-    pub producer_ids: ProducerIdsImage,
     pub acls: AclsImage,
     pub scram: ScramImage,
     pub delegation_tokens: DelegationTokensImage,
@@ -196,13 +193,6 @@ impl MetadataImage {
                 write(MetadataRecord::Config { resource: resource.clone(), name, value });
             }
         }
-        if self.producer_ids != ProducerIdsImage::default() {
-            write(MetadataRecord::ProducerIds {
-                broker_id: self.producer_ids.last_broker_id,
-                broker_epoch: self.producer_ids.last_broker_epoch,
-                next_producer_id: self.producer_ids.next_producer_id,
-            });
-        }
         self.balancer
             .records(&self.brokers.marks)
             .map(MetadataRecord::Balancer)
@@ -272,13 +262,6 @@ impl MetadataImage {
             MetadataRecord::PartitionChange(change) => self.topics.change_partition(change)?,
             MetadataRecord::Config { resource, name, value } => {
                 self.configs.change(resource, name, value.as_ref());
-            }
-            MetadataRecord::ProducerIds { broker_id, broker_epoch, next_producer_id } => {
-                self.producer_ids = ProducerIdsImage {
-                    next_producer_id: *next_producer_id,
-                    last_broker_id: *broker_id,
-                    last_broker_epoch: *broker_epoch,
-                };
             }
             MetadataRecord::AccessControlEntry(entry) => self.acls.set(entry),
             MetadataRecord::RemoveAccessControlEntry { id } => self.acls.remove(id)?,

@@ -29,10 +29,6 @@ use crate::state::features;
 pub use self::blocker::ImportBlocker;
 pub use self::write::write;
 
-/// The number of producer IDs to skip. If Kafka is started on this data again, it must not reuse IDs that Barnabas
-/// allocated, or partitions would treat one producer's records as duplicates of another's.
-const PRODUCER_ID_GAP: i64 = 1 << 32;
-
 /// A record in Kafka's metadata log that cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
@@ -147,8 +143,6 @@ impl MetadataImporter {
         for LoweredFeature { name, level, .. } in &features_lowered {
             image.features.set(name, *level);
         }
-        let next = &mut image.producer_ids.next_producer_id.0;
-        *next = next.saturating_add(PRODUCER_ID_GAP);
         image.last_applied = LogPosition {
             index: u64::try_from(end_offset).unwrap_or_default().max(1),
             term: u64::try_from(epoch).unwrap_or_default().max(1),

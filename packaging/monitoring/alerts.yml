@@ -81,7 +81,7 @@ groups:
           runbook: docs/operate/tiered-storage.md#troubleshooting
 
       - alert: BarnabasUploadsFailing
-        expr: barnabas_tier_failing_partitions + barnabas_tier_suspended > 0
+        expr: barnabas_tier_failing_partitions + barnabas_tier_suspended > 0 or barnabas_tier_missing_uploads > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -252,12 +252,23 @@ groups:
           summary: The disk of a log directory often stalls for a second or more.
           runbook: docs/operate/recovery.md#a-disk-is-slow
 
-      - alert: BarnabasCorruptFiles
-        expr: barnabas_log_corrupt_files > 0
+      - alert: BarnabasReplicaDamaged
+        expr: barnabas_damaged_replicas > 0
+        for: 10m
         labels: {severity: critical}
         annotations:
-          summary: A sealed segment is corrupt. Run barnabas log verify to identify it.
-          runbook: docs/operate/recovery.md#scrubbing
+          summary: A replica is damaged, and no other replica has repaired it.
+          runbook: docs/operate/recovery.md#a-file-is-damaged
+
+      - alert: BarnabasFileRepaired
+        # A repair at startup can precede the first scrape.
+        expr: |-
+          barnabas_repairs_total > 0
+            unless barnabas_repairs_total == barnabas_repairs_total offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: A node has repaired a damaged file. Check its disks.
+          runbook: docs/operate/recovery.md#a-file-is-damaged
 
       - alert: BarnabasCompactionFailing
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0

@@ -62,8 +62,8 @@ use thiserror::Error;
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
-use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
+use crate::fs::{Fs, OpenMode, rewrite_at};
 use crate::random_id::random_uuid;
 use dirty_table::DirtyTable;
 use format::JournalHeader;
@@ -158,6 +158,12 @@ impl Journal {
             let bytes_from = replayed.next_sequence;
             let header = JournalHeader { is_open: capacity.is_some(), generation, bytes_from };
             retry_with_reserve(&**fs, dir, || write::rewrite_header(&**fs, &path, header))
+                .map_err(failed)?;
+        } else if let Some(header) = found.filter(|_| !was_clean_shutdown) {
+            // The disk may still have the open header, whose frames no truncation would invalidate.
+            let file = fs.open(&path, OpenMode::ReadWrite).map_err(failed)?;
+            rewrite_at(&*file, &header.encode(), 0)
+                .and_then(|()| file.sync_data())
                 .map_err(failed)?;
         }
         let durable_ends = replayed.durable_ends();

@@ -61,12 +61,14 @@ pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};
 pub use log::job::LogJob;
+pub use log::lost_markers::UploadedTransaction;
 pub use log::producer_state::admission::{Admission, Occupancy, ProducerCharge};
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
 pub use log::read::{LogSlices, ReadError};
+pub use log::repair::{RepairLogError, Repaired};
 pub use log::replication_view::ReplicationView;
 pub use log::tiering::{RemoteAgreement, RemoteRange};
 pub use log::transactions::{CommittedRead, EndTransaction};
@@ -74,8 +76,8 @@ pub use log::waiters::{AdvancedOffset, Durable, NotDurable};
 pub use log::{CommitLimit, Log};
 pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{
-    CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement, RecoveryReport,
-    TickReport, Truncation,
+    AllowedLoss, CreateLogError, LogManager, LogManagerConfig, MoveLogError, Placement,
+    RecoveryReport, Reopening, TickReport, Truncation,
 };
 pub use protocol_codec::TopicPartition;
 pub use rate_limiter::RateLimiter;

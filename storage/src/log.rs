@@ -51,12 +51,14 @@
 //! | `job.rs` | the changes that run on the job queue of the log directory |
 //! | `truncate.rs` | truncation |
 //! | `retention.rs`, `deleted_files.rs` | retention; removing the files of segments |
+//! | `split.rs` | deleting the committed part of a segment on a full disk |
 //! | `prefix_retention.rs` | applying retention to the records that another replica lacks |
 //! | `removal_offset.rs` | the offset below which tombstones and markers may be missing |
 //! | `tiering.rs`, `export.rs` | the remote range; reading sealed segments for an upload |
-//! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
+//! | `lost_markers.rs` | writing the markers of uploaded transactions again |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
 //! | `sealed.rs` | sealed segments, for checksumming |
+//! | `repair.rs` | finding damaged batches, and replacing them with those of another replica |
 //! | `checkpoint.rs` | advancing the recovery point of a running log |
 //! | `close.rs` | clean shutdown and deletion |
 //! | `copy.rs`, `location.rs` | moving to another log directory |
@@ -90,6 +92,7 @@ mod location;
 #[cfg(test)]
 pub(crate) mod locks;
 mod log_end;
+pub(crate) mod lost_markers;
 mod offsets;
 pub mod prefix_retention;
 pub mod producer_state;
@@ -97,6 +100,7 @@ mod producers;
 pub mod read;
 pub mod recover;
 mod removal_offset;
+pub mod repair;
 pub(crate) mod replace;
 pub mod replication_view;
 pub mod retention;
@@ -105,6 +109,7 @@ mod roll;
 mod sealed;
 #[cfg(test)]
 mod sole_replica;
+mod split;
 pub(crate) mod start;
 pub mod sync_queue;
 mod tick;
@@ -112,7 +117,6 @@ pub mod tiering;
 pub mod timestamps;
 pub mod transactions;
 pub mod truncate;
-mod uploaded_transactions;
 pub mod waiters;
 mod writer;
 
@@ -200,6 +204,8 @@ pub struct Log {
     first_dirty_offset: FirstDirtyOffset,
     view: AtomicView,
     is_changed: ChangeFlag,
+    /// Whether this broker's bucket lacks the last upload of this partition.
+    is_upload_missing: AtomicBool,
     /// Held while files other than the active segment are written, renamed or removed. A commit never waits for it.
     /// Taken before `sync_lock`.
     maintenance_lock: IoMutex<()>,
@@ -286,6 +292,7 @@ impl Log {
             first_dirty_offset: FirstDirtyOffset::default(),
             view: AtomicView::new(ReplicationView::default()),
             is_changed: ChangeFlag::default(),
+            is_upload_missing: AtomicBool::new(false),
             maintenance_lock: IoMutex::new(()),
             sync_lock: IoMutex::new(()),
             file_lock: IoMutex::new(()),

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - A partition has at most one log, in one log directory. A log that fails to open is kept as failed, with the
-//!   reason, and is never recreated at offset 0.
+//!   reason. It is truncated or recreated only by [`LogManager::reopen_damaged`].
 //! - A log that belongs to no known topic is never deleted, not even by retention. It is reported, and renamed as a
 //!   stray if its name is needed.
 //! - The clean shutdown marker is written only after the whole log directory is durable, and is removed before the
@@ -18,6 +18,7 @@
 //! | `open.rs`, `open_dir.rs`, `report.rs` | loading and recovery at startup, and the recovery report |
 //! | `create.rs` | looking up or creating the log of a partition |
 //! | `lost.rs` | missing partition directories |
+//! | `repair.rs` | reopening damaged logs, and setting a corrupt journal aside |
 //! | `delete.rs` | deletion and stray logs |
 //! | `moves.rs` | moving logs between log directories |
 //! | `truncate.rs` | truncating many logs at once |
@@ -42,6 +43,7 @@ mod moves;
 mod open;
 mod open_dir;
 mod parallel;
+mod repair;
 mod report;
 mod shutdown;
 #[cfg(test)]
@@ -78,6 +80,7 @@ use lost::LostLog;
 pub use moves::{MoveListener, MoveLogError, MoveStatus};
 use moves::{MoveTable, Mover};
 pub use open::OpenError;
+pub use repair::{AllowedLoss, Reopening};
 pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
 pub use tick::TickReport;
 use tick::TickSchedule;
@@ -94,7 +97,7 @@ pub struct LogManagerConfig {
     pub default_log_config: LogConfig,
     /// `num.recovery.threads.per.data.dir`. Also used to close logs.
     pub recovery_threads_per_data_dir: usize,
-    /// Maximum number of fsync threads per log directory. With 0, the caller must run
+    /// Maximum number of fsync threads per log directory, and of threads that delete segments. With 0, the caller must run
     /// [`crate::log::sync_queue::SyncQueue::run_pending`].
     pub sync_threads_per_data_dir: usize,
     /// Maximum number of open segment files across all log directories.
@@ -102,6 +105,9 @@ pub struct LogManagerConfig {
     /// Maximum size of each log directory's journal. A small disk lowers it. `None` disables the journal, so segment
     /// files are fsynced directly.
     pub journal_bytes_max: Option<u64>,
+    /// Whether other brokers may have replicas of the logs. A corrupt journal is then set aside, instead of taking its log
+    /// directory offline.
+    pub has_peers: bool,
     /// `log.flush.offset.checkpoint.interval.ms`.
     pub recovery_point_checkpoint_interval_ms: i64,
     /// `log.flush.start.offset.checkpoint.interval.ms`.
@@ -125,6 +131,7 @@ impl Default for LogManagerConfig {
             sync_threads_per_data_dir: 16,
             open_files_max: usize::MAX,
             journal_bytes_max: Some(384 << 20),
+            has_peers: false,
             recovery_point_checkpoint_interval_ms: 60_000,
             log_start_checkpoint_interval_ms: 60_000,
             high_watermark_checkpoint_interval_ms: 5_000,
@@ -172,6 +179,8 @@ struct ManagedDir {
     /// The result of the last periodic disk space check.
     last_space: Mutex<Option<DiskSpace>>,
     offline_reported: AtomicBool,
+    /// Startup has set a corrupt journal aside.
+    has_lost_journal: bool,
     /// The durable end offsets that the journal recorded at the end of the previous run.
     durable_ends: HashMap<PartitionKey, Offset>,
 }

@@ -10,6 +10,7 @@
 pub(crate) mod aborted;
 pub(crate) mod cleaned;
 mod copied;
+pub(crate) mod health;
 pub(crate) mod index;
 pub(crate) mod index_checkpoint;
 mod indexes;
@@ -37,6 +38,7 @@ use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode, WritebackMode, ensure_len, write_all_at};
 use crate::lazy_box::LazyBox;
 use aborted::TxnIndexState;
+use health::Health;
 use indexes::Indexes;
 use lazy_files::{SegmentDir, SegmentFiles};
 use open_files::{Handle, OpenFile};
@@ -96,12 +98,13 @@ pub(crate) struct Segment {
     /// Bytes of whole batches in the `.log` file.
     size: AtomicU64,
     checksum: RunningChecksum,
-    /// Number of calls of [`Segment::set_size`].
+    /// Number of truncations and repairs.
     truncations: AtomicU32,
     /// The earliest time at which this process checked whether to roll the segment, or `i64::MAX`.
     created_ms: AtomicI64,
     indexes: RwLock<LazyBox<Indexes>>,
     aborted: RwLock<TxnIndexState>,
+    health: Health,
 }
 
 /// Returns `offset` relative to `base_offset`, if it fits in an index entry. Kafka reads the field as signed, so only
@@ -130,6 +133,7 @@ impl Segment {
             created_ms: AtomicI64::new(i64::MAX),
             indexes: RwLock::new(indexes),
             aborted: RwLock::new(TxnIndexState::NONE),
+            health: Health::default(),
         }
     }
 
@@ -172,7 +176,12 @@ impl Segment {
             return Ok(file);
         }
         // The inode of an old segment may have to be read from the disk.
-        run_blocking(Latency::Long, || self.open(fs)).map_err(|error| self.io_error(error))
+        run_blocking(Latency::Long, || self.open(fs)).map_err(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                self.suspect();
+            }
+            self.io_error(error)
+        })
     }
 
     /// Like [`Segment::file`], for writers. It returns a plain I/O error, and expects that the inode is cached.
@@ -299,9 +308,10 @@ impl Segment {
         self.truncations.fetch_add(1, Ordering::AcqRel);
         self.checksum.set(size, None);
         self.size.store(size, Ordering::Release);
+        self.truncate_damage(size);
     }
 
-    /// Returns a counter that changes whenever the segment is truncated.
+    /// Returns a counter that changes whenever the segment is truncated or repaired.
     pub(crate) fn truncations(&self) -> u32 {
         self.truncations.load(Ordering::Acquire)
     }

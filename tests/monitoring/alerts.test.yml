@@ -262,16 +262,29 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'barnabas_log_corrupt_files{job="good"}', values: 0x60}
-      - {series: 'barnabas_log_corrupt_files{job="bad"}', values: 1x60}
+      - {series: 'barnabas_damaged_replicas{job="good"}', values: 0x55 1x5}
+      - {series: 'barnabas_damaged_replicas{job="bad"}', values: 1x60}
     alert_rule_test:
       - eval_time: 1h
-        alertname: BarnabasCorruptFiles
+        alertname: BarnabasReplicaDamaged
         exp_alerts:
           - exp_labels: {job: bad, severity: critical}
             exp_annotations:
-              summary: A sealed segment is corrupt. Run barnabas log verify to identify it.
-              runbook: docs/operate/recovery.md#scrubbing
+              summary: A replica is damaged, and no other replica has repaired it.
+              runbook: docs/operate/recovery.md#a-file-is-damaged
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_repairs_total{job="good"}', values: 1x60}
+      - {series: 'barnabas_repairs_total{job="bad"}', values: 0x29 1x30}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasFileRepaired
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A node has repaired a damaged file. Check its disks.
+              runbook: docs/operate/recovery.md#a-file-is-damaged
 
   - interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-//! A dedicated disk for one node: an ext4 file system in a file, on a loop device.
+//! A dedicated disk for one node: an ext4 or XFS file system in a file, on a loop device.
 //!
 //! It can simulate a power failure. `EXT4_IOC_SHUTDOWN` stops the file system without flushing its journal, so data and
 //! directory entries that have not reached the device are lost. The next mount replays the journal, as after a real
@@ -56,18 +56,18 @@ impl LoopDisk {
     /// Without root or loop devices.
     #[must_use]
     pub fn new(mebibytes: u64) -> Self {
-        let disk = Self::formatted(mebibytes);
+        let disk = Self::formatted(mebibytes, &["mkfs.ext4", "-F"]);
         disk.mount();
         disk
     }
 
-    fn formatted(mebibytes: u64) -> Self {
+    fn formatted(mebibytes: u64, mkfs: &[&str]) -> Self {
         assert!(rustix::process::geteuid().is_root(), "a loop disk needs root");
         assert!(Path::new("/dev/loop-control").exists(), "a loop disk needs /dev/loop-control");
         let disk = Self { directory: tempfile::tempdir().expect("a temporary directory") };
         let image = std::fs::File::create(disk.image()).expect("a file");
         image.set_len(mebibytes << 20).expect("a sparse file");
-        run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(disk.image()));
+        run(Command::new(mkfs[0]).args(&mkfs[1..]).arg("-q").arg(disk.image()));
         std::fs::create_dir(disk.path()).expect("a mount point");
         disk
     }

@@ -40,7 +40,7 @@ pub(crate) enum Source {
 pub(crate) enum ConsumerReadError {
     #[error(transparent)]
     Local(#[from] ReadError),
-    /// A local segment is corrupt, which has already been logged. A retry would reach the same replica, so the
+    /// A segment of the only replica is corrupt, which has already been logged. Nothing repairs it, so the
     /// application must see the error.
     #[error(transparent)]
     Corrupt(SegmentError),
@@ -81,7 +81,9 @@ impl ConsumerRead {
             let local_log_start_offset =
                 match Partition::read(log, offset, max_bytes, read_committed, min_one_batch) {
                     Err(ReadError::Remote { local_log_start_offset, .. }) => local_log_start_offset,
-                    Err(ReadError::Segment(error @ SegmentError::Corrupt { .. })) => {
+                    Err(ReadError::Segment(error @ SegmentError::Corrupt { .. }))
+                        if !partition.has_followers() =>
+                    {
                         return Err(ConsumerReadError::Corrupt(error));
                     }
                     local => return Ok((local?, Source::Local)),

@@ -246,7 +246,7 @@ impl CoordinatorLog for ReplicaLog {
         let end = log.log_end_offset();
         let mut offset = log.log_start_offset();
         while offset < end {
-            let slices = log.read(offset, read_bytes, end, true).map_err(|error| {
+            let slices = log.read_checked(offset, read_bytes, end, true).map_err(|error| {
                 tracing::error!(partition, code = %error.error_code().name(), "Replay failed: {error}");
                 storage(&error)
             })?;

@@ -10,10 +10,13 @@ use broker_coordinator::group::background_task::{
 use broker_coordinator::group::event::Event;
 use broker_coordinator::group::share::states::ShareStateUpdate;
 use broker_coordinator::runtime::ShardTask;
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::state::NO_OFFSET;
 use broker_security::{Authorizer, Decision, Purpose};
 use broker_security::{Operation, Resource};
 use broker_transport::cpu::CpuTurns;
+use controller::ApiError;
 use node_common::task::spawn;
 use protocol_codec::{StrBytes, Uuid};
 use storage::catch_panic;
@@ -79,12 +82,13 @@ async fn initialize_share_state(
     update: ShareStateUpdate,
 ) -> Vec<(Uuid, i32)> {
     let mut requests = tokio::task::JoinSet::new();
-    for (topic_id, partition, request) in update.partitions {
+    let new = update.partitions.into_iter().map(|request| (request, false));
+    let repairs = update.repairs.into_iter().map(|request| (request, true));
+    for ((topic_id, partition, request), is_repair) in new.chain(repairs) {
         let (context, key) = (Arc::clone(context), ShareKey::new(group, topic_id, partition));
         requests.spawn(async move {
-            let done =
-                timeout(INITIALIZE_TIMEOUT, persister::change(&context, &key, &request)).await;
-            let error = match done {
+            let initializing = initialize_partition(&context, &key, &request, is_repair);
+            let error = match timeout(INITIALIZE_TIMEOUT, initializing).await {
                 Ok(Ok(())) => return Some((topic_id, partition)),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "the request timed out".to_owned(),
@@ -94,6 +98,28 @@ async fn initialize_share_state(
         });
     }
     requests.join_all().await.into_iter().flatten().collect()
+}
+
+/// Sends `request`, unless it is a repair and the share partition still has its state.
+async fn initialize_partition(
+    context: &ShareContext,
+    key: &ShareKey,
+    request: &StateRequest,
+    is_repair: bool,
+) -> Result<(), ApiError> {
+    if is_repair {
+        // A group initializes its partitions with a positive state epoch.
+        let summary = persister::summarize(context, key).await?;
+        if summary.state_epoch > 0 || summary.start_offset != NO_OFFSET {
+            return Ok(());
+        }
+        tracing::warn!(share = %key, "The state of a share partition was lost, so it restarts at the log start offset");
+    }
+    match persister::change(context, key, request).await {
+        // The state is from before the loss, and has the progress of the group.
+        Err(error) if persister::is_fenced_after_loss(context, &error) => Ok(()),
+        result => result,
+    }
 }
 
 fn run_blocking(

@@ -200,6 +200,7 @@ async fn reassigned_replica_is_removed() {
         flushed: true,
         take_over: false,
         resign: false,
+        incomplete: Vec::new(),
     }];
     let command = AlterPartition { broker_id, broker_epoch, partitions };
     fixture.node.broker().controller().submit(command).await.unwrap().unwrap();

@@ -99,7 +99,7 @@ pub fn run_on(
     serve(config, log_levels, Instant::now(), NO_HTTP, None, host, Box::new(|| Ok(stop)))
 }
 
-/// Starts a node and shuts it down. `stop` is called within the runtime, and returns the request to shut down.
+/// Starts a node and shuts it down, after which the process must exit. `stop` is called within the runtime, and returns the request to shut down.
 fn serve(
     config: BrokerConfig,
     log_levels: LogLevels,
@@ -143,6 +143,8 @@ fn serve(
         shutdown::stop(node).await;
         ended
     });
-    runtime.shutdown_timeout(shutdown::RUNTIME_TIMEOUT);
+    // The remaining tasks end with the process. Tokio would stop its timers without waiting for the tasks that are in a
+    // blocking call, and such a task then panics.
+    std::mem::forget(runtime);
     result
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
-use broker_admin::tier::{self, RestoreMode, RestoreReport, TopicReport};
+use broker_admin::tier::{self, RestoreMode, RestoreReport, RestoreRequest, TopicReport};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use protocol_codec::ErrorCode;
@@ -19,8 +19,8 @@ use super::zone::ZoneArgs;
 /// The minimum timeout of the restore request, whose duration grows with the number of partitions.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-const PROMPT: &str = "Restore this backup? The previous cluster permanently \
-                      loses the ability to write to the bucket.";
+const PROMPT: &str =
+    "Restore this backup? Any other cluster loses the ability to write to the bucket.";
 
 const READ_ONLY_PROMPT: &str = "Restore this backup? This cluster can never write to the bucket.";
 
@@ -37,6 +37,15 @@ pub(super) struct RestoreArgs {
     /// Skip the check that the previous cluster has stopped, and fence it even if it is running.
     #[arg(long, conflicts_with = "read_only")]
     force: bool,
+    /// Give up the records of segments that cannot be used, because other objects are missing.
+    #[arg(long)]
+    discard_segments: bool,
+    /// Give the bucket back to this cluster, after it was fenced by a restore or started from old disks.
+    #[arg(long, conflicts_with = "read_only")]
+    reclaim: bool,
+    /// End an incomplete restore. The restored topics are deleted from the cluster, but not from the bucket.
+    #[arg(long, conflicts_with_all = ["read_only", "force", "discard_segments", "reclaim"])]
+    abort: bool,
     #[command(flatten)]
     consent: ConfirmArgs,
     #[command(flatten)]
@@ -51,8 +60,23 @@ impl RestoreArgs {
         self.cluster.run(async |_| {
             let (reach, timeout) = (self.cluster.reach(), self.cluster.timeout());
             let targets = reach.nodes().find().map_err(Failure::new)?;
-            self.restore(&reach.connect(&targets, timeout.max(RESTORE_TIMEOUT)).await?).await
+            let cluster = reach.connect(&targets, timeout.max(RESTORE_TIMEOUT)).await?;
+            if self.abort { self.abort(&cluster).await } else { self.restore(&cluster).await }
         })
+    }
+
+    async fn abort(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let deleted_topics =
+            tier::abort_restore(cluster, &self.url, true).await.map_err(failure)?;
+        if self.consent.confirm(
+            &AbortPlan { deleted_topics },
+            &self.output,
+            "Abort the restore?",
+        )? {
+            tier::abort_restore(cluster, &self.url, false).await.map_err(failure)?;
+            print_done("Aborted the restore.");
+        }
+        Ok(())
     }
 
     async fn restore(&self, cluster: &Cluster) -> Result<(), Failure> {
@@ -61,9 +85,15 @@ impl RestoreArgs {
             (false, true) => (RestoreMode::Force, PROMPT),
             (false, false) => (RestoreMode::TakeOver, PROMPT),
         };
+        let send = async |dry_run, mode| {
+            let Self { discard_segments, reclaim, .. } = *self;
+            let request =
+                RestoreRequest { url: self.url.clone(), dry_run, mode, discard_segments, reclaim };
+            tier::restore(cluster, request).await.map_err(failure)
+        };
         let mut preview = None;
         if !self.consent.is_confirmed() {
-            let report = tier::restore(cluster, &self.url, true, mode).await.map_err(failure)?;
+            let report = send(true, mode).await?;
             if !self.consent.confirm(&report, &self.output, prompt)? {
                 return Ok(());
             }
@@ -72,12 +102,10 @@ impl RestoreArgs {
         if mode == RestoreMode::TakeOver {
             writeln!(io::stderr(), "{WAIT_NOTICE}")?;
             // A broker completes a request whose client has gone. With two requests, Ctrl-C during the wait fences no cluster.
-            tier::restore(cluster, &self.url, true, RestoreMode::CheckOwner)
-                .await
-                .map_err(failure)?;
+            send(true, RestoreMode::CheckOwner).await?;
             mode = RestoreMode::Force;
         }
-        let report = tier::restore(cluster, &self.url, false, mode).await.map_err(failure)?;
+        let report = send(false, mode).await?;
         if preview.as_ref() != Some(&report) {
             self.output.show(&report)?;
         }
@@ -102,6 +130,26 @@ fn failure(error: ClusterError) -> Failure {
             "{error}; the restore may be incomplete, so run the command again"
         )),
         other => other.into(),
+    }
+}
+
+/// The effect of `--abort`.
+#[derive(serde::Serialize)]
+struct AbortPlan {
+    deleted_topics: Vec<String>,
+}
+
+impl Printable for AbortPlan {
+    fn text(&self) -> String {
+        let names = if self.deleted_topics.is_empty() {
+            "none".to_owned()
+        } else {
+            self.deleted_topics.join(", ")
+        };
+        format!(
+            "Restored topics to delete from this cluster: {names}\n\
+             Their records stay in the bucket. Restored configs, ACLs, quotas, users and mirrors stay in this cluster.\n"
+        )
     }
 }
 

@@ -11,6 +11,7 @@ struct SimulatedNodes {
     listed: Vec<i32>,
     by_id: BTreeMap<i32, PeerInfo>,
     up: Vec<i32>,
+    corrupt: Vec<i32>,
     directories: u8,
 }
 
@@ -20,6 +21,7 @@ impl SimulatedNodes {
             listed: vec![1, 2, 3],
             by_id: BTreeMap::new(),
             up: vec![],
+            corrupt: vec![],
             directories: 0,
         };
         for node_id in 1..=3 {
@@ -52,6 +54,7 @@ impl SimulatedNodes {
             cluster_id: None,
             new_cluster_id: format!("new-of-{node_id}").into(),
             has_logs: self.by_id[&node_id].has_logs,
+            is_corrupt: self.corrupt.contains(&node_id),
         };
         let reachable = self.by_id.iter().filter(|(id, _)| self.up.contains(id));
         node.decide(&reachable.map(|(id, peer)| (BrokerId(*id), peer.clone())).collect())
@@ -220,6 +223,7 @@ fn reports_conflicting_clusters_and_duplicate_ids() {
         cluster_id: Some("mine".into()),
         new_cluster_id: "new".into(),
         has_logs: false,
+        is_corrupt: false,
     };
     let peers = BTreeMap::from([(BrokerId(1), nodes.by_id[&1].clone())]);
     assert_eq!(
@@ -322,4 +326,26 @@ fn outdated_or_foreign_peer_reveals_no_second_cluster() {
     for image in [foreign, recovered, shrunk] {
         assert!(!peer.reveals_second_cluster(local, &image));
     }
+}
+
+#[test]
+fn corrupt_node_joins_only_if_other_voters_have_all_committed_entries() {
+    let mut nodes = SimulatedNodes::new();
+    for node_id in 1..=3 {
+        nodes.start(node_id);
+    }
+    let too_few = |intact: &[i32]| Err(BootstrapError::TooFewCopies { intact: broker_ids(intact) });
+    let corrupt = |nodes: &mut SimulatedNodes, node_id| {
+        nodes.by_id.get_mut(&node_id).unwrap().membership = None;
+        nodes.corrupt.push(node_id);
+    };
+    corrupt(&mut nodes, 1);
+    assert!(matches!(nodes.decide(1), Ok(BootstrapAction::Join(_))));
+    nodes.up = vec![1, 3];
+    assert_eq!(nodes.decide(1), too_few(&[3]));
+    nodes.up = vec![1, 2, 3];
+    corrupt(&mut nodes, 2);
+    assert_eq!(nodes.decide(1), too_few(&[3]));
+    corrupt(&mut nodes, 3);
+    assert_eq!(nodes.decide(1), too_few(&[]));
 }

@@ -25,7 +25,7 @@ use crate::state::limits::MetadataUsage;
 use crate::state::random::{RESERVED_IDS, SeededRandom};
 use crate::state::schedule::DELIVER_TO;
 use crate::state::{
-    Decide, Decided, Decision, DecisionContext, Feature, Flags, Proposal, producer_ids, topic_name,
+    Decide, Decided, Decision, DecisionContext, Feature, Flags, Proposal, topic_name,
 };
 
 pub(crate) mod commands;
@@ -134,7 +134,6 @@ impl ChangeDecision<'_> {
                 current.source_cluster_id
             )));
         }
-        randomize_producer_ids(self.image, self.random, &mut self.out);
         self.write(MirrorRecord::Mirror(mirror.clone()));
         Ok(())
     }
@@ -212,7 +211,8 @@ impl ChangeDecision<'_> {
         }
         check_configs(image, name, configs, self.context)?;
         let partitions = request.source_epochs.iter().map(|epoch| {
-            raised(*epoch).map(|leader_epoch| RestoredPartition { leader_epoch, pointer: None })
+            let leader_epoch = initial_epoch(image, *epoch)?;
+            Ok::<_, ApiError>(RestoredPartition { leader_epoch, pointer: None })
         });
         let keeps_id = is_unused(image, source_topic_id);
         let topic = RestoredTopic {
@@ -263,35 +263,14 @@ impl ChangeDecision<'_> {
     }
 }
 
-/// Moves the allocation of producer IDs to a random range before the first mirror, so that new IDs do not collide with
-/// those of a source.
-fn randomize_producer_ids(
-    image: &MetadataImage,
-    random: &mut SeededRandom,
-    out: &mut Vec<MetadataRecord>,
-) {
-    let end = image.producer_ids.next_producer_id.0;
-    if end < producer_ids::RANDOM_IDS.start {
-        let next_producer_id = producer_ids::random_start(random);
-        out.push(MetadataRecord::ProducerIds {
-            broker_id: None,
-            broker_epoch: -1,
-            next_producer_id,
-        });
-        out.push(MetadataRecord::Mirror(MirrorRecord::SharedProducerIdsEnd(end)));
-    }
-}
-
 /// Creates the mirrors of a backup that the cluster does not have. They are paused, because the topics may have been
 /// promoted after the backup.
 pub(super) fn restore_mirrors(
     image: &MetadataImage,
     mirrors: &[Arc<Mirror>],
     shared_producer_ids_end: i64,
-    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) {
-    randomize_producer_ids(image, &mut SeededRandom::new(context.seed), out);
     if shared_producer_ids_end > image.mirrors.shared_producer_ids_end {
         let record = MirrorRecord::SharedProducerIdsEnd(shared_producer_ids_end);
         out.push(MetadataRecord::Mirror(record));
@@ -317,6 +296,11 @@ fn raised(source: LeaderEpoch) -> Result<LeaderEpoch, ApiError> {
         )));
     }
     Ok(LeaderEpoch(source.0.max(0) + MirrorChange::EPOCH_MARGIN))
+}
+
+/// Like [`raised`], for a new partition. A cluster that this one was restored from may have mirrored it too.
+fn initial_epoch(image: &MetadataImage, source: LeaderEpoch) -> Result<LeaderEpoch, ApiError> {
+    Ok(LeaderEpoch(raised(source)?.0 + image.tier.first_leader_epoch().0))
 }
 
 fn conflict(subject: std::fmt::Arguments<'_>) -> ApiError {

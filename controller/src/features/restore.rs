@@ -1,12 +1,12 @@
 //! Restore: recreates the metadata of a lost cluster. The broker that reads the backup decides on the contents.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::mirror;
-use crate::acl::AclBinding;
 use crate::config_rules::{ConfigMap, ConfigRules};
 use crate::error::ApiError;
 use crate::features::mirror::image::{Mirror, MirrorRecord, MirrorTopic};
@@ -17,6 +17,9 @@ use crate::features::tier::image::{
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::record::MetadataRecord;
+use crate::image::security::AccessControlEntry;
+use crate::image::topics::PartitionRegistration;
+use crate::state::create_partitions::auto_assigned_partitions;
 use crate::state::create_topics::{check_name, new_partition};
 use crate::state::limits::MetadataUsage;
 use crate::state::random::SeededRandom;
@@ -29,10 +32,11 @@ pub enum RestoreStep {
     Begin {
         /// The key of the metadata backup. All attempts of a restore must use the same one.
         backup: Arc<str>,
-        next_producer_id: ProducerId,
         /// The deleted topics that may still have objects.
         deleted_topics: Vec<Uuid>,
     },
+    /// Creates ACLs with new IDs. Those that a mirror has copied stay its own, so that it can revoke them.
+    Acls(Vec<AccessControlEntry>),
     /// Creates paused mirrors. It precedes their topics.
     Mirrors { mirrors: Vec<Arc<Mirror>>, shared_producer_ids_end: i64 },
     /// Creates topics with their previous IDs, on the current brokers.
@@ -42,7 +46,14 @@ pub enum RestoreStep {
     /// Records the credentials of these users and mechanisms as deleted, whether or not they exist.
     DeletedUsers(Vec<(Arc<str>, i8)>),
     /// Creates the last ACLs and ends the restore. These ACLs can revoke the permission to send further steps.
-    Finish { acls: Vec<AclBinding> },
+    Finish { acls: Vec<AccessControlEntry> },
+    /// Deletes the restored topics and gives up the bucket, whose objects stay.
+    Abort,
+    /// Replaces the pointers of a cluster that has lost its bucket, and creates the topics and partitions that it lacks.
+    /// The configs are added to those of an existing topic.
+    Adopt(Vec<RestoredTopic>),
+    /// Makes such a cluster the owner again.
+    Resume,
 }
 
 /// A topic from a backup.
@@ -77,11 +88,12 @@ impl Decide for Restore {
     type Outcome = Result<(), ApiError>;
 
     fn flags(&self) -> Flags {
-        Flags { changes_access: matches!(self.step, RestoreStep::Finish { .. }), ..Flags::INTERNAL }
+        let changes_access = matches!(self.step, RestoreStep::Acls(_) | RestoreStep::Finish { .. });
+        Flags { changes_access, ..Flags::INTERNAL }
     }
 
     fn may_use_reserve(&self, _: &dyn ConfigRules) -> bool {
-        false
+        self.step == RestoreStep::Abort
     }
 
     /// Writes the records of a step, or none if it fails.
@@ -89,13 +101,18 @@ impl Decide for Restore {
         let Self { owner, step } = self;
         let is_owner = image.tier.is_attached() && image.tier.confirmed_owner() == *owner;
         let is_running = is_owner && image.tier.restoring.is_some();
+        let generations = image.tier.writing_owner().zip(*owner);
+        let is_reclaiming = generations.is_some_and(|(old, new)| old.generation < new.generation);
         let result = match step {
-            RestoreStep::Begin { backup, next_producer_id, deleted_topics } => {
-                begin(image, *owner, backup, (*next_producer_id, deleted_topics), out)
+            RestoreStep::Begin { backup, deleted_topics } => {
+                begin(image, *owner, backup, deleted_topics, out)
             }
             RestoreStep::Mirrors { mirrors, shared_producer_ids_end } if is_running => {
-                mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, context, out);
+                mirror::restore_mirrors(image, mirrors, *shared_producer_ids_end, out);
                 Ok(())
+            }
+            RestoreStep::Acls(acls) if is_running || is_reclaiming => {
+                create_acls(image, acls, context, out)
             }
             RestoreStep::Topics(topics) if is_running => create_topics(image, topics, context, out),
             RestoreStep::Transactions(transactions) if is_running => {
@@ -112,12 +129,30 @@ impl Decide for Restore {
                 Ok(())
             }
             RestoreStep::Finish { acls } if is_running => {
-                let created = acls::create(image, acls, context, out).into_iter().collect();
+                let created = create_acls(image, acls, context, out);
                 out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
                 created
             }
-            RestoreStep::Finish { .. } if is_owner => Ok(()),
-            RestoreStep::Mirrors { .. }
+            RestoreStep::Adopt(topics) if is_reclaiming => adopt(image, topics, context, out),
+            RestoreStep::Resume if is_reclaiming => {
+                let record = owner.map(|owner| TierRecord::Owner { owner, claimant: None });
+                out.extend(record.map(MetadataRecord::Tier));
+                Ok(())
+            }
+            RestoreStep::Finish { .. } | RestoreStep::Resume if is_owner => Ok(()),
+            RestoreStep::Abort if is_running => {
+                let restored = image.tier.restored_topics.iter().copied();
+                let existing = restored.filter(|id| image.topics.by_id(id).is_some());
+                out.extend(existing.map(|topic_id| MetadataRecord::RemoveTopic { topic_id }));
+                out.push(MetadataRecord::Tier(TierRecord::RestoreAborted));
+                Ok(())
+            }
+            RestoreStep::Abort if !image.tier.is_attached() => Ok(()),
+            RestoreStep::Abort
+            | RestoreStep::Adopt(_)
+            | RestoreStep::Resume
+            | RestoreStep::Acls(_)
+            | RestoreStep::Mirrors { .. }
             | RestoreStep::Topics(_)
             | RestoreStep::Transactions(_)
             | RestoreStep::DeletedUsers(_)
@@ -131,7 +166,7 @@ fn begin(
     image: &MetadataImage,
     owner: Option<BucketOwner>,
     backup: &Arc<str>,
-    (next_producer_id, deleted_topics): (ProducerId, &[Uuid]),
+    deleted_topics: &[Uuid],
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let tier = &image.tier;
@@ -148,16 +183,26 @@ fn begin(
         owner.map_or(TierRecord::ReadOnly, |owner| TierRecord::Owner { owner, claimant: None }),
     ));
     out.push(MetadataRecord::Tier(TierRecord::Restoring(Some(backup.clone()))));
-    if next_producer_id > image.producer_ids.next_producer_id {
-        out.push(MetadataRecord::ProducerIds {
-            broker_id: None,
-            broker_epoch: -1,
-            next_producer_id,
-        });
-    }
     let deleted = |id: &Uuid| TierRecord::DeletedTopic { topic_id: *id, is_empty: false };
     out.extend(deleted_topics.iter().map(deleted).map(MetadataRecord::Tier));
     Ok(())
+}
+
+fn create_acls(
+    image: &MetadataImage,
+    entries: &[AccessControlEntry],
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    let bindings: Vec<_> = entries.iter().map(|entry| entry.binding.clone()).collect();
+    let results = acls::create(image, &bindings, context, out);
+    let origins: BTreeMap<_, _> = entries.iter().map(|it| (&it.binding, &it.origin)).collect();
+    for record in out {
+        if let MetadataRecord::AccessControlEntry(entry) = record {
+            entry.origin = origins.get(&entry.binding).and_then(|origin| Option::clone(origin));
+        }
+    }
+    results.into_iter().collect()
 }
 
 /// Skips the topics that an earlier attempt created, including those that an operator has deleted since.
@@ -174,9 +219,62 @@ fn create_topics(
             let before = out.len();
             create_topic(image, topic, &mut random, out)?;
             usage.try_add(&out[before..])?;
+            if image.tier.restoring.is_some() {
+                out.push(MetadataRecord::Tier(TierRecord::RestoredTopic(topic.id)));
+            }
         }
     }
     Ok(())
+}
+
+/// Skips the partitions that already have their new leader epoch.
+fn adopt(
+    image: &MetadataImage,
+    topics: &[RestoredTopic],
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Result<(), ApiError> {
+    if let Some(reason) = brokers_without_bucket(image) {
+        return Err(ApiError::new(ErrorCode::InvalidConfig, reason));
+    }
+    create_topics(image, topics, context, out)?;
+    let mut random = SeededRandom::new(context.seed);
+    for RestoredTopic { name, id, configs, partitions, .. } in topics {
+        let Some(topic) = image.topics.by_id(id) else { continue };
+        out.extend(config_records(name, configs));
+        let mut states: Vec<_> =
+            topic.partitions().map(|it| PartitionRegistration::clone(it)).collect();
+        let missing = partitions.len().saturating_sub(states.len());
+        if let Some(first) = states.first().filter(|_| missing > 0) {
+            let replicas = first.replicas.len().saturating_sub(first.removing_replicas.len());
+            states.extend(auto_assigned_partitions(image, missing, replicas, &mut random)?);
+        }
+        for ((partition_id, new), mut registration) in (0..).zip(partitions).zip(states) {
+            if registration.leader_epoch >= new.leader_epoch {
+                continue;
+            }
+            // The new epoch makes each replica compare its log with the pointer.
+            registration.leader_epoch = new.leader_epoch;
+            registration.partition_epoch += 1;
+            out.push(MetadataRecord::Partition { topic_id: *id, partition_id, registration });
+            let partition = (*id, partition_id);
+            let old = image.tier.pointer(partition);
+            out.extend(new.pointer.map(|pointer| {
+                let version = pointer.version.max(old.version);
+                let pointer = ManifestPointer { version, ..pointer.starting_at(old.start_offset) };
+                MetadataRecord::Tier(TierRecord::Pointer { partition, pointer })
+            }));
+        }
+    }
+    Ok(())
+}
+
+fn config_records(topic: &Arc<str>, configs: &ConfigMap) -> impl Iterator<Item = MetadataRecord> {
+    configs.iter().map(|(key, value)| MetadataRecord::Config {
+        resource: ConfigResource::topic(topic.clone()),
+        name: key.clone(),
+        value: Some(value.clone()),
+    })
 }
 
 /// Creates a topic with a given ID and given leader epochs. Its configs are not validated, because the target of a
@@ -203,17 +301,15 @@ pub(super) fn create_topic(
         image.mirrors.get(&state.mirror).ok_or_else(concurrent_restore)?;
         out.push(MetadataRecord::Mirror(MirrorRecord::Topic(topic_id, state.clone())));
     }
-    out.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
-        resource: ConfigResource::topic(name.clone()),
-        name: key.clone(),
-        value: Some(value.clone()),
-    }));
+    out.extend(config_records(name, configs));
     for ((partition_id, partition), replicas) in (0..).zip(partitions).zip(assignments) {
         let mut registration = new_partition(image, replicas)
             .ok_or_else(|| unplaced("All brokers are currently fenced.".to_owned()))?;
         registration.leader_epoch = partition.leader_epoch;
         out.push(MetadataRecord::Partition { topic_id, partition_id, registration });
         out.extend(partition.pointer.map(|pointer| {
+            // The markers after the end offset are lost, and the first leader writes new ones.
+            let pointer = ManifestPointer { markers_end: None, ..pointer };
             MetadataRecord::Tier(TierRecord::Pointer {
                 partition: (topic_id, partition_id),
                 pointer,

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{BrokerId, ProducerId, Uuid};
+use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::features::balancer::image::BalancerRecord;
@@ -60,8 +60,6 @@ pub enum MetadataRecord {
     PartitionChange(PartitionChange),
     /// Sets a config, or removes it if the value is `None`.
     Config { resource: ConfigResource, name: Arc<str>, value: Option<Arc<str>> },
-    /// Records that all producer IDs below `next_producer_id` are allocated, the last block to this broker.
-    ProducerIds { broker_id: Option<BrokerId>, broker_epoch: i64, next_producer_id: ProducerId },
     /// Creates an ACL.
     AccessControlEntry(AccessControlEntry),
     /// Removes an ACL.
@@ -129,6 +127,8 @@ pub struct PartitionChange {
     pub eligible_leader_replicas: Option<Vec<BrokerId>>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_known_elr: Option<Vec<BrokerId>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incomplete_replicas: Option<Vec<BrokerId>>,
     /// Increments [`PartitionRegistration::possible_losses`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_possible_loss: bool,

@@ -70,6 +70,10 @@ pub struct PartitionRegistration {
     /// Former ISR or ELR members that restarted uncleanly. Unclean recovery waits for them (KIP-966).
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_known_elr: Vec<BrokerId>,
+    /// The replicas that are damaged or lack old records, as a leader has last reported them, sorted by ID. They can be
+    /// in sync, because that concerns only the newest records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incomplete_replicas: Vec<BrokerId>,
     pub leader: Option<BrokerId>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub leader_recovery_state: i8,
@@ -115,7 +119,8 @@ impl PartitionRegistration {
     /// Returns the replica whose fsync a reassignment waits for, because it will be the only ISR member afterwards.
     pub fn last_remaining_replica(&self) -> Option<BrokerId> {
         let (adding, removing) = (&self.adding_replicas, &self.removing_replicas);
-        match isr_after_reassignment(&self.replicas, &self.isr, adding, removing)?[..] {
+        let incomplete = &self.incomplete_replicas;
+        match isr_after_reassignment(&self.replicas, &self.isr, adding, removing, incomplete)?[..] {
             [last] if !removing.is_empty() => Some(last),
             _ => None,
         }
@@ -148,6 +153,10 @@ impl PartitionRegistration {
                 &self.eligible_leader_replicas,
             ),
             last_known_elr: pick(change.last_known_elr.as_ref(), &self.last_known_elr),
+            incomplete_replicas: pick(
+                change.incomplete_replicas.as_ref(),
+                &self.incomplete_replicas,
+            ),
             leader: pick(change.leader.as_ref(), &self.leader),
             leader_recovery_state: pick(
                 change.leader_recovery_state.as_ref(),
@@ -173,24 +182,33 @@ pub(crate) fn effective_min_isr(
 /// Returns the ISR that remains when a reassignment completes, or `None` if there is no reassignment or a replica still
 /// has to catch up. Every added replica must be in the ISR. A reassignment that reduces the replication factor also
 /// waits for all remaining replicas, so that the ISR does not shrink more than necessary. So does one whose removals would
-/// leave the committed records on a single disk.
+/// leave the committed records on a single disk. No replica is removed while all remaining ISR members are `incomplete`.
 pub(crate) fn isr_after_reassignment(
     replicas: &[BrokerId],
     isr: &[BrokerId],
     adding: &[BrokerId],
     removing: &[BrokerId],
+    incomplete: &[BrokerId],
 ) -> Option<Vec<BrokerId>> {
     if adding.is_empty() && removing.is_empty() {
         return None;
     }
     let stays = |id: &&BrokerId| !removing.contains(id);
     let isr: Vec<BrokerId> = isr.iter().filter(stays).copied().collect();
+    if !removing.is_empty() && isr.iter().all(|id| incomplete.contains(id)) {
+        return None;
+    }
     let leaves_one_copy = isr.len() == 1 && !removing.is_empty();
     let awaited = if adding.len() < removing.len() || leaves_one_copy { replicas } else { adding };
     (!isr.is_empty() && awaited.iter().filter(stays).all(|id| isr.contains(id))).then_some(isr)
 }
 
 impl TopicImage {
+    /// Returns the sum of [`PartitionRegistration::possible_losses`] over all partitions.
+    pub fn possible_losses(&self) -> i64 {
+        self.partitions().map(|partition| i64::from(partition.possible_losses)).sum()
+    }
+
     /// Returns the partition with this index.
     pub fn partition(&self, partition_id: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(usize::try_from(partition_id).ok()?)

@@ -7,10 +7,11 @@ use protocol_codec::metadata_records::{
     DelegationTokenRecord, MetadataRecord as KafkaMetadata, PartitionChangeRecord, PartitionRecord,
     RegisterBrokerRecord, UserScramCredentialRecord,
 };
-use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, StrBytes};
+use protocol_codec::{BrokerId, LeaderEpoch, StrBytes};
 
 use super::ReplayError;
 use crate::acl::AclBinding;
+use crate::features::mirror::image::MirrorRecord;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
@@ -48,11 +49,9 @@ pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, Re
         K::FeatureLevel(feature) => {
             MetadataRecord::FeatureLevel { name: text(&feature.name), level: feature.feature_level }
         }
-        K::ProducerIds(ids) => MetadataRecord::ProducerIds {
-            broker_id: BrokerId::from_wire(ids.broker_id),
-            broker_epoch: ids.broker_epoch,
-            next_producer_id: ProducerId(ids.next_producer_id),
-        },
+        K::ProducerIds(ids) => {
+            MetadataRecord::Mirror(MirrorRecord::SharedProducerIdsEnd(ids.next_producer_id))
+        }
         K::AccessControlEntry(entry) => MetadataRecord::AccessControlEntry(acl(&entry)),
         K::RemoveAccessControlEntry(entry) => {
             MetadataRecord::RemoveAccessControlEntry { id: entry.id }
@@ -157,6 +156,7 @@ fn partition_registration(partition: PartitionRecord) -> PartitionRegistration {
             partition.eligible_leader_replicas.unwrap_or_default(),
         ),
         last_known_elr: broker_ids(partition.last_known_elr.unwrap_or_default()),
+        incomplete_replicas: Vec::new(),
         leader: BrokerId::from_wire(partition.leader),
         leader_recovery_state: partition.leader_recovery_state,
         leader_epoch: LeaderEpoch(partition.leader_epoch),
@@ -179,6 +179,7 @@ fn partition_change(change: PartitionChangeRecord) -> PartitionChange {
         directories: change.directories,
         eligible_leader_replicas: change.eligible_leader_replicas.map(broker_ids),
         last_known_elr: change.last_known_elr.map(broker_ids),
+        incomplete_replicas: None,
         is_possible_loss: false,
     }
 }

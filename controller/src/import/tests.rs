@@ -111,7 +111,8 @@ fn imports_topics_configs_and_producer_ids() {
     assert_eq!(image.cluster_id.as_deref(), Some("c"));
     assert_eq!(image.last_applied, LogPosition { index: 42, term: 9 });
     assert_eq!(image.features.level("metadata.version"), 33);
-    assert_eq!(image.producer_ids.next_producer_id, ProducerId(3000 + (1 << 32)));
+    let collides = [2999, 3000].map(|id| image.mirrors.may_collide(ProducerId(id)));
+    assert_eq!(collides, [true, false]);
     let topic = image.topics.by_name("t").unwrap();
     let partition = topic.partition(0).unwrap();
     assert_eq!((topic.id, partition.directory(NODE)), (TOPIC, Some(DIRECTORY)));

@@ -14,7 +14,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::node::RaftNodeError;
 use super::sled_store::{METADATA_DIR, SledStore, files};
 use super::start;
-use super::store::StoreError;
+use super::store::{RaftStore, StoreError};
 use crate::image::MetadataImage;
 
 /// The maximum size of a store to copy. A cluster with thousands of partitions needs a few MiB.
@@ -41,7 +41,7 @@ impl From<StoreError> for InspectError {
 /// Returns the image that the node would have if it started as the sole voter, with its whole log committed.
 ///
 /// # Errors
-/// [`InspectError`] if the store cannot be read or is too large to copy.
+/// [`InspectError`] if the store cannot be read, has a damaged copy or is too large to copy.
 pub fn read_image(metadata_log_dir: &Path) -> Result<MetadataImage, InspectError> {
     let copy = ScratchDir::new()?;
     copy_store(metadata_log_dir, &copy.path)?;
@@ -56,6 +56,13 @@ pub fn read_image(metadata_log_dir: &Path) -> Result<MetadataImage, InspectError
 
 fn read(metadata_log_dir: &Path) -> Result<MetadataImage, RaftNodeError> {
     let store = SledStore::open(metadata_log_dir)?;
+    if let Some(damage) = store.repaired_damage() {
+        let reason =
+            format!("{damage}. The other copy is intact, so the next startup repairs this");
+        return Err(
+            StoreError::Corrupt { path: metadata_log_dir.join(METADATA_DIR), reason }.into()
+        );
+    }
     start::replay_all(&store)
 }
 
@@ -70,9 +77,12 @@ fn copy_store(from: &Path, to: &Path) -> Result<(), InspectError> {
             let entry = entry.map_err(files::io("list", &source_dir))?;
             let path = entry.path();
             let metadata = entry.metadata().map_err(files::io("stat", &path))?;
+            if !files::is_read_at_start(&entry.file_name()) {
+                continue;
+            }
             if metadata.is_dir() {
                 folders.push(folder.join(entry.file_name()));
-            } else if metadata.is_file() && files::is_read_at_start(&entry.file_name()) {
+            } else if metadata.is_file() {
                 let bytes = metadata.len();
                 remaining = remaining
                     .checked_sub(bytes)

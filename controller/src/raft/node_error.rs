@@ -39,28 +39,24 @@ pub enum RaftNodeError {
 }
 
 /// The fix for a corrupt metadata store.
-const CORRUPT_METADATA_REMEDY: &str = "if this node is the only controller, stop the broker-only nodes and restore the whole \
-     directory __cluster_metadata-1 from a backup that was taken while the node was stopped. \
-     Later changes to topics, configs and other metadata are lost, but no records are. Without a \
-     backup the topics cannot be served: 'barnabas log dump --records' shows their contents. In a \
-     cluster with several controllers, remove the directory __cluster_metadata-1 instead: the \
-     node then fetches the metadata from the others";
+const CORRUPT_METADATA_REMEDY: &str = "a starting node repairs its metadata from the second copy on its disk, or from the other \
+     controllers. If it cannot and it is the only controller, stop the broker-only nodes and \
+     restore the whole directory __cluster_metadata-1 from a backup that was taken while the node \
+     was stopped. Later changes to topics, configs, ACLs and other metadata are lost, but no \
+     records are. Without a backup the topics cannot be served: 'barnabas log dump --records' \
+     shows their contents";
 
 impl RaftNodeError {
     /// Returns whether the stored metadata is corrupt.
     pub fn is_corruption(&self) -> bool {
         match self {
-            Self::Store(StoreError::Corrupt { .. } | StoreError::Sled { .. })
-            | Self::Apply { .. } => true,
+            Self::Store(error) => error.is_corruption(),
+            Self::Apply { .. } => true,
             Self::Snapshot(SnapshotError::Record(source)) | Self::Record { source, .. } => {
                 matches!(source, RecordError::Corrupt(_))
             }
             Self::Snapshot(error) => !matches!(error, SnapshotError::OtherFormat(_)),
-            Self::Store(StoreError::Io { .. } | StoreError::NewerFormat { .. })
-            | Self::Raft(_)
-            | Self::Diverged
-            | Self::ClusterId { .. }
-            | Self::Feature { .. } => false,
+            Self::Raft(_) | Self::Diverged | Self::ClusterId { .. } | Self::Feature { .. } => false,
         }
     }
 

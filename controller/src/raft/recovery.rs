@@ -40,6 +40,8 @@ const LOG_INTERVAL_TICKS: u64 = 50;
 #[derive(Debug, Default)]
 pub(super) struct RestoreRecovery {
     phase: RecoveryPhase,
+    /// Whether the store was a copy when this node started.
+    started_restored: bool,
     /// Whether this node has probed other voters since it started.
     has_probed: bool,
     /// Probes and responses to send, with the node ID of the receiver.
@@ -77,7 +79,7 @@ impl RestoreRecovery {
     pub(super) fn new(is_restored: bool) -> Self {
         let phase =
             if is_restored { RecoveryPhase::Probing(BTreeMap::new()) } else { RecoveryPhase::Done };
-        Self { phase, ..Self::default() }
+        Self { phase, started_restored: is_restored, ..Self::default() }
     }
 
     pub(super) fn take_messages(&mut self) -> Vec<(BrokerId, RaftMessage)> {
@@ -114,7 +116,7 @@ fn is_vote_request(message: &Message) -> bool {
 impl RaftNode {
     /// Returns whether this node has found, since it started, that its store may be out of date.
     pub fn was_restored(&self) -> bool {
-        self.recovery.has_probed
+        self.recovery.started_restored || self.recovery.has_probed
     }
 
     /// Returns whether this node is recovering and is the only voter according to its own metadata. Raft

@@ -36,6 +36,11 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Returns whether the stored data is invalid, as opposed to inaccessible or too new.
+    pub(crate) fn is_corruption(&self) -> bool {
+        matches!(self, Self::Corrupt { .. } | Self::Sled { .. })
+    }
+
     /// Rewrites the error's path from a temporary `copy` of the store to the `original`.
     pub(crate) fn with_original_path(mut self, original: &Path, copy: &Path) -> Self {
         let (Self::Io { path, .. }
@@ -96,6 +101,11 @@ pub trait RaftStore: Send + std::fmt::Debug {
 
     /// Durably replaces the whole log with a snapshot from the leader.
     fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError>;
+
+    /// Describes the damage that was repaired when the store was opened, if there was any.
+    fn repaired_damage(&self) -> Option<&str> {
+        None
+    }
 
     /// Returns whether this store may be an old copy that lacks votes or acknowledged entries.
     fn is_restored(&self) -> bool;

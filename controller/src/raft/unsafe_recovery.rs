@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{BrokerId, LeaderEpoch, ProducerId};
+use protocol_codec::{BrokerId, LeaderEpoch};
 use raft::eraftpb::HardState;
 
 use super::node::RaftNodeError;
@@ -15,7 +15,6 @@ use super::start;
 use super::store::RaftStore;
 use crate::features::mirror::image::{MirrorRecord, MirrorState, MirrorTopic};
 use crate::image::controllers::ControllersImage;
-use crate::image::producer_ids::ProducerIdsImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::PartitionRegistration;
 use crate::image::voters::{Voter, VoterSet};
@@ -28,9 +27,6 @@ const EPOCH_GAP: i32 = 1000;
 /// The number of leader epochs to skip in a cluster with mirrors. One lost entry can have raised an epoch above the
 /// source's, which each restore of the source advances by a million.
 const MIRROR_EPOCH_GAP: i32 = 10_000_000;
-
-/// The number of producer IDs to skip (1,000 blocks), because brokers may hold blocks that this node has not seen.
-const PRODUCER_ID_GAP: i64 = 1_000_000;
 
 /// The reason that a stopped node cannot become the sole voter.
 #[derive(Debug, thiserror::Error)]
@@ -119,11 +115,7 @@ impl UnsafeRecovery {
         let voters = Arc::new(VoterSet::new(vec![self.local]));
         // The controller registrations and voter overrides belong to the old quorum.
         let controllers = ControllersImage::default();
-        let allocated = self.image.producer_ids;
-        let next_producer_id =
-            ProducerId(allocated.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
-        let producer_ids = ProducerIdsImage { next_producer_id, ..allocated };
-        let mut image = MetadataImage { voters, controllers, producer_ids, ..self.image };
+        let mut image = MetadataImage { voters, controllers, ..self.image };
         for record in records {
             let replayed = image.replay(&record);
             replayed.map_err(|source| RaftNodeError::Apply { index: at.index, source })?;

@@ -32,6 +32,8 @@ pub struct IsrChange {
     /// The leader's log has failed, and a member of `isr` must replace it. `isr` is a part of the current ISR without the
     /// leader.
     pub resign: bool,
+    /// The new value of [`PartitionRegistration::incomplete_replicas`].
+    pub incomplete: Vec<BrokerId>,
 }
 
 /// An ISR member with the broker epoch of its fetches (KIP-903). A broker that has restarted since may have lost
@@ -126,6 +128,7 @@ fn alter(
     update.isr = change.isr.iter().map(|replica| replica.broker_id).collect();
     update.leader_recovery_state = LEADER_RECOVERED;
     update.flushed = change.flushed;
+    update.incomplete.clone_from(&change.incomplete);
     let Some(update) = update.build(topic_id, partition_id)? else {
         // The controller's min.insync.replicas is higher than the leader's. After a successful response the leader
         // would wait for a metadata change that never comes.

@@ -141,7 +141,8 @@ fn add_partitions(
             .collect::<Result<Vec<_>, _>>()?,
         None => auto_assigned_partitions(image, additional, replicas, random)?,
     };
-    for (partition_id, registration) in (topic.partition_count()..).zip(added) {
+    for (partition_id, mut registration) in (topic.partition_count()..).zip(added) {
+        registration.leader_epoch = image.tier.first_leader_epoch();
         out.push(MetadataRecord::Partition { topic_id: topic.id, partition_id, registration });
     }
     Ok(())

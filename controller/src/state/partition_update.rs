@@ -52,6 +52,8 @@ pub(super) struct PartitionUpdate<'a> {
     pub(super) adding: Vec<BrokerId>,
     pub(super) removing: Vec<BrokerId>,
     pub(super) isr: Vec<BrokerId>,
+    /// See [`PartitionRegistration::incomplete_replicas`].
+    pub(super) incomplete: Vec<BrokerId>,
     /// A replica that may have lost data and is no longer eligible.
     pub(super) lost: Option<BrokerId>,
     /// The leader has fsynced every committed record.
@@ -82,6 +84,7 @@ impl<'a> PartitionUpdate<'a> {
             adding: current.adding_replicas.clone(),
             removing: current.removing_replicas.clone(),
             isr: current.isr.clone(),
+            incomplete: current.incomplete_replicas.clone(),
             lost: None,
             flushed: false,
             recovery: None,
@@ -103,6 +106,7 @@ impl<'a> PartitionUpdate<'a> {
         partition_id: i32,
     ) -> Result<Option<PartitionChange>, Violation> {
         self.complete_reassignment();
+        self.incomplete.retain(|id| self.replicas.contains(id));
         self.compute_elr();
         self.elect();
         self.check(topic_id, partition_id)?;
@@ -122,10 +126,11 @@ impl<'a> PartitionUpdate<'a> {
             directories,
             eligible_leader_replicas: changed(self.elr, &current.eligible_leader_replicas),
             last_known_elr: changed(self.last_known_elr, &current.last_known_elr),
+            incomplete_replicas: changed(self.incomplete, &current.incomplete_replicas),
             leader_recovery_state: (self.leader_recovery_state != current.leader_recovery_state)
                 .then_some(self.leader_recovery_state),
-            is_possible_loss: current.leader.is_none()
-                && self.leader.is_some_and(|id| !current.is_in_isr_or_elr(id)),
+            // Even an ELR member is elected by recovery if its log directory is gone.
+            is_possible_loss: self.recovery.is_some(),
         };
         let nothing = PartitionChange { topic_id, partition_id, ..PartitionChange::default() };
         Ok((change != nothing).then_some(change))
@@ -179,7 +184,8 @@ impl<'a> PartitionUpdate<'a> {
     /// If only one ISR member would remain, the removed replicas hold the second copy of its newest records. That member
     /// therefore becomes the leader first, and the reassignment completes when it reports an fsync.
     fn complete_reassignment(&mut self) {
-        let isr = isr_after_reassignment(&self.replicas, &self.isr, &self.adding, &self.removing);
+        let Self { replicas, isr, adding, removing, incomplete, .. } = &*self;
+        let isr = isr_after_reassignment(replicas, isr, adding, removing, incomplete);
         let Some(isr) = isr else { return };
         if let [last] = isr[..]
             && !self.removing.is_empty()

@@ -7,6 +7,7 @@
 //! | reports of the holders | election |
 //! |---|---|
 //! | one is missing, or its log is offline | waits |
+//! | one is damaged, and no other reaches its high watermark | waits |
 //! | at least one has a log | the most complete log |
 //! | all lost their log directory | waits for all replicas, then the most complete log |
 //! | all replicas lost their log directory | waits, because the disks may only be unmounted |
@@ -42,6 +43,10 @@ pub enum LogState {
     Present(LogEnd),
     /// All log directories of the broker are online, and none has a usable log.
     Absent,
+    /// The log is too damaged to open. The records below its checkpointed `high_watermark` were committed.
+    Damaged {
+        high_watermark: Offset,
+    },
     /// The log or a log directory has failed. The records may return after a repair.
     Offline,
 }
@@ -97,8 +102,12 @@ fn change_for_report(
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     if partition.leader.is_none() {
         update.recovery = Some(choose(image, topic, log.partition_id, config.unclean, context)?);
-    } else if (partition.leader, partition.leader_epoch) != (Some(broker_id), log.leader_epoch) {
+    } else if partition.leader_epoch != log.leader_epoch {
         return None;
+    } else if partition.leader != Some(broker_id) {
+        // The replica repairs its log once it cannot be elected without a comparison of the logs.
+        let is_damaged = matches!(log.state, LogState::Damaged { .. });
+        update.lost = Some(is_damaged.then_some(broker_id)?);
     } else if partition.replicas.len() > 1 {
         // The leader cannot open its log, so it must not be elected from the ELR again.
         update.isr.retain(|id| *id != broker_id);
@@ -157,7 +166,9 @@ impl RecoveryReplica {
         // The report must agree with the directory assignment. A log that is absent from an existing directory is
         // corrupt, and a log in another directory is usable once the broker has registered that directory.
         let log = report.map(|log| match (log, leadership::has_directory(image, partition, id)) {
-            (LogState::Present(_), true) | (LogState::Absent, false) => log,
+            (LogState::Present(_) | LogState::Damaged { .. }, true) | (LogState::Absent, false) => {
+                log
+            }
             _ => LogState::Offline,
         });
         RecoveryReplica {
@@ -172,7 +183,7 @@ impl RecoveryReplica {
     fn position(&self) -> Option<LogEnd> {
         match self.log? {
             LogState::Present(position) => Some(position),
-            LogState::Absent | LogState::Offline => None,
+            LogState::Absent | LogState::Damaged { .. } | LogState::Offline => None,
         }
     }
 
@@ -188,7 +199,13 @@ impl RecoveryReplica {
 
 /// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
 fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
-    if replicas.iter().any(|replica| replica.is_holder && !replica.is_known()) {
+    let holders = || replicas.iter().filter(|replica| replica.is_holder);
+    let held_end = holders().filter_map(|holder| Some(holder.position()?.end_offset)).max();
+    let is_awaited = |holder: &RecoveryReplica| match holder.log {
+        Some(LogState::Damaged { high_watermark }) => held_end < Some(high_watermark),
+        _ => !holder.is_known(),
+    };
+    if holders().any(is_awaited) {
         return None;
     }
     let best = most_complete(replicas.iter());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, Uuid};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use crate::acl::AclBinding;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration, BrokerSettings};
@@ -52,7 +52,7 @@ fn resource() -> impl Strategy<Value = ConfigResource> {
 }
 
 fn partition() -> impl Strategy<Value = PartitionRegistration> {
-    let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids());
+    let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids(), ids());
     let numbers = (optional_id(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000, 0..3);
     (replicas, numbers).prop_map(|(lists, numbers)| PartitionRegistration {
         replicas: lists.0,
@@ -62,6 +62,7 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
         adding_replicas: lists.4,
         eligible_leader_replicas: lists.5,
         last_known_elr: lists.6,
+        incomplete_replicas: lists.7,
         leader: numbers.0,
         leader_recovery_state: numbers.1,
         leader_epoch: LeaderEpoch(numbers.2),
@@ -71,7 +72,7 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
 }
 
 fn change() -> impl Strategy<Value = PartitionChange> {
-    let lists = vec(option::of(ids()), 6);
+    let lists = vec(option::of(ids()), 7);
     let others = (
         option::of(optional_id()),
         option::of(any::<i8>()),
@@ -90,6 +91,7 @@ fn change() -> impl Strategy<Value = PartitionChange> {
             adding_replicas: next(),
             eligible_leader_replicas: next(),
             last_known_elr: next(),
+            incomplete_replicas: next(),
             leader: others.0,
             leader_recovery_state: others.1,
             directories: others.2,
@@ -267,13 +269,6 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         (resource(), text(), option::of(text())).prop_map(|(resource, name, value)| {
             MetadataRecord::Config { resource, name, value }
         }),
-        (optional_id(), any::<i64>(), any::<i64>().prop_map(ProducerId)).prop_map(
-            |(broker_id, broker_epoch, next_producer_id)| MetadataRecord::ProducerIds {
-                broker_id,
-                broker_epoch,
-                next_producer_id,
-            }
-        ),
         access_record(),
     ]
 }
@@ -320,10 +315,5 @@ pub(crate) fn related_record() -> impl Strategy<Value = MetadataRecord> {
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         2 => access_record(),
         1 => voters(),
-        1 => any::<i64>().prop_map(|next| MetadataRecord::ProducerIds {
-            broker_id: Some(BrokerId(1)),
-            broker_epoch: 1,
-            next_producer_id: ProducerId(next),
-        }),
     ]
 }

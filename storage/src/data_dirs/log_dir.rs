@@ -7,11 +7,12 @@
 //!
 //! The checkpoints are cached here because a log must lower its recovery point before it is truncated.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Waker;
 
 use parking_lot::Mutex;
 use protocol_codec::Offset;
@@ -50,6 +51,8 @@ pub struct LogDir {
     checkpoints: IoMutex<HashMap<&'static str, Offsets>>,
     /// The logs that the next tick must visit. A flag in each log prevents duplicates.
     changed_logs: Mutex<Vec<TopicPartition>>,
+    /// The logs that may be damaged, and the task that inspects them.
+    suspects: Mutex<(BTreeSet<TopicPartition>, Option<Waker>)>,
 }
 
 impl LogDir {
@@ -69,6 +72,7 @@ impl LogDir {
             sealed: SealedFiles::default(),
             checkpoints: IoMutex::default(),
             changed_logs: Mutex::default(),
+            suspects: Mutex::default(),
         }
     }
 
@@ -102,6 +106,18 @@ impl LogDir {
 
     pub(crate) fn changed_logs(&self) -> &Mutex<Vec<TopicPartition>> {
         &self.changed_logs
+    }
+
+    pub(crate) fn report_suspect(&self, partition: TopicPartition) {
+        let mut suspects = self.suspects.lock();
+        suspects.0.insert(partition);
+        let waker = suspects.1.take();
+        drop(suspects);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    pub(crate) fn take_suspects(&self, waker: &Waker) -> BTreeSet<TopicPartition> {
+        std::mem::replace(&mut *self.suspects.lock(), (BTreeSet::new(), Some(waker.clone()))).0
     }
 
     pub(crate) fn checkpoints(&self) -> &IoMutex<HashMap<&'static str, Offsets>> {

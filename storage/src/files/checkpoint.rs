@@ -32,6 +32,8 @@ pub enum CheckpointError {
     MalformedLine { number: usize, text: String },
     #[error("expected {expected} entries but found {found}")]
     WrongCount { expected: usize, found: usize },
+    #[error("checksum mismatch (stored crc = {stored}, computed crc = {computed})")]
+    Checksum { stored: u32, computed: u32 },
 }
 
 /// Builds the text of a checkpoint file.

@@ -14,6 +14,8 @@ pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 /// Appended to finished cleaner output that has not replaced the old segments yet.
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
+/// The uncommitted end of a segment, before it replaces that segment.
+pub(crate) const TAIL_SUFFIX: &str = ".log.tail";
 
 /// The suffixes of all files of a segment.
 pub(crate) const SEGMENT_SUFFIXES: [&str; 4] =

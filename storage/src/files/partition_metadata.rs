@@ -13,7 +13,7 @@ use std::path::Path;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
-use crate::fs::{Fs, OpenMode, read_file, replace_file, write_whole};
+use crate::fs::{Fs, OpenMode, read_at_most, read_file, replace_file, rewrite_at, write_whole};
 
 /// The name of the file.
 pub const PARTITION_METADATA_FILE: &str = "partition.metadata";
@@ -82,6 +82,15 @@ pub fn write(fs: &dyn Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
     write_whole(&*file, encode(topic_id).as_bytes())
 }
 
+/// Writes the `topic_id` that was read from the file again, without an fsync. See [`rewrite_at`].
+///
+/// # Errors
+/// Returns any I/O error.
+pub fn rewrite(fs: &dyn Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
+    let file = fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::ReadWrite)?;
+    rewrite_at(&*file, encode(topic_id).as_bytes(), 0)
+}
+
 /// Durably writes the file, for a directory that may already hold durable records.
 ///
 /// # Errors
@@ -90,16 +99,24 @@ pub fn adopt(fs: &dyn Fs, dir: &Path, topic_id: Uuid) -> io::Result<()> {
     replace_file(fs, &dir.join(PARTITION_METADATA_FILE), encode(topic_id).as_bytes())
 }
 
-/// Fsyncs the file if it exists.
+/// Fsyncs the file if it exists. If it is blank, writes `topic_id` to it: the kernel forgets the write error of a closed
+/// file when it evicts the file.
 ///
 /// # Errors
 /// Returns any other I/O error.
-pub fn sync(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    match fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::ReadWrite) {
-        Ok(file) => file.sync_data(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
+pub fn sync(fs: &dyn Fs, dir: &Path, topic_id: Option<Uuid>) -> io::Result<()> {
+    let file = match fs.open(&dir.join(PARTITION_METADATA_FILE), OpenMode::ReadWrite) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened?,
+    };
+    if let Some(topic_id) = topic_id {
+        let mut first = [0];
+        read_at_most(&*file, &mut first, 0)?;
+        if first == [0] {
+            write_whole(&*file, encode(topic_id).as_bytes())?;
+        }
     }
+    file.sync_data()
 }
 
 #[cfg(test)]
@@ -116,7 +133,7 @@ mod tests {
         assert!(read(&fs, dir).unwrap().is_none());
         let id = decode(KAFKA_FILE.as_bytes()).unwrap();
         assert_eq!(encode(id), KAFKA_FILE);
-        sync(&fs, dir).unwrap();
+        sync(&fs, dir, None).unwrap();
         write(&fs, dir, id).unwrap();
         assert_eq!(read(&fs, dir).unwrap(), Some(id));
     }

@@ -12,9 +12,12 @@
 //! A restore that skips unchanged files, such as rsync, is detected by the timestamps of the active segments and
 //! of the directory. File systems that can be rolled back in place, such as ZFS and NFS, get no marker.
 //!
+//! The kernel can drop the pages of a failed writeback, so the file system must also have had no write error. `syncfs`
+//! reports one even if an fsync has already returned it, or if the file has left the cache.
+//!
 //! The marker is only an optimization. Without a valid one the controller compares the logs of the replicas
 //! (KIP-966), so every error here means "not proven" and the file is never fsynced. It describes the real file
-//! system and therefore bypasses [`crate::fs::Fs`].
+//! system and therefore bypasses the caller's [`Fs`].
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -23,6 +26,7 @@ use std::path::{Path, PathBuf};
 
 use super::meta_properties::META_PROPERTIES_FILE;
 use super::names::LOG_SUFFIX;
+use crate::fs::{Fs, RealFs};
 use crate::{TopicPartition, platform};
 
 /// The name of the marker in each log directory.
@@ -67,7 +71,12 @@ fn take_one(dir: &Path) -> Option<i64> {
     let content = content.ok()?;
     let epoch = content.strip_prefix(&identity(dir).ok()?)?.strip_prefix("broker.epoch=")?;
     let is_restored = has_restored_segment(dir, &marker.ok()?).ok()? || has_lost_entry.ok()?;
-    epoch.strip_suffix('\n')?.parse().ok().filter(|_| !is_restored)
+    let epoch = epoch.strip_suffix('\n')?.parse().ok().filter(|_| !is_restored)?;
+    if let Err(error) = RealFs.sync_all(dir) {
+        tracing::warn!(dir = %dir.display(), %error, "The file system has had a write error, so the logs may be incomplete");
+        return None;
+    }
+    Some(epoch)
 }
 
 fn identity(dir: &Path) -> io::Result<String> {

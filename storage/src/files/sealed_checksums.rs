@@ -134,13 +134,12 @@ impl SealedChecksums {
     /// Returns the first segment that is missing between two of the sorted `bases`. `size_of` returns the size of the
     /// segment at an index, and is called only for one that precedes a missing segment.
     ///
-    /// Kafka does not update the entries when it compacts or truncates. An entry therefore counts only from
-    /// `first_dirty_offset` on, and only if the previous segment still has its recorded size.
+    /// An entry counts only if the previous segment still has its recorded size. Otherwise the entries may be older than a
+    /// compaction that has merged both segments.
     pub(crate) fn find_lost_segment(
         &self,
         bases: &[Offset],
         log_start: Offset,
-        first_dirty_offset: Option<Offset>,
         size_of: impl Fn(usize) -> Option<u64>,
     ) -> Option<LostSegment> {
         self.iter().find_map(|(name, checksum)| {
@@ -148,10 +147,8 @@ impl SealedChecksums {
             let index = bases.binary_search(&base).err()?.checked_sub(1)?;
             let (previous, next) = (*bases.get(index)?, *bases.get(index + 1)?);
             let previous_bytes = self.get(&format!("{previous:020}{LOG_SUFFIX}"))?.bytes;
-            let is_lost = checksum.bytes > 0
-                && next > log_start
-                && Some(base) >= first_dirty_offset
-                && size_of(index) == Some(previous_bytes);
+            let is_lost =
+                checksum.bytes > 0 && next > log_start && size_of(index) == Some(previous_bytes);
             is_lost.then_some(LostSegment { base, previous, previous_bytes })
         })
     }
@@ -370,19 +367,16 @@ mod tests {
         for base in [0, 10, 20] {
             checksums.set(format!("{base:020}.log"), FileChecksum { bytes: 5, crc: 0 });
         }
-        let lost = |bases: [i64; 2], start: i64, dirty: i64, size: u64| {
+        let lost = |bases: [i64; 2], start: i64, size: u64| {
             checksums
-                .find_lost_segment(&bases.map(Offset), Offset(start), Some(Offset(dirty)), |_| {
-                    Some(size)
-                })
+                .find_lost_segment(&bases.map(Offset), Offset(start), |_| Some(size))
                 .map(|lost| lost.base.0)
         };
-        assert_eq!(lost([0, 20], 19, 10, 5), Some(10));
-        assert_eq!(lost([20, 30], 0, 0, 5), None, "deleted by retention");
-        assert_eq!(lost([0, 20], 20, 0, 5), None, "below the log start offset");
-        assert_eq!(lost([0, 20], 0, 20, 5), None, "compacted by Kafka");
-        assert_eq!(lost([0, 10], 0, 0, 5), None, "truncated by Kafka");
-        assert_eq!(lost([0, 20], 0, 0, 9), None, "rewritten by Kafka");
+        assert_eq!(lost([0, 20], 19, 5), Some(10));
+        assert_eq!(lost([20, 30], 0, 5), None, "deleted by retention");
+        assert_eq!(lost([0, 20], 20, 5), None, "below the log start offset");
+        assert_eq!(lost([0, 10], 0, 5), None, "truncated");
+        assert_eq!(lost([0, 20], 0, 9), None, "merged into the previous segment");
     }
 
     #[test]

@@ -7,11 +7,12 @@
 //! - Every `barnabas.scrub.interval.ms`, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
 //!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
 //!   is verified with its batch CRCs and gets an entry if it is intact.
-//! - Corruption is logged with file and position and counted (`LogManager::corrupt_files`), but not repaired.
-//!   `barnabas log verify` suggests a remedy.
+//! - A pass also verifies the batches of the active segment and the leader epochs of a replicated log.
+//! - Corruption is logged with file and position, counted (`LogManager::corrupt_files`) and queued for a repair.
 //!
 //! Between passes the thread checks for newly sealed segments once per second.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -34,6 +35,8 @@ use crate::segment::Segment;
 use crate::threads::{StopSignal, ThreadGroup};
 
 const TICK: Duration = Duration::from_secs(1);
+/// The scrub of an active segment sleeps after this many bytes.
+const PACED_BYTES: usize = 256 << 10;
 /// Delays the first pass until well after startup.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(3600);
 
@@ -133,6 +136,9 @@ impl ScrubWorker {
                 catch_panic(description, || self.scrub(&log, &segment, next_base));
                 self.checksum_pending();
             }
+            if log.view().is_replicated && !self.stop.is_set() && !log.dir().is_offline() {
+                catch_panic(format_args!("scrubbing {partition}"), || self.scrub_unsealed(&log));
+            }
         }
         tracing::debug!("Finished scrub of sealed files");
     }
@@ -168,13 +174,30 @@ impl ScrubWorker {
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
         let truncations = segment.truncations();
         let found = scrub_segment(&self.throttled(log), log, segment, next_base);
-        // The result is meaningless if the scrub was interrupted or the segment changed.
+        // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
+        // replacing the files until it has updated the segment list.
+        drop(log.dir().sealed().lock());
         if self.stop.is_set() || !is_unchanged(log, segment, truncations) {
             return;
         }
-        for corruption in found {
-            report_corruption(log, &corruption);
+        for corruption in &found {
+            report_corruption(log, corruption);
         }
+        if !found.is_empty() {
+            segment.suspect();
+        }
+    }
+
+    fn scrub_unsealed(&self, log: &Log) {
+        let unpaced = Cell::new(0);
+        let pace = |bytes| {
+            unpaced.update(|unpaced| unpaced + bytes);
+            unpaced.get() < PACED_BYTES || self.stop.wait(self.config.delay_after(unpaced.take()))
+        };
+        if let Err(error) = log.scrub_unsealed(&pace) {
+            tracing::debug!(partition = %log.topic_partition(), %error, "Failed to scrub the active segment");
+        }
+        self.stop.wait(self.config.delay_after(unpaced.get()));
     }
 }
 

@@ -1,7 +1,8 @@
 //! Journal replay after an unclean shutdown, before any log is opened.
 //!
-//! Replay finds and verifies all live frames, writes the missing bytes to each segment, and fsyncs it. It deletes and
-//! truncates nothing, so an interrupted replay can be repeated. The caller closes the journal afterwards.
+//! Replay finds and verifies all live frames, writes their bytes to each segment, and fsyncs it. That includes the
+//! bytes that a segment already has, because they may be only in the page cache ([`rewrite_at`]). Replay deletes and
+//! truncates nothing, so an interrupted one can be repeated. The caller closes the journal afterwards.
 //!
 //! Bytes are skipped if their segment or partition directory is missing (its name was durable, so it has been deleted
 //! since), if the directory has another topic ID, or if a later frame invalidates them. After `kill -9` a deletion may
@@ -29,7 +30,7 @@ use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};
-use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, write_all_at};
+use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, rewrite_at, write_all_at};
 
 /// From this many segments on, one `syncfs` replaces the individual fsyncs.
 const SYNC_ALL_SEGMENTS_MIN: usize = 32;
@@ -129,6 +130,9 @@ pub(super) fn replay(
 ) -> Result<ReplayResult, JournalError> {
     let replay = JournalReader::open(fs, dir.path(), path)?;
     let frames = replay.live_frames(header.generation)?;
+    if let Some(newest) = frames.last() {
+        replay.make_durable(newest)?;
+    }
     let (segments, ends, removed) = replay.ranges_to_replay(&frames, header.bytes_from)?;
     // Make the deletion or replacement of partition directories durable.
     fs.sync_dir(dir.path()).map_err(|error| replay.io_error(error))?;
@@ -243,6 +247,21 @@ impl<'a> JournalReader<'a> {
         read_exact_at(&*self.file, frame, found.position).map_err(|error| self.io_error(error))
     }
 
+    /// Writes a frame again and fsyncs it. The fsync of the newest one may have failed or not finished, and later
+    /// frames would then follow a gap.
+    fn make_durable(&self, found: &ScannedFrame) -> Result<(), JournalError> {
+        let mut frame = Vec::new();
+        self.read(found, &mut frame)?;
+        if !found.head.is_intact(&frame) {
+            return Err(self.io_error(io::Error::other("its last frame changed during the replay")));
+        }
+        let file = self.fs.open(self.path, OpenMode::ReadWrite);
+        file.and_then(|file| {
+            rewrite_at(&*file, &frame, found.position).and_then(|()| file.sync_data())
+        })
+        .map_err(|error| self.io_error(error))
+    }
+
     /// Reads the frame at `position`, if it is intact and of this generation.
     fn read_frame(
         &self,
@@ -330,7 +349,7 @@ impl<'a> JournalReader<'a> {
         }
     }
 
-    /// Writes the missing bytes to the segments and fsyncs them. Returns the number of bytes written.
+    /// Writes the ranges to the segments and fsyncs them. Returns the number of bytes that they lacked.
     fn write_back(&self, dir: &LogDir, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
         let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all();
         let written = self.write_segments(dir, segments, !sync_all)?;
@@ -369,7 +388,6 @@ impl<'a> JournalReader<'a> {
         })
     }
 
-    /// Fsyncs the segment even if it is complete, because after `kill -9` its data may be only in the page cache.
     fn write_segment(
         &self,
         dir: &LogDir,
@@ -396,6 +414,8 @@ impl<'a> JournalReader<'a> {
                     write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)
                 })?;
                 written += piece.bytes as u64;
+            } else {
+                rewrite_at(&*file, &expected_bytes, piece.position)?;
             }
         }
         if sync {

@@ -71,7 +71,8 @@ impl Log {
     pub(super) fn sync_files(&self, plan: &FlushPlan) -> Result<(), (io::Error, String)> {
         sync_segments(&self.segments_in(plan.first_segment..=plan.end.segment))?;
         if plan.syncs_dir {
-            let sync = || partition_metadata::sync(self.fs(), self.path());
+            let sync =
+                || partition_metadata::sync(self.fs(), self.path(), self.topic_id.get().copied());
             self.context().open_files.with_descriptor(sync).map_err(|error| {
                 (error, format!("cannot sync partition.metadata of {}", self.topic_partition))
             })?;
@@ -164,7 +165,7 @@ impl Log {
         true
     }
 
-    fn seal(&self, segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
+    pub(super) fn seal(&self, segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
         for segment in segments {
             let operation = |error| (error, format!("cannot write the indexes of {segment}"));
             for file in segment.seal(self.fs()).map_err(operation)?.into_iter().flatten() {

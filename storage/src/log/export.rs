@@ -49,6 +49,9 @@ pub struct Export {
     pub epochs: Vec<EpochEntry>,
     /// The leader epoch of the record before `end_offset`, or `None` if compaction has removed its batch.
     pub last_epoch: Option<LeaderEpoch>,
+    /// If transactions are open at `end_offset`, a committed offset after their markers, and the leader epoch of the
+    /// record before that offset. A log with that record ends them like `aborted` does.
+    pub markers_end: Option<(Offset, LeaderEpoch)>,
     /// The producer state at `end_offset`, in the format of a `.snapshot` file.
     pub producer_snapshot: Vec<u8>,
     /// The modification time of the last segment.
@@ -175,6 +178,9 @@ impl Log {
             let candidates = with_next_base(segments, first).take(EXPORT_SEGMENTS_MAX);
             for (count, (segment, next_base)) in (1..).zip(candidates) {
                 let Some(next_base) = next_base.filter(|next| *next <= until) else { break };
+                if let Some(damage) = self.blocking_damage(segment) {
+                    return Err(damage.to_error(segment).into());
+                }
                 let position = self.size_before(segment, from)?;
                 let len = segment.size().saturating_sub(position);
                 if size > 0 && size + len > bytes_target {
@@ -200,7 +206,11 @@ impl Log {
         regions: Vec<FileRegion>,
     ) -> Result<Export, SegmentError> {
         let Range { start: base_offset, end: end_offset } = offsets;
-        let mut epochs = self.writer.lock().epochs.clone();
+        let writer = self.writer.lock();
+        let mut epochs = writer.epochs.clone();
+        let committed = writer.commit.high_watermark();
+        drop(writer);
+        let markers_end = epochs.epoch_for_offset(committed - 1).map(|epoch| (committed, epoch));
         epochs.truncate_from_end(end_offset);
         epochs.truncate_from_start(base_offset);
         let is_last_removed = self.is_in_gap(end_offset - 1)?;
@@ -213,6 +223,7 @@ impl Log {
             aborted: self.aborted_in(segments, base_offset, end_offset)?,
             epochs: epochs.entries().to_vec(),
             last_epoch: epochs.latest().filter(|_| !is_last_removed).map(|latest| latest.epoch),
+            markers_end: markers_end.filter(|_| producers.first_undecided_offset().is_some()),
             producer_snapshot: snapshot::encode(&producers),
             modified_ms: segments[count - 1].modified_ms(self.fs())?,
         })

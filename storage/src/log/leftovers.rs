@@ -7,6 +7,7 @@
 //! | `.cleaned` | deleted, with every `.swap` of the same or a later segment, which is incomplete |
 //! | a `.swap` that is not a segment file | the log fails to open |
 //! | any other `.swap` | the segments that it replaces are deleted, then it is renamed |
+//! | `.log.tail` | renamed if no earlier segment exists, and otherwise deleted (`split.rs`) |
 //! | an index without a segment | deleted |
 //!
 //! Every step can be interrupted and repeated.
@@ -23,7 +24,7 @@ use crate::data_dirs::log_dir::LogDir;
 use crate::data_dirs::reserve::retry_with_reserve;
 use crate::files::names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX,
-    TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, base_offset,
+    TAIL_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, base_offset,
 };
 use crate::fs::{Fs, OpenMode, read_at_most};
 use crate::segment::SegmentError;
@@ -65,6 +66,9 @@ pub(super) fn clean_up(
     cleanup.remove(&temporary)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         names = cleanup.finish_swap(&names)?;
+    }
+    if names.iter().any(|name| name.ends_with(TAIL_SUFFIX)) {
+        names = cleanup.finish_split(&names)?;
     }
     let (orphans, names): (Vec<String>, Vec<String>) =
         names.iter().cloned().partition(|name| is_orphan(name, &names));
@@ -123,6 +127,24 @@ impl DirCleanup<'_> {
             let (from, to) = (self.dir.join(swap), self.dir.join(name));
             retry_with_reserve(self.fs, self.log_dir, || self.fs.rename(&from, &to))
                 .map_err(|error| self.failed(&from, error))?;
+        }
+        self.sync()?;
+        file_names(self.fs, self.dir)
+    }
+
+    /// Completes or undoes the deletion of a part of the first segment. Returns the resulting file names.
+    fn finish_split(&self, names: &[String]) -> Result<Vec<String>, OpenLogError> {
+        let first = names.iter().find_map(|name| base_offset(name, LOG_SUFFIX));
+        for name in names {
+            let Some(base) = base_offset(name, TAIL_SUFFIX) else { continue };
+            let (from, to) =
+                (self.dir.join(name), self.dir.join(format!("{base:020}{LOG_SUFFIX}")));
+            let finished = if first.is_some_and(|first| first <= base) {
+                self.fs.remove_file(&from)
+            } else {
+                retry_with_reserve(self.fs, self.log_dir, || self.fs.rename(&from, &to))
+            };
+            finished.map_err(|error| self.failed(&from, error))?;
         }
         self.sync()?;
         file_names(self.fs, self.dir)

@@ -392,28 +392,6 @@ impl ProducerStateManager {
         })
     }
 
-    /// Removes the records below `offset` from the open transactions. Each affected transaction then starts at its
-    /// producer's entry in `first_offsets`, or ends if there is none.
-    pub fn restart_transactions_at(
-        &mut self,
-        offset: Offset,
-        first_offsets: &HashMap<ProducerId, Offset>,
-    ) {
-        let later = self.ongoing.split_off(&offset);
-        for producer_id in std::mem::replace(&mut self.ongoing, later).into_values() {
-            let first = first_offsets.get(&producer_id).copied();
-            self.ongoing.extend(first.map(|first| (first, producer_id)));
-            if let Some(entry) = self.producers.get_mut(&producer_id) {
-                entry.current_txn_first_offset = first;
-            }
-        }
-    }
-
-    /// Returns whether any producer has ended a transaction.
-    pub fn has_markers(&self) -> bool {
-        self.producers.values().any(ProducerStateEntry::has_marker)
-    }
-
     /// Copies the unreplicated transactions with a marker below `end` from an earlier state.
     pub fn inherit_unreplicated(&mut self, earlier: &Self, end: Offset) {
         let kept = earlier.unreplicated.iter().filter(|(_, marker)| **marker < end);

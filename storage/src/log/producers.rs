@@ -5,6 +5,7 @@
 //! becomes the only record of their producers.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use storage_types::AbortedTxn;
 use super::transactions::producer_marker;
 use super::{Log, Writer};
 use crate::files::names;
-use crate::fs::{Fs, OpenMode, read_file, write_whole};
+use crate::fs::{Fs, OpenMode, read_file, rewrite_at, write_whole};
 use crate::log::producer_state::{
     CompletedTxn, ProducerBatch, ProducerStateEntry, ProducerStateManager, snapshot,
 };
@@ -58,11 +59,16 @@ pub(super) fn missing_snapshot(
     before: &[Arc<Segment>],
     base_offset: Offset,
 ) -> Result<Option<Vec<u8>>, SegmentError> {
-    if read(fs, &names::path(dir, base_offset, SNAPSHOT_SUFFIX)).is_ok() {
+    if has_snapshot(fs, dir, base_offset) {
         return Ok(None);
     }
     let producers = state_before(fs, dir, before, base_offset)?;
     Ok(Some(snapshot::encode(&producers)))
+}
+
+/// Returns whether `dir` has a valid snapshot at `offset`.
+pub(super) fn has_snapshot(fs: &dyn Fs, dir: &Path, offset: Offset) -> bool {
+    read(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX)).is_ok()
 }
 
 /// Makes the snapshot at `offset` durable, first writing `content` if given.
@@ -73,10 +79,16 @@ pub(super) fn persist_snapshot(
     content: Option<&[u8]>,
 ) -> io::Result<()> {
     let path = names::path(dir, offset, SNAPSHOT_SUFFIX);
+    let file = fs.open(&path, OpenMode::Create)?;
     if let Some(content) = content {
-        write(fs, &path, content)?;
+        write_whole(&*file, content)?;
+    } else {
+        // The file was closed without an fsync, so the error of its writeback may have been lost.
+        let content = read_file(fs, &path, snapshot::SNAPSHOT_BYTES_MAX)?;
+        snapshot::decode(&content).map_err(io::Error::other)?;
+        rewrite_at(&*file, &content, 0)?;
     }
-    fs.open(&path, OpenMode::ReadWrite)?.sync_data()?;
+    file.sync_data()?;
     fs.sync_dir(dir)
 }
 
@@ -129,7 +141,7 @@ pub(super) fn load(
     for offset in offsets.into_iter().filter(|offset| !is_of_segment(*offset)) {
         remove(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX));
     }
-    replay(fs, segments, from, &mut producers, &mut |_| {})?;
+    replay(fs, segments, from..Offset::MAX, &mut producers, &mut |_| {})?;
     Ok(producers)
 }
 
@@ -157,7 +169,7 @@ pub(super) fn state_before(
             break;
         }
     }
-    replay(fs, segments, from, &mut producers, &mut |_| {})?;
+    replay(fs, segments, from..base_offset, &mut producers, &mut |_| {})?;
     Ok(producers)
 }
 
@@ -172,14 +184,15 @@ pub(super) fn remove(fs: &dyn Fs, path: &Path) {
     }
 }
 
-/// Applies all batches from offset `from` to `producers`, calling `on_abort` for each aborted transaction.
+/// Applies the batches that begin at `offsets` to `producers`, calling `on_abort` for each aborted transaction.
 pub(super) fn replay(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
-    from: Offset,
+    offsets: Range<Offset>,
     producers: &mut ProducerStateManager,
     on_abort: &mut dyn FnMut(AbortedTxn),
 ) -> Result<(), SegmentError> {
+    let from = offsets.start;
     let first = segments.partition_point(|segment| segment.base_offset() <= from);
     for segment in &segments[first.saturating_sub(1)..] {
         if segment.size() == 0 {
@@ -188,7 +201,7 @@ pub(super) fn replay(
         let position = segment.position_before(fs, from)?;
         let mut scan = segment.scan_in_bulk(fs, position)?;
         while let Some(at) = scan.next()? {
-            if Offset(at.header.base_offset) >= from {
+            if offsets.contains(&Offset(at.header.base_offset)) {
                 replay_batch(fs, segment, &at, producers, on_abort)?;
             }
         }
@@ -211,22 +224,34 @@ fn replay_batch(
         producers.update(&ProducerBatch::from(header), Offset(header.base_offset));
         return Ok(());
     }
-    if header.size() > CONTROL_BATCH_BYTES_MAX {
-        return Err(segment.corrupt(at.position, "the control batch is too large"));
-    }
-    if header.records_count == 0 {
-        // Compaction has removed the marker, after all records of its transaction.
-        return Ok(());
-    }
-    let batch = segment.read_batch(fs, at)?;
-    let marker = EndTransactionMarker::from_batch(&batch.view())
-        .map_err(|error| segment.corrupt(at.position, error))?;
+    let Some(marker) = read_marker(fs, segment, at)? else { return Ok(()) };
     let state = producer_marker(header, marker);
     let completed = producers.end_transaction(&state, Offset(header.base_offset));
     if let Some(completed) = completed.filter(|_| !marker.committed) {
         on_abort(completed.into());
     }
     Ok(())
+}
+
+/// Returns the transaction marker in a batch, or `None` if it has none.
+pub(super) fn read_marker(
+    fs: &dyn Fs,
+    segment: &Segment,
+    at: &BatchAt,
+) -> Result<Option<EndTransactionMarker>, SegmentError> {
+    if !at.header.attributes.is_control() || !at.header.has_producer_id() {
+        return Ok(None);
+    }
+    if at.header.size() > CONTROL_BATCH_BYTES_MAX {
+        return Err(segment.corrupt(at.position, "the control batch is too large"));
+    }
+    if at.header.records_count == 0 {
+        // Compaction has removed the marker, after all records of its transaction.
+        return Ok(None);
+    }
+    let batch = segment.read_batch(fs, at)?;
+    let marker = EndTransactionMarker::from_batch(&batch.view());
+    marker.map(Some).map_err(|error| segment.corrupt(at.position, error))
 }
 
 impl From<CompletedTxn> for AbortedTxn {

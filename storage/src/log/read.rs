@@ -1,7 +1,8 @@
 //! Reading by offset, which yields the file regions to send.
 //!
 //! A read takes no lock and copies no records. It parses only headers, to find the first batch. It therefore detects a
-//! corrupt header, while the consumer detects corrupt records by the batch CRC.
+//! corrupt header, while only a consumer that verifies the batch CRC detects corrupt records. A read of a replicated
+//! log ends before a part that is known to be damaged (`repair.rs`).
 //!
 //! A read is synchronous. Each step that may wait for the disk is a long call (see [`crate::fs::watch`]), so that an
 //! async runtime first moves its other tasks to another thread.
@@ -163,14 +164,26 @@ impl Log {
             if segment.base_offset() >= bound {
                 break;
             }
-            let limit = self.limit(segment, next_base, bound, &end)?;
+            let damage = self.blocking_damage(segment);
+            let damage = damage.filter(|it| it.offsets.start < bound && offset < it.offsets.end);
+            let limit = match &damage {
+                Some(damage) => damage.positions.start,
+                None => self.limit(segment, next_base, bound, &end)?,
+            };
             let found = if slices.is_empty() {
                 self.find(segment, offset, limit, &end)?
             } else {
                 Some(ReadableRange { position: 0, first_batch: 0, available: limit })
             };
-            // Compaction may have emptied a segment.
-            let Some(found) = found.filter(|found| found.available > 0) else { continue };
+            let found = match (found.filter(|found| found.available > 0), &damage) {
+                (Some(found), _) => found,
+                // Compaction may have emptied a segment.
+                (None, None) => continue,
+                (None, Some(damage)) if slices.is_empty() => {
+                    return Err(damage.to_error(segment).into());
+                }
+                (None, Some(_)) => break,
+            };
             if slices.is_empty() && found.first_batch > remaining {
                 if !min_one_batch {
                     break;
@@ -190,7 +203,7 @@ impl Log {
                 next_base,
             });
             remaining -= len;
-            if remaining == 0 {
+            if remaining == 0 || damage.is_some() {
                 break;
             }
         }
@@ -234,6 +247,9 @@ impl Log {
         }
         if !is_active && next_base.is_some_and(|next| next <= bound) {
             return Ok(segment.size());
+        }
+        if let Some(damage) = self.blocking_damage(segment).filter(|it| it.offsets.start == bound) {
+            return Ok(damage.positions.start);
         }
         let size = if is_active { end.position } else { segment.size() };
         let found = segment.find_offset(self.fs(), bound, size);

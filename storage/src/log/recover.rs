@@ -9,15 +9,18 @@
 //! - Otherwise it is a torn write, or a hole that a power failure left in `acks<=1` data. The log is truncated
 //!   there, and the removed bytes are saved and logged.
 //!
-//! Recovered data is fsynced before the log is used, because consumers will see it.
+//! Recovered data is made durable before the log is used, because consumers will see it. Whatever was not known to be
+//! durable is written again before the fsync ([`crate::fs::rewrite_at`]).
 //!
 //! | file | contents |
 //! |---|---|
 //! | `scan.rs` | scanning the log after the recovery point |
 //! | `truncate.rs` | truncating at a corruption |
 //! | `saved_tail.rs` | the files that hold truncated bytes |
+//! | `salvage.rs` | opening a damaged log that other replicas will repair |
 //! | `sync.rs` | making the result durable |
 
+pub(crate) mod salvage;
 pub(crate) mod saved_tail;
 mod scan;
 mod sync;
@@ -27,15 +30,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::{Offset, TopicPartition};
+use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
 use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::start::file as start_file;
 use super::writer::durability::DirState;
-use super::{Log, LogContext, Writer, leftovers, producers, transactions};
+use super::{Log, LogContext, Writer, leftovers, producers, repair, transactions};
 use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
 use crate::data_dirs::reserve::retry_with_reserve;
+use crate::files::damaged::{JOURNAL_LOST_FILE, is_set_aside};
 use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
@@ -111,6 +115,14 @@ pub enum OpenLogError {
         log_dir.display()
     )]
     NoSegments { path: PathBuf, durable_end: Offset, log_dir: PathBuf },
+    /// The journal was corrupt after an unclean shutdown.
+    #[error(
+        "{} may lack acknowledged records, because the journal was corrupt: run `barnabas storage \
+         repair {}` to continue with the data in the segment files",
+        path.display(),
+        log_dir.display()
+    )]
+    JournalLost { path: PathBuf, log_dir: PathBuf },
     /// A newer release has written the file.
     #[error(
         "{} has format version {version}, but this release reads only version {supported}: start the \
@@ -133,6 +145,8 @@ struct LogLoader<'a> {
     path: Arc<Path>,
     segments: Vec<Arc<Segment>>,
     epochs: LeaderEpochCache,
+    /// The contents of the leader epoch checkpoint.
+    epoch_file: Vec<u8>,
     epochs_changed: bool,
     /// The leader epoch checkpoint is missing or corrupt.
     epochs_lost: bool,
@@ -159,6 +173,7 @@ impl Log {
             path: Arc::clone(&path),
             segments: Vec::new(),
             epochs: LeaderEpochCache::new(),
+            epoch_file: Vec::new(),
             epochs_changed: false,
             epochs_lost: false,
             recovery: LogRecovery::default(),
@@ -168,15 +183,12 @@ impl Log {
         let stored_offsets = start_file::load(&*fs, open, &names)?;
         let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
         loader.find_segments(&names)?;
-        if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
-            loader.check_no_segment_is_lost()?;
-            // The last segment becomes active, even if it was sealed.
-            loader.invalidate_checksums_from(loader.segments.len().saturating_sub(1))?;
-        }
+        let checksums = loader.check_no_file_is_lost(&names)?;
         loader.read_epochs()?;
         let next_offset = loader.next_offset()?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
-        let epochs_written = loader.write_epochs()?;
+        let epochs_written = loader.write_epochs(next_offset)?;
+        loader.check_sealed_files(&checksums, &names)?;
         let LogLoader { segment_dir, segments, epochs, recovery, .. } = loader;
         let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
 
@@ -236,7 +248,10 @@ impl Log {
         }
         let first_base_offset = self.stored_start_offset();
         let start = first_base_offset.max(log_start_offset);
-        self.start.update(|offsets| offsets.advance_local(start));
+        self.start.update(|offsets| {
+            offsets.advance_local(start);
+            offsets.on_checkpointed(start);
+        });
         let mut writer = self.lock_writer();
         // Epochs before the first segment may belong to the remote range, which is not known yet.
         let first_epoch = writer.epochs.entries().first().copied();
@@ -264,14 +279,51 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// Fails if a sealed segment is missing from the middle of the log.
-    fn check_no_segment_is_lost(&self) -> Result<(), OpenLogError> {
-        // The invalidation that follows reports an unreadable or invalid file.
+    /// Fails if the journal or a segment is lost. Returns the checksums of the sealed files.
+    fn check_no_file_is_lost(&self, names: &[String]) -> Result<SealedChecksums, OpenLogError> {
+        if names.iter().any(|name| name == JOURNAL_LOST_FILE) {
+            let path = self.open.path.clone();
+            return Err(OpenLogError::JournalLost { path, log_dir: self.open.log_dir() });
+        }
+        if !names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
+            return Ok(SealedChecksums::default());
+        }
+        // The invalidation reports an unreadable or invalid file.
         let checksums = SealedChecksums::read(self.fs, &self.path).unwrap_or_default();
+        self.check_no_segment_is_lost(&checksums)?;
+        // The last segment becomes active, even if it was sealed.
+        self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
+        Ok(checksums)
+    }
+
+    /// Queues the log for a repair if its files differ from their checksums, or if damaged files await their deletion.
+    /// Fails if the producer state depends on lost batches.
+    fn check_sealed_files(
+        &self,
+        checksums: &SealedChecksums,
+        names: &[String],
+    ) -> Result<(), OpenLogError> {
+        if let Some(short) =
+            salvage::first_lost_state(self.fs, &self.path, &self.segments, checksums)
+            && let Some(short) = self.segments.get(short)
+        {
+            let reason =
+                "it is shorter than barnabas-sealed records, and no producer snapshot follows it";
+            return Err(self.durable_data_error(short.corrupt(short.size(), reason)));
+        }
+        repair::compare_with_checksums(&self.segments, checksums, names);
+        if names.iter().any(|name| is_set_aside(name)) {
+            self.log_dir.report_suspect(self.open.topic_partition.clone());
+        }
+        Ok(())
+    }
+
+    /// Fails if a sealed segment is missing from the middle of the log.
+    fn check_no_segment_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
         let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset()).collect();
         let size_of = |index: usize| self.segments.get(index).map(|segment| segment.size());
-        let (start, first_dirty) = (self.open.log_start_offset, self.open.first_dirty_offset);
-        let Some(lost) = checksums.find_lost_segment(&bases, start, first_dirty, size_of) else {
+        let Some(lost) = checksums.find_lost_segment(&bases, self.open.log_start_offset, size_of)
+        else {
             return Ok(());
         };
         Err(self.durable_data_error(SegmentError::Corrupt {
@@ -285,7 +337,10 @@ impl LogLoader<'_> {
     fn read_epochs(&mut self) -> Result<(), OpenLogError> {
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         let decoded = match read_file(self.fs, &path, EPOCHS_BYTES_MAX) {
-            Ok(bytes) => LeaderEpochCache::decode(&bytes).map_err(|error| error.to_string()),
+            Ok(bytes) => {
+                self.epoch_file = bytes;
+                LeaderEpochCache::decode(&self.epoch_file).map_err(|error| error.to_string())
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.epochs_lost = true;
                 return Ok(());
@@ -351,7 +406,14 @@ impl LogLoader<'_> {
                     .map_err(failed)?;
             }
             let next_offset = last.activate(self.fs).map_err(failed)?;
-            return self.check_end(next_offset).map(|()| next_offset);
+            self.check_end(next_offset)?;
+            self.check_last_offsets(last, next_offset).map_err(failed)?;
+            if self.has_last_epoch(next_offset) {
+                return Ok(next_offset);
+            }
+            let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
+            self.discard_epochs(&path, "it lacks the epoch of the last batch");
+            self.epochs.clear();
         }
         let scan = self.scan()?;
         if let Some(corruption) = scan.corruption {
@@ -361,6 +423,28 @@ impl LogLoader<'_> {
         transactions::rebuild_stale(self.fs, &self.path, &self.segments)?;
         self.sync(scan.first)?;
         Ok(scan.next_offset)
+    }
+
+    /// Fails if a damaged base offset has moved the end of a cleanly closed log beyond its recovery point.
+    fn check_last_offsets(&self, last: &Segment, next_offset: Offset) -> Result<(), SegmentError> {
+        let recovery_point = self.open.recovery_point;
+        let is_beyond = recovery_point > last.base_offset() && next_offset > recovery_point;
+        if is_beyond
+            && self.open.first_dirty_offset.is_none()
+            && let Some(position) = salvage::first_gap(self.fs, last)?
+        {
+            return Err(last.corrupt(position, "the batch does not continue the previous one"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the leader epochs, whose file has no checksum, agree with the last batch.
+    fn has_last_epoch(&self, next_offset: Offset) -> bool {
+        let Some(last) = self.segments.last().filter(|last| last.size() > 0) else { return true };
+        let batch = last.find_offset(self.fs, next_offset - 1, last.size()).ok().flatten();
+        let found = batch.and_then(|it| LeaderEpoch::from_wire(it.header.partition_leader_epoch));
+        let expected = self.epochs.epoch_for_offset(next_offset - 1);
+        found.zip(expected).is_none_or(|(found, expected)| found == expected)
     }
 
     /// Fails if the log ends below its durable end offset.

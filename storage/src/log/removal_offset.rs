@@ -13,6 +13,7 @@ use super::Log;
 use super::job::LogJob;
 use super::start::file::{START_OFFSETS_FILE, StoredOffsets};
 use super::truncate::TruncateError;
+use crate::fs::replace_file;
 use crate::segment::SegmentError;
 
 impl LogJob<'_> {
@@ -62,7 +63,9 @@ impl Log {
 
     /// Durably raises the removal offset. The caller holds `maintenance_lock`, which excludes a move and the deletion.
     pub(super) fn raise_removal_offset(&self, offset: Offset) -> io::Result<()> {
-        let stored = self.start.get().stored();
-        self.store_start_offsets(StoredOffsets { removal: offset.max(stored.removal), ..stored })
+        let stored = StoredOffsets { removal: offset.max(self.removal_offset()) };
+        replace_file(self.fs(), &self.path().join(START_OFFSETS_FILE), &stored.encode())?;
+        self.start.update(|offsets| offsets.raise_removal(stored.removal));
+        Ok(())
     }
 }

@@ -15,6 +15,7 @@ use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::read::with_next_base;
+use super::split::ExpiredPrefix;
 use super::tiering::RemoteAgreement;
 use super::{Log, Unwritable, deleted_files, producers};
 use crate::Violation;
@@ -86,7 +87,7 @@ impl Log {
     /// Advances the log start offset to `offset` and returns the new value. A lower offset changes nothing. The next
     /// [`Log::delete_old_segments`] deletes the segments before it. `offset` also becomes the confirmed start offset.
     ///
-    /// The change is durable once `log-start-offset-checkpoint` has been written.
+    /// See [`Log::durable_start_offset`] for the effect of a crash.
     ///
     /// # Errors
     /// Fails if `offset` is above the high watermark, or if the log is tiered or not writable.
@@ -105,7 +106,8 @@ impl Log {
 
     /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
     /// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload, and a
-    /// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`.
+    /// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`. On a full disk, it also deletes the
+    /// committed part of the first segment.
     ///
     /// # Errors
     /// Fails on an I/O error or corruption, or if the log is not writable.
@@ -114,6 +116,14 @@ impl Log {
         now: impl Into<ClockReading>,
     ) -> Result<usize, RetentionError> {
         let now: ClockReading = now.into();
+        if self.prepare_retention(now)? { self.apply_retention(now) } else { Ok(0) }
+    }
+
+    /// Runs the part of [`Log::delete_old_segments`] that needs no fsync. Returns whether anything can be deleted.
+    pub(crate) fn prepare_retention(
+        self: &Arc<Self>,
+        now: ClockReading,
+    ) -> Result<bool, RetentionError> {
         let config = self.config.load();
         if config.remote_storage_enable && !config.remote_log_copy_disable {
             self.roll_for_upload(&config, now.latest_ms)?;
@@ -121,8 +131,19 @@ impl Log {
         if config.rolls_when_idle {
             self.roll_for_cleaning(&config, now.latest_ms)?;
         }
+        Ok(!self.deletable(&config, now)?.segments.is_empty()
+            || self.expired_prefix(&config, now)?.is_some())
+    }
+
+    /// Runs the rest of [`Log::delete_old_segments`].
+    pub(crate) fn apply_retention(
+        self: &Arc<Self>,
+        now: ClockReading,
+    ) -> Result<usize, RetentionError> {
+        let config = self.config.load();
         if self.deletable(&config, now)?.segments.is_empty() {
-            return Ok(0);
+            let Some(prefix) = self.expired_prefix(&config, now)? else { return Ok(0) };
+            return self.delete_prefix(&prefix).map(usize::from);
         }
         // Exclude a flush, which would write the indexes of deleted segments; a truncation or compaction, which would
         // change the selection; and a recreation of the partition, whose new files would be renamed.
@@ -243,12 +264,12 @@ impl Log {
                 self.fs().sync_dir(self.path()).map_err(|source| self.retention_error(source))?;
             }
         }
-        if no_sync.is_none()
-            && let Err((error, operation)) = self.sync_dir(self.path())
-        {
+        drop(no_sync);
+        if let Err((error, operation)) = self.sync_dir(self.path()) {
             self.handle_sync_error(&error, &operation);
             self.check_writable()?;
         }
+        self.make_start_durable(|offsets| offsets.on_removal_synced(first.base_offset()));
         Ok(old.len())
     }
 
@@ -285,7 +306,7 @@ impl Log {
 
     /// Writes the leader epochs of a tiered log, which recovery cannot rebuild from deleted segments. An outdated file
     /// would make the log appear to have diverged from the bucket, so a full disk removes the file instead.
-    fn persist_remote_epochs(&self) -> io::Result<()> {
+    pub(super) fn persist_remote_epochs(&self) -> io::Result<()> {
         if !self.is_tiered() || !self.lock_writer().durability.has_unwritten_epochs() {
             return Ok(());
         }
@@ -338,6 +359,44 @@ impl Log {
         self.with_segments(|segments| self.deletable_of(segments, &limits, now))
     }
 
+    /// On a full disk, selects the committed part of the first segment if it may be deleted and the rest is uncommitted.
+    fn expired_prefix(
+        &self,
+        config: &LogConfig,
+        now: ClockReading,
+    ) -> Result<Option<ExpiredPrefix>, RetentionError> {
+        if !self.dir().is_full() || self.high_watermark() == self.log_end_offset() {
+            return Ok(None);
+        }
+        let truncations = self.writer.lock().durability.truncations();
+        let high_watermark = self.high_watermark();
+        let limits = self.retention_limits(config)?;
+        let prefix = self.with_segments(|segments| -> Result<_, SegmentError> {
+            let Some(segment) = segments.first().filter(|first| first.size() > 0) else {
+                return Ok(None);
+            };
+            let kept = segment.find_offset(self.fs(), high_watermark, segment.size())?;
+            let Some(kept) = kept.filter(|batch| batch.position > 0) else { return Ok(None) };
+            let end_offset = high_watermark.min(Offset(kept.header.base_offset));
+            let is_excess = u64::try_from(limits.bytes)
+                .is_ok_and(|limit| limits.size.saturating_sub(limit) >= kept.position);
+            let is_deletable = end_offset <= limits.start_offset
+                || end_offset <= limits.end_offset
+                    && (is_excess || self.is_too_old(segment, limits.ms, limits.is_tiered, now)?);
+            let segment = Arc::clone(segment);
+            Ok(is_deletable.then_some(ExpiredPrefix {
+                segment,
+                end_offset,
+                position: kept.position,
+                truncations,
+            }))
+        })?;
+        if let Some(prefix) = &prefix {
+            self.check_deletion(prefix.end_offset, limits.remote_end)?;
+        }
+        Ok(prefix)
+    }
+
     fn retention_limits(&self, config: &LogConfig) -> Result<RetentionLimits, SegmentError> {
         let remote = self.remote().filter(|range| range.has_records());
         if !config.remote_storage_enable && remote.is_none() {
@@ -352,13 +411,10 @@ impl Log {
                 remote_end: None,
             });
         }
-        // With outdated metadata, the log starts after its released records, but their copies must stay.
-        let expired_end =
-            remote.map_or(Offset::MAX, |range| range.start_offset.max(self.stored_start_offset()));
         let log_start = self.log_start_offset();
         let mut limits = RetentionLimits {
             size: self.size(),
-            start_offset: log_start.min(expired_end),
+            start_offset: log_start,
             end_offset: Offset::ZERO,
             bytes: config.effective_local_retention_bytes(),
             ms: config.effective_local_retention_ms(),
@@ -367,6 +423,7 @@ impl Log {
         };
         if let Some(range) = remote
             && self.context().is_bucket_verified.load(Ordering::Relaxed)
+            && !self.is_upload_missing.load(Ordering::Relaxed)
             && self.check_remote(&range)? == RemoteAgreement::Agrees
         {
             limits.start_offset =
@@ -451,7 +508,7 @@ impl Log {
         Ok(now.earliest_ms.saturating_sub(newest_ms) > limit_ms)
     }
 
-    fn retention_error(&self, source: io::Error) -> RetentionError {
+    pub(super) fn retention_error(&self, source: io::Error) -> RetentionError {
         if !is_out_of_space(&source) {
             let reason = format!("cannot delete segments of {}: {source}", self.topic_partition);
             self.context().dir.take_offline(&reason);

@@ -7,20 +7,17 @@
 pub(crate) mod file;
 mod offsets;
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 
-use self::file::{START_OFFSETS_FILE, StoredOffsets};
 pub(super) use self::offsets::StartOffsets;
 use super::Log;
 use super::atomic_offset::AtomicOffset;
 use super::tiering::RemoteRange;
 use super::waiters::AdvancedOffset;
 use super::writer::Writer;
-use crate::fs::replace_file;
 
 /// The [`StartOffsets`] of a log. The atomic fields are derived from them, and only [`LogStart::update`] writes them.
 #[derive(Debug)]
@@ -29,6 +26,7 @@ pub(super) struct LogStart {
     log_start: AtomicOffset,
     local_log_start: AtomicOffset,
     confirmed_start: AtomicOffset,
+    durable_start: AtomicOffset,
     removal: AtomicOffset,
     has_remote: AtomicBool,
 }
@@ -41,6 +39,7 @@ impl LogStart {
             log_start: AtomicOffset::new(offsets.log_start()),
             local_log_start: AtomicOffset::new(offsets.local_log_start()),
             confirmed_start: AtomicOffset::new(offsets.confirmed_start()),
+            durable_start: AtomicOffset::new(offsets.durable_start()),
             removal: AtomicOffset::new(offsets.stored().removal),
             has_remote: AtomicBool::new(offsets.remote().is_some()),
             offsets: Mutex::new(offsets),
@@ -65,6 +64,7 @@ impl LogStart {
         self.removal.store(offsets.stored().removal, Ordering::Release);
         // This precedes the log start offset, so that a confirmed deletion never looks unconfirmed.
         self.confirmed_start.store(offsets.confirmed_start(), Ordering::Release);
+        self.durable_start.store(offsets.durable_start(), Ordering::Release);
         self.local_log_start.store(offsets.local_log_start(), Ordering::Release);
         self.log_start.store(offsets.log_start(), Ordering::Release);
     }
@@ -87,6 +87,13 @@ impl Log {
     #[inline]
     pub fn confirmed_start_offset(&self) -> Offset {
         self.log_start_offset().min(self.start.confirmed_start.load(Ordering::Acquire))
+    }
+
+    /// Returns the offset below which no record reappears after a crash. It is at most the log start offset, and reaches
+    /// it with the next [`crate::LogManager::checkpoint_log_start_offsets`].
+    #[inline]
+    pub fn durable_start_offset(&self) -> Offset {
+        self.log_start_offset().min(self.start.durable_start.load(Ordering::Acquire))
     }
 
     #[inline]
@@ -134,6 +141,25 @@ impl Log {
         self.log_end_offset().min(self.start.get().local())
     }
 
+    /// Returns whether the checkpoint must have an entry for this log.
+    pub(crate) fn needs_start_checkpoint(&self) -> bool {
+        self.start.get().needs_checkpoint()
+    }
+
+    /// Records that the checkpoint has the start offset `offset`.
+    pub(crate) fn on_start_checkpointed(&self, offset: Offset) {
+        self.make_start_durable(|offsets| offsets.on_checkpointed(offset));
+    }
+
+    /// Applies `change`, and calls the listener if the durable start offset has advanced.
+    pub(super) fn make_start_durable(&self, change: impl FnOnce(&mut StartOffsets)) {
+        let before = self.durable_start_offset();
+        self.start.update(change);
+        if self.durable_start_offset() > before {
+            self.notify_start_listener();
+        }
+    }
+
     /// Returns the confirmed start offset regardless of the remote range. The checkpoint stores this offset.
     pub(crate) fn stored_confirmed_start(&self) -> Offset {
         self.start.get().confirmed()
@@ -169,17 +195,13 @@ impl Log {
             local
         };
         writer.truncate_epochs_from_start(start);
+        self.notify_start_listener();
+    }
+
+    fn notify_start_listener(&self) {
         let listener = self.waiters.lock().listener();
         if let Some(listener) = listener {
             listener(AdvancedOffset::LogStart);
         }
-    }
-
-    /// Makes `stored` durable, and then applies it. The caller has held `maintenance_lock` since it read the current
-    /// values, which excludes other writers of the file, a truncation, a move and the deletion.
-    pub(super) fn store_start_offsets(&self, stored: StoredOffsets) -> io::Result<()> {
-        replace_file(self.fs(), &self.path().join(START_OFFSETS_FILE), &stored.encode())?;
-        self.start.update(|offsets| offsets.on_stored(stored));
-        Ok(())
     }
 }

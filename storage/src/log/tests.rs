@@ -9,15 +9,16 @@ mod durability;
 mod faults;
 mod following;
 mod invariants;
+mod lost_markers;
 mod open_files;
 mod recovery;
+mod repair;
 mod replicas;
 mod retention;
 mod retries;
 mod tiering;
 mod transactions;
 mod truncation;
-mod uploaded_transactions;
 
 use std::path::Path;
 use std::sync::Arc;

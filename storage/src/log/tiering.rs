@@ -8,6 +8,7 @@
 //! therefore deletes no readable record.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use protocol_codec::{LeaderEpoch, Offset};
 
@@ -28,6 +29,8 @@ pub struct RemoteRange {
     pub min_local_offset: Offset,
     /// The leader epoch in which the current manifest was committed, if there is one.
     pub commit_epoch: Option<LeaderEpoch>,
+    /// See [`Export::markers_end`](super::export::Export::markers_end).
+    pub markers_end: Option<(Offset, LeaderEpoch)>,
 }
 
 /// The relation between a local log and a remote range.
@@ -43,8 +46,16 @@ pub enum RemoteAgreement {
     StartsLater,
 }
 
+impl RemoteAgreement {
+    /// Returns whether a leader must restart its log at the end of the remote range.
+    pub fn needs_reset(self) -> bool {
+        matches!(self, Self::Behind | Self::Diverged)
+    }
+}
+
 impl RemoteRange {
-    pub(super) fn has_records(&self) -> bool {
+    /// Returns whether the bucket holds any offset of the log.
+    pub fn has_records(&self) -> bool {
         self.start_offset < self.end_offset
     }
 }
@@ -66,6 +77,11 @@ impl Log {
                 log.on_start_changed(&mut writer);
             });
         }
+    }
+
+    /// Sets whether this broker's bucket lacks the last upload. The log then keeps its copies of uploaded records.
+    pub fn set_upload_missing(&self, is_missing: bool) {
+        self.is_upload_missing.store(is_missing, Ordering::Relaxed);
     }
 
     /// Returns whether `remote.storage.enable` is set or the bucket has records of this log.

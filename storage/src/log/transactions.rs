@@ -115,6 +115,12 @@ impl Log {
         let after = segments.partition_point(|segment| segment.base_offset() <= from);
         let mut aborted = Vec::new();
         for (number, segment) in segments.iter().enumerate().skip(after.saturating_sub(1)) {
+            // The lost bytes may have held a marker.
+            if let Some(damage) = self.blocking_damage(segment)
+                && damage.positions.end > segment.size()
+            {
+                return Err(damage.to_error(segment));
+            }
             self.ensure_txn_index(segments, number)?;
             let collected = segment.collect_aborted(from, to);
             let collected = collected.map_err(|error| segment.io_error(error))?;
@@ -267,6 +273,6 @@ fn aborted_in(
 ) -> Result<Vec<AbortedTxn>, SegmentError> {
     let mut aborted = Vec::new();
     let from = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-    producers::replay(fs, segments, from, producers, &mut |txn| aborted.push(txn))?;
+    producers::replay(fs, segments, from..Offset::MAX, producers, &mut |txn| aborted.push(txn))?;
     Ok(aborted)
 }

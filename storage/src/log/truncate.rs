@@ -21,7 +21,9 @@ use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve::{self, retry_with_reserve};
-use crate::files::checkpoint::offsets::{CLEANER_CHECKPOINT, LOG_START_CHECKPOINT};
+use crate::files::checkpoint::offsets::{
+    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
+};
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -125,7 +127,7 @@ impl LogJob<'_> {
     ) -> Result<(), TruncateError> {
         self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
         // After a crash, the old entries would hide the new copy, or declare it compacted.
-        for name in [LOG_START_CHECKPOINT, CLEANER_CHECKPOINT] {
+        for name in [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT, CLEANER_CHECKPOINT] {
             self.dir().write_checkpoint(self.fs(), name, |current| {
                 let mut offsets = current.clone();
                 if let Some(entry) = offsets.get_mut(&self.topic_partition) {
@@ -282,7 +284,6 @@ impl Log {
         writer.next_offset = offset;
         writer.commit.truncate(offset);
         writer.durability.truncate(writer.end());
-        writer.transactions_checked_in = None;
         self.publish_durability(writer);
         self.first_dirty_offset.truncate(offset);
         self.publish_end(writer, None);
@@ -356,7 +357,7 @@ impl Log {
     /// Fsyncs `partition.metadata` and the directory. Without the topic ID, the files could be mistaken for those of a
     /// recreated topic.
     pub(super) fn sync_metadata_and_dir(&self) -> io::Result<()> {
-        partition_metadata::sync(self.fs(), self.path())?;
+        partition_metadata::sync(self.fs(), self.path(), self.topic_id.get().copied())?;
         self.fs().sync_dir(self.path())
     }
 

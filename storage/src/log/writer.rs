@@ -43,8 +43,6 @@ pub(super) struct Writer {
     pub(super) has_stale_producers: bool,
     pub(super) counted_producers: CountedProducers,
     pub(super) verifications: Verifications,
-    /// The leader epoch in which [`Log::check_uploaded_transactions`] has succeeded since the last truncation.
-    pub(super) transactions_checked_in: Option<LeaderEpoch>,
     /// Number of times that compaction has replaced segments.
     pub(super) replacements: u64,
 }
@@ -186,7 +184,6 @@ impl Writer {
             has_stale_producers: false,
             counted_producers: CountedProducers::default(),
             verifications: Verifications::default(),
-            transactions_checked_in: None,
             replacements: 0,
         }
     }

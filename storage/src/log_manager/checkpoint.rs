@@ -6,12 +6,12 @@ use std::sync::Arc;
 use protocol_codec::Offset;
 
 use super::{LogManager, LogTable, ManagedDir};
-use crate::TopicPartition;
 use crate::data_dirs::log_dir::Offsets;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
+use crate::{Log, TopicPartition};
 
 impl LogManager {
     /// Returns whether a checkpoint file is being written.
@@ -115,9 +115,20 @@ impl LogManager {
     }
 
     fn write_log_start_offsets(&self, index: usize, dir: &ManagedDir) -> bool {
-        dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
-            self.logs.read().log_start_offsets(index, previous, self.is_closed())
-        }) && dir.write_checkpoint(CONFIRMED_START_CHECKPOINT, |previous| {
+        let mut listed = Vec::new();
+        let is_written = dir.write_checkpoint(LOG_START_CHECKPOINT, |previous| {
+            let logs = self.logs.read();
+            listed = logs.log_start_offsets(index, self.is_closed());
+            let mut offsets = logs.kept_entries(index, previous);
+            offsets
+                .extend(listed.iter().map(|(log, start)| (log.topic_partition().clone(), *start)));
+            offsets
+        });
+        if !is_written {
+            return false;
+        }
+        listed.iter().for_each(|(log, start)| log.on_start_checkpointed(*start));
+        dir.write_checkpoint(CONFIRMED_START_CHECKPOINT, |previous| {
             self.logs.read().confirmed_starts(index, previous)
         })
     }
@@ -210,20 +221,15 @@ impl LogTable {
         offsets
     }
 
-    /// Returns the log start offsets in the log directory at `index` that differ from the first segment's base offset.
+    /// Returns the log start offsets in the log directory at `index` that the names of the segments do not durably record.
     ///
     /// At shutdown it also lists the logs that have leader epochs of remote records. Without an entry, `log verify`
     /// would conclude from those epochs that the first segment is missing.
-    fn log_start_offsets(&self, index: usize, previous: &Offsets, is_closed: bool) -> Offsets {
-        let mut offsets = self.kept_entries(index, previous);
-        for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
-            let log_start_offset = entry.log.stored_start_offset();
-            let first = entry.log.segment_offsets().first().copied().unwrap_or_default();
-            if log_start_offset > first || is_closed && entry.log.has_remote_epochs() {
-                offsets.insert(partition.clone(), log_start_offset);
-            }
-        }
-        offsets
+    fn log_start_offsets(&self, index: usize, is_closed: bool) -> Vec<(Arc<Log>, Offset)> {
+        let logs = self.by_partition.values().filter(|entry| entry.dir == index).map(|it| &it.log);
+        logs.filter(|log| log.needs_start_checkpoint() || is_closed && log.has_remote_epochs())
+            .map(|log| (Arc::clone(log), log.stored_start_offset()))
+            .collect()
     }
 
     /// Returns the confirmed start offsets above zero in the log directory at `index`.

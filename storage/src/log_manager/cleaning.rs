@@ -222,6 +222,10 @@ impl LogManager {
             if log.segment_count() < 2 || log.failure().is_some() || state.should_skip(&log) {
                 continue;
             }
+            // Compaction would make the loss of a damaged segment's records permanent.
+            if log.is_under_repair() {
+                continue;
+            }
             match isolated(|| log.cleaner_summary(now_ms)) {
                 Ok(Ok(facts)) => {
                     let range = cleanable(&facts, now_ms);
@@ -232,6 +236,7 @@ impl LogManager {
                     ranges.push((range, config.min_cleanable_dirty_ratio));
                     logs.push(log);
                 }
+                Ok(Err(_)) if log.is_under_repair() => {}
                 Ok(Err(error)) => state.mark_uncleanable(&log, &error.to_string()),
                 Err(panic) => state.mark_uncleanable(&log, &panic.message),
             }
@@ -296,6 +301,7 @@ impl LogManager {
                 log.dir().handle_write_error(source, &format!("cleaning of {partition}"));
                 self.postpone(log, error, now_ms);
             }
+            CleanError::Segment(_) if log.is_under_repair() => self.postpone(log, error, now_ms),
             CleanError::Segment(_) | CleanError::Invariant(_) => {
                 self.mark_uncleanable(log, &error.to_string())
             }

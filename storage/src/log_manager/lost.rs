@@ -1,6 +1,7 @@
 //! Detects partitions whose directory is missing although a checkpoint shows that it held durable records, for example
 //! after a disk repair, an incomplete restore or a manual deletion. Kafka recreates such partitions at offset 0. Here
-//! they stay offline until the directory is restored or `barnabas storage repair` drops their checkpoint entries.
+//! they stay offline until another replica is known to have the records, the directory is restored, or `barnabas storage
+//! repair` drops their checkpoint entries.
 //!
 //! A checkpoint entry can also predate the deletion of its topic. A deleted partition is therefore durably removed from
 //! the checkpoints before its renamed directory is removed ([`super::ManagedDir::remove`]) and before its name is
@@ -108,7 +109,12 @@ impl LogManager {
                 .to_owned(),
         };
         logs.lost.remove(partition);
-        let failed = FailedLog { path: path.clone(), reason: reason.clone(), topic_id: None };
+        let failed = FailedLog {
+            path: path.clone(),
+            reason: reason.clone(),
+            topic_id: None,
+            is_damaged: claim.is_some(),
+        };
         logs.failed.insert(partition.clone(), failed);
         Err(CreateLogError::Failed { partition: partition.clone(), path, reason })
     }

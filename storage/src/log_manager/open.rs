@@ -13,13 +13,14 @@ use thiserror::Error;
 
 use super::moves::{Mover, complete_committed_moves};
 use super::open_dir::{DirLoader, OpenedLogs, open_logs};
+use super::repair::set_journal_aside;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
 use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
-use crate::journal::{Journal, JournalStartup};
+use crate::journal::{Journal, JournalError, JournalStartup};
 use crate::log::LogContext;
 use crate::log::flush_timer::FlushTimer;
 use crate::log::sync_queue::{SyncQueue, SyncThreads};
@@ -78,6 +79,7 @@ impl LogManager {
         let mut logs = build_log_table(opened.into_inner(), &dirs);
         logs.add_copies(copies, &dirs);
         lost.into_iter().for_each(|(partition, lost)| logs.add_lost(partition, lost));
+        report.damaged_journals = dirs.iter().filter(|dir| dir.has_lost_journal).count();
         report.logs = logs.by_partition.len();
         report.failed = logs.failed.iter().map(|(p, f)| (p.clone(), f.clone())).collect();
         for dir in &dirs {
@@ -124,12 +126,29 @@ impl ManagedDir {
         flush_timer: &FlushTimer,
         producer_count: &Arc<AtomicUsize>,
     ) -> io::Result<Self> {
-        let fs = &WatchedFs::wrap(fs, dir.log_dir.io());
+        let watched = WatchedFs::wrap(fs, dir.log_dir.io(), dir.log_dir.path());
+        let fs = &watched.unwrap_or_else(|error| {
+            dir.log_dir.take_offline(&format!("cannot open the directory: {error}"));
+            Arc::clone(fs)
+        });
         let mut started = JournalStartup::default();
+        let mut has_lost_journal = false;
         if !dir.log_dir.is_offline() {
             reserve::release_for_recovery(&**fs, &dir.log_dir);
             let capacity = config.journal_bytes_max;
-            match Journal::start(fs, &dir.log_dir, is_clean(&dir), capacity) {
+            let start = || Journal::start(fs, &dir.log_dir, is_clean(&dir), capacity);
+            let mut result = start();
+            if let Err(JournalError::Corrupt { path, position }) = &result
+                && config.has_peers
+            {
+                tracing::error!(path = %path.display(), position, "The journal is damaged and is set aside");
+                let path = path.clone();
+                result = set_journal_aside(&**fs, &dir.log_dir, is_clean(&dir))
+                    .map_err(|source| JournalError::Io { path, source })
+                    .and_then(|()| start());
+                has_lost_journal = result.is_ok();
+            }
+            match result {
                 Ok(journal) => started = journal,
                 Err(error) => dir.log_dir.take_offline(&error.to_string()),
             }
@@ -162,6 +181,7 @@ impl ManagedDir {
             low_space: AtomicBool::new(false),
             last_space: Mutex::default(),
             offline_reported: AtomicBool::new(false),
+            has_lost_journal,
             durable_ends: started.durable_ends,
         })
     }
@@ -192,6 +212,7 @@ fn build_log_table(
                 path: entry.log.path().to_owned(),
                 reason: "its log directory is offline".to_owned(),
                 topic_id: entry.topic_id,
+                is_damaged: false,
             },
             (None, Err(failed)) => failed,
             (Some(other), result) => {
@@ -205,7 +226,7 @@ fn build_log_table(
                 let first = first.or_else(|| logs.failed.remove(&partition).map(Err));
                 let copies = logs.duplicates.entry(partition.clone());
                 copies.or_insert_with(|| Vec::from_iter(first)).push(result);
-                FailedLog { path, reason, topic_id: None }
+                FailedLog { path, reason, topic_id: None, is_damaged: false }
             }
         };
         tracing::error!(

@@ -85,8 +85,12 @@ impl ManagedDir {
             }
         }
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
-        let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
+        let mut log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
         let confirmed_starts = self.read_checkpoint(CONFIRMED_START_CHECKPOINT)?;
+        if log_starts.is_empty() && offsets::is_lost(self.fs(), path, LOG_START_CHECKPOINT) {
+            // Every deletion that ends inside a segment is confirmed, or its offset is in the metadata.
+            log_starts.clone_from(&confirmed_starts);
+        }
         let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
         let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
         let checkpoints = [
@@ -120,7 +124,7 @@ impl ManagedDir {
         })
     }
 
-    /// Treats a corrupt checkpoint as empty. That only makes recovery scan more, or exposes deleted records again.
+    /// Treats a corrupt checkpoint as empty. That makes recovery scan more, or use the confirmed start offsets.
     fn read_checkpoint(&self, name: &'static str) -> Option<HashMap<TopicPartition, Offset>> {
         let path = self.log_dir().path();
         let offsets = match offsets::read(self.fs(), path, name) {
@@ -189,7 +193,7 @@ impl DirLoader<'_> {
             let opening = isolated(|| self.open_log(&partition, &path, config, now_ms));
             let result = opening.unwrap_or_else(|reason| {
                 let reason = format!("a thread panicked while opening it: {reason}");
-                Err(FailedLog { path: path.clone(), reason, topic_id: None })
+                Err(FailedLog { path: path.clone(), reason, topic_id: None, is_damaged: false })
             });
             let result = result.transpose();
             if let Some(result) = result {
@@ -213,14 +217,19 @@ impl DirLoader<'_> {
         config: &Arc<LogConfig>,
         now_ms: i64,
     ) -> Result<Option<LogEntry>, FailedLog> {
-        let failed = |topic_id, reason| FailedLog { path: path.to_owned(), reason, topic_id };
-        let stored_id = self.read_topic_id(path).map_err(|error| {
+        let failed = |topic_id, reason| FailedLog {
+            path: path.to_owned(),
+            reason,
+            topic_id,
+            is_damaged: false,
+        };
+        let recovery_point = self.recovery_points.get(partition).copied().unwrap_or_default();
+        let stored_id = self.recover_topic_id(path, recovery_point).map_err(|error| {
             let reason =
-                format!("cannot read the partition.metadata in {}: {error}", path.display());
+                format!("cannot use the partition.metadata in {}: {error}", path.display());
             self.fail(&reason);
             failed(None, reason)
         })?;
-        let recovery_point = self.recovery_points.get(partition).copied().unwrap_or_default();
         let topic_id = match stored_id {
             StoredTopicId::Present(topic_id) => Some(topic_id),
             // A recovery point proves that the file was once fsynced, so it is missing for another reason.
@@ -272,7 +281,10 @@ impl DirLoader<'_> {
                 if is_io(&error) {
                     self.fail(&error.to_string());
                 }
-                Err(failed(topic_id, error.to_string()))
+                Err(FailedLog {
+                    is_damaged: error.is_damage(),
+                    ..failed(topic_id, error.to_string())
+                })
             }
         }
     }
@@ -290,10 +302,15 @@ impl DirLoader<'_> {
         self.dir.log_dir().take_offline(reason);
     }
 
-    /// Reads the topic ID from `partition.metadata`.
-    fn read_topic_id(&self, path: &Path) -> io::Result<StoredTopicId> {
+    /// Reads the topic ID from `partition.metadata`, and writes it again unless it is known to be durable.
+    fn recover_topic_id(&self, path: &Path, recovery_point: Offset) -> io::Result<StoredTopicId> {
         match partition_metadata::read(self.dir.fs(), path) {
-            Ok(Some(topic_id)) => Ok(StoredTopicId::Present(topic_id)),
+            Ok(Some(topic_id)) => {
+                if !self.is_clean && recovery_point == Offset::ZERO {
+                    partition_metadata::rewrite(self.dir.fs(), path, topic_id)?;
+                }
+                Ok(StoredTopicId::Present(topic_id))
+            }
             Ok(None) | Err(PartitionMetadataError::Blank) => Ok(StoredTopicId::Missing),
             Err(PartitionMetadataError::Io(error))
                 if error.kind() != io::ErrorKind::InvalidData =>

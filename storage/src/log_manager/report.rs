@@ -13,6 +13,8 @@ pub struct FailedLog {
     pub reason: String,
     /// `None` if the topic ID could not be read.
     pub topic_id: Option<Uuid>,
+    /// Its files are corrupt or missing, so another replica can repair it.
+    pub is_damaged: bool,
 }
 
 /// Progress that is reported after each log is opened, possibly from several threads.
@@ -42,6 +44,8 @@ pub struct RecoveryReport {
     pub may_miss_logs: bool,
     /// Logs that could not be opened.
     pub failed: Vec<(TopicPartition, FailedLog)>,
+    /// The number of corrupt journals that were set aside.
+    pub damaged_journals: usize,
     /// Subdirectories that are not partition directories. They are not touched.
     pub unknown_dirs: Vec<PathBuf>,
     /// The broker epoch of the clean shutdown, if all log directories agree on it (KIP-966).

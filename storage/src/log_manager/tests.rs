@@ -17,6 +17,7 @@ mod pending;
 mod restarts;
 mod ticking;
 mod truncating;
+mod write_errors;
 
 use std::path::Path;
 use std::sync::mpsc;

@@ -6,12 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, mem};
 
+use super::parallel::for_each;
 use super::writeback::Writeback;
 use super::{LogManager, LogManagerConfig, ManagedDir};
 use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::LogDir;
 use crate::isolate::catch_panic;
 use crate::log::Log;
+use crate::log::retention::RetentionError;
 use crate::threads::ThreadGroup;
 
 /// Interval between ticks of the background thread. This is also the precision of `flush.ms`.
@@ -108,10 +110,12 @@ impl LogManager {
         let needs_space = || self.dirs.iter().any(|dir| dir.log_dir().needs_space());
         let changed = self.take_changed_logs();
         let visits_all = producers || retention || needs_space();
-        for log in if visits_all { self.claimed_logs(|_| true) } else { changed } {
+        let mut logs = if visits_all { self.claimed_logs(|_| true) } else { changed };
+        logs.retain(|log| {
             let task = format_args!("periodic maintenance of {}", log.topic_partition());
-            catch_panic(task, || self.maintain_log(&log, now, producers, retention));
-        }
+            catch_panic(task, || self.maintain_log(log, now, producers, retention)) == Some(true)
+        });
+        self.delete_segments(logs, now);
         catch_panic("eviction of open files", || {
             self.open_files.evict_ahead(&|dir, files| self.try_sync_filesystem(dir, files));
         });
@@ -153,18 +157,36 @@ impl LogManager {
         claimed
     }
 
-    fn maintain_log(&self, log: &Arc<Log>, now: ClockReading, producers: bool, retention: bool) {
+    /// Returns whether the log has segments to delete.
+    fn maintain_log(
+        &self,
+        log: &Arc<Log>,
+        now: ClockReading,
+        producers: bool,
+        retention: bool,
+    ) -> bool {
         log.tick(now.latest_ms);
         if producers {
             let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
             log.remove_expired_producers(now.earliest_ms, expiration_ms);
         }
-        if (retention || log.dir().needs_space())
+        (retention || log.dir().needs_space())
             && !log.dir().is_offline()
-            && let Err(error) = log.delete_old_segments(now)
-        {
-            tracing::warn!(log = %log.topic_partition(), %error, "Failed to delete old segments");
-        }
+            && log.prepare_retention(now).inspect_err(|error| warn_of(log, error)).unwrap_or(false)
+    }
+
+    /// Each deletion waits for several fsyncs. It gets as many threads as the commits, because on a saturated volume a
+    /// single one would free space more slowly than those fill it.
+    fn delete_segments(&self, logs: Vec<Arc<Log>>, now: ClockReading) {
+        for_each(logs, self.config.sync_threads_per_data_dir, |log| {
+            catch_panic(format_args!("retention of {}", log.topic_partition()), || {
+                if let Err(error) = log.apply_retention(now) {
+                    warn_of(&log, &error);
+                }
+                // Files without a delay must not wait for the next pass.
+                log.tick(now.latest_ms);
+            });
+        });
     }
 
     fn try_sync_filesystem(&self, log_dir: &LogDir, files: usize) -> bool {
@@ -252,6 +274,10 @@ impl LogManager {
         let ticker = mem::take(&mut *self.ticker.lock());
         drop(ticker);
     }
+}
+
+fn warn_of(log: &Log, error: &RetentionError) {
+    tracing::warn!(log = %log.topic_partition(), %error, "Failed to delete old segments");
 }
 
 /// Starts a thread that runs `work` repeatedly. `work` returns the time until its next run.

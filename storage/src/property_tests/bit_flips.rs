@@ -18,7 +18,6 @@ use super::power::Power;
 use super::runner::{Cases, check_property, example, is_long, report, seed};
 use super::steps::{LogStep, ProducerKind, Weights, steps};
 use super::world::{Partition, World};
-use crate::files::checkpoint::offsets::LOG_START_CHECKPOINT;
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{Fs, MemFs, OpenMode, read_file};
 use crate::inspect::verify::verify;
@@ -36,8 +35,6 @@ enum FlipOutcome {
     /// A reader got an error, or a batch with a wrong checksum.
     SeenByReaders,
     SeenByVerify,
-    /// Records were hidden or exposed again, because Kafka's log start offset checkpoint has no checksum.
-    StartMoved,
     /// A batch after the recovery point has a different leader epoch, which Kafka's CRC does not cover.
     TailEpochChanged,
     /// The last batch after the recovery point has a higher offset. The CRC does not cover it, and no later batch
@@ -192,11 +189,7 @@ fn outcome(image: &DiskImage, path: &Path, bit_index: u64) -> FlipOutcome {
     if !report.failed.is_empty() || !report.offline.is_empty() {
         return FlipOutcome::Rejected;
     }
-    let tolerated = if path.ends_with(LOG_START_CHECKPOINT) {
-        Some(FlipOutcome::StartMoved)
-    } else {
-        image.tails.contains(&path.to_owned()).then_some(FlipOutcome::TailEpochChanged)
-    };
+    let tolerated = image.tails.contains(&path.to_owned()).then_some(FlipOutcome::TailEpochChanged);
     let mut worst = FlipOutcome::Harmless;
     for (name, model) in &image.truths {
         let found = process.manager.get(name).map_or(FlipOutcome::SeenByVerify, |log| {
@@ -225,12 +218,9 @@ fn classify_log(log: &Log, model: &LogModel, tolerated: Option<FlipOutcome>) -> 
     if shows(model) {
         return FlipOutcome::Harmless;
     }
-    let is_tolerated = log.log_end_offset() == model.end
-        && match tolerated {
-            Some(FlipOutcome::StartMoved) => model.matches_ignoring_start(log),
-            Some(FlipOutcome::TailEpochChanged) => model.matches_ignoring_epochs(log),
-            _ => false,
-        };
+    let is_tolerated = tolerated.is_some()
+        && log.log_end_offset() == model.end
+        && model.matches_ignoring_epochs(log);
     tolerated.filter(|_| is_tolerated).unwrap_or(FlipOutcome::SeenByVerify)
 }
 

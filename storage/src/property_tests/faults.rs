@@ -1,12 +1,14 @@
 //! Tests with full and failing disks. One of two log directories fails. No acknowledged record may be lost, reads must
 //! be correct, nothing may panic, and the other directory must be unaffected.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use proptest::prelude::*;
 
 use super::histories::power_cut;
 use super::power::Power;
 use super::runner::{Cases, check_property, example, is_long, report, seed};
-use super::steps::{LogStep, Weights, steps};
+use super::steps::{LogStep, PARTITIONS, Weights, steps};
 use super::world::{Survivors, World};
 use crate::fs::{Fault, FaultRule, Op, PowerFailure};
 
@@ -119,4 +121,44 @@ fn survives_failed_open() {
 #[test]
 fn survives_failed_set_len() {
     fail_at(Op::SetLen);
+}
+
+/// The writeback of all dirty files on the disk fails, and the process restarts without a reboot. Whatever it then
+/// treats as durable must survive a power failure.
+#[test]
+fn survives_failed_writeback_without_reboot() {
+    let cases = Cases { short: 400, long: 20_000 };
+    let input = || (failure(), any::<[bool; 2]>());
+    check_property("failed writeback", cases, input, |((history, at, power), [evicts, stops])| {
+        let mut world = World::with(DIRS, &|fs| fs, Power::default());
+        world.failing = Some(FAILING);
+        let mem = world.machine.mem.clone();
+        let fail = move || mem.fail_writeback(&mut |path| path.starts_with(FAILING));
+        let (fail_at_sync, syncs) = (fail.clone(), AtomicUsize::new(0));
+        world.machine.faulty.on_each_sync(move || {
+            if syncs.fetch_add(1, Ordering::Relaxed) == at {
+                fail_at_sync();
+            }
+        });
+        history.iter().for_each(|step| world.run(step));
+        world.machine.faulty.on_each_sync(|| {});
+        world.heal();
+        world.power().kill();
+        // No process sees this error.
+        fail();
+        world.machine.mem.discard_write_errors();
+        if evicts {
+            world.machine.mem.evict_clean_pages();
+        }
+        world.start(Power::default(), Survivors::Guaranteed);
+        world.check();
+        (0..PARTITIONS).for_each(|partition| world.append_one(partition));
+        world.run(&LogStep::Sync);
+        if stops {
+            world.stop();
+        }
+        world.cut_power(power.0, power.1);
+        world.check();
+        world.assert_writable();
+    });
 }

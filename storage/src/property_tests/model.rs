@@ -282,12 +282,6 @@ impl LogModel {
         }
     }
 
-    /// Returns whether reading the whole log returns the written bytes, regardless of its start offset.
-    pub(super) fn matches_ignoring_start(&self, log: &Log) -> bool {
-        let (start, visible) = (log.log_start_offset(), log.high_watermark());
-        read(log, start, visible) == self.bytes(start, visible)
-    }
-
     /// Returns whether every record is at its offset, ignoring leader epochs.
     pub(super) fn matches_ignoring_epochs(&self, log: &Log) -> bool {
         let without_epochs = |bytes: Bytes| -> Vec<Bytes> {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use protocol_codec::Offset;
+use protocol_codec::{Offset, TopicPartition};
 
 use super::open_files::{Handle, OpenFile, OpenFiles};
 use crate::data_dirs::log_dir::LogDir;
@@ -67,6 +67,14 @@ impl SegmentDir {
 impl SegmentFiles {
     pub(super) fn new(dir: Arc<SegmentDir>, base_offset: Offset) -> Arc<Self> {
         Arc::new(Self { dir, base_offset, retired: AtomicBool::new(false) })
+    }
+
+    /// Queues the log for an inspection.
+    pub(super) fn report_suspect(&self) {
+        let name = self.dir.path.file_name().and_then(|name| name.to_str());
+        if let Some(partition) = name.and_then(TopicPartition::from_dir_name) {
+            self.dir.log_dir.report_suspect(partition);
+        }
     }
 
     pub(super) fn path(&self, suffix: &str) -> PathBuf {

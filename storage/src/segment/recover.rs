@@ -11,7 +11,8 @@ use super::index::Index;
 use super::index_checkpoint::IndexCheckpoint;
 use super::scan::BatchAt;
 use super::{BatchInfo, Indexes, Segment, SegmentError, TimestampOffset};
-use crate::fs::{Fs, read_at_most, read_exact_at};
+use crate::files::names::LOG_SUFFIX;
+use crate::fs::{Fs, Rewriter, read_at_most, read_exact_at};
 
 /// Kafka's default of `index.interval.bytes`, for indexes that are rebuilt outside a recovery.
 const REBUILD_INTERVAL_BYTES: u64 = 4096;
@@ -95,13 +96,14 @@ impl Segment {
 
     /// Scans the segment, verifies the checksums of batches that end after `recovery_point`, and rebuilds the indexes
     /// in memory. With `index_checkpoint`, the scan starts after the checkpoint. `visit` is called for every valid
-    /// batch that is scanned.
+    /// batch that is scanned. Those that also end after `durable_end` are written again, for the caller to fsync.
     ///
     /// Corruption is reported in the result. An error means that the disk could not be read.
     pub(crate) fn recover(
         &self,
         fs: &dyn Fs,
         recovery_point: Offset,
+        durable_end: Offset,
         index_interval_bytes: u64,
         saved: Option<IndexCheckpoint>,
         visit: &mut dyn FnMut(&BatchHeader),
@@ -115,10 +117,17 @@ impl Segment {
         let mut scan = self.scan_in_bulk(fs, position)?;
         scan.set_offset_min(start);
         let mut valid_bytes = position;
+        let mut rewriter = Rewriter::new(fs, &self.path(LOG_SUFFIX));
         let corruption = loop {
             let next = scan.next().and_then(|next| match next {
                 Some(batch) if Offset(batch.header.next_offset()) > recovery_point => {
-                    scan.verify(&batch, &mut buffer).map(|()| next)
+                    let bytes = scan.verify(&batch, &mut buffer)?;
+                    if Offset(batch.header.next_offset()) > durable_end {
+                        rewriter
+                            .add(bytes, batch.position)
+                            .map_err(|error| self.io_error(error))?;
+                    }
+                    Ok(next)
                 }
                 _ => Ok(next),
             });
@@ -137,9 +146,17 @@ impl Segment {
                 Err(error @ SegmentError::Corrupt { .. }) => break Some(error),
             }
         };
+        rewriter.finish().map_err(|error| self.io_error(error))?;
         if was_saved && corruption.is_some() && valid_bytes == position {
             // The checkpoint may not match the file, so scan the whole segment.
-            return self.recover(fs, recovery_point, index_interval_bytes, None, visit);
+            return self.recover(
+                fs,
+                recovery_point,
+                durable_end,
+                index_interval_bytes,
+                None,
+                visit,
+            );
         }
         assert!(valid_bytes <= self.size(), "the valid bytes cannot exceed the segment size");
         self.set_indexes(indexes);

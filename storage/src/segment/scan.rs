@@ -97,7 +97,21 @@ impl Segment {
         SegmentError::Io { path: self.log_path(), source }
     }
 
+    /// Fails if `batch` overlaps the next one.
+    pub(crate) fn check_successor(&self, fs: &dyn Fs, batch: &BatchAt) -> Result<(), SegmentError> {
+        match self.header_at(fs, batch.end(), self.size()) {
+            Ok(Some(next)) if next.header.base_offset < batch.header.next_offset() => {
+                Err(self.corrupt(batch.position, "the batch overlaps the next one"))
+            }
+            // The next batch is verified on its own.
+            Ok(_) | Err(SegmentError::Corrupt { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the error for a corruption, and requests an inspection of the segment.
     pub(crate) fn corrupt(&self, position: u64, reason: impl ToString) -> SegmentError {
+        self.suspect();
         let reason = reason.to_string();
         SegmentError::Corrupt { path: self.log_path(), position, reason }
     }
@@ -145,12 +159,12 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         Ok(Some(batch))
     }
 
-    /// Verifies the checksum of the batch that `next` just returned.
-    pub(crate) fn verify(
-        &mut self,
+    /// Verifies the checksum of the batch that `next` just returned, and returns its bytes.
+    pub(crate) fn verify<'b>(
+        &'b mut self,
         batch: &BatchAt,
-        buffer: &mut Vec<u8>,
-    ) -> Result<(), SegmentError> {
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<&'b [u8], SegmentError> {
         let size = batch.header.size();
         let segment = self.segment;
         let bytes = if size <= self.window.as_ref().len() {
@@ -163,7 +177,8 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
         };
         BatchView::read(bytes)
             .and_then(|view| view.verify_checksum())
-            .map_err(|error| segment.corrupt(batch.position, error))
+            .map_err(|error| segment.corrupt(batch.position, error))?;
+        Ok(bytes)
     }
 
     fn header_bytes(&mut self) -> Result<&[u8], SegmentError> {

@@ -124,7 +124,7 @@ fn distinguishes_torn_tail_from_hole() {
     let file = segment.file(&fs).unwrap();
     file.set_len(torn_at + 70).unwrap();
     let torn = reopened(&fs);
-    let recovered = torn.recover(&fs, Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
+    let recovered = torn.recover(&fs, Offset(0), Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!((recovered.valid_bytes, recovered.next_offset), (torn_at, Offset(157)));
     assert!(recovered.corruption.is_some());
     assert_eq!(torn.find_valid_batch(&fs, torn_at, Offset(157)).unwrap(), None);
@@ -134,14 +134,16 @@ fn distinguishes_torn_tail_from_hole() {
     let byte = hole.position + 65;
     file.write_at(&[IoSlice::new(b"!")], byte).unwrap();
     let mut seen = 0;
-    let recovered = torn.recover(&fs, Offset(0), INTERVAL, None, &mut |_| seen += 1).unwrap();
+    let recovered =
+        torn.recover(&fs, Offset(0), Offset(0), INTERVAL, None, &mut |_| seen += 1).unwrap();
     assert_eq!((recovered.valid_bytes, seen), (hole.position, 10));
     let text = recovered.corruption.unwrap().to_string();
     assert!(text.contains("00000000000000000100.log is corrupt at position"), "{text}");
     let after = torn.find_valid_batch(&fs, hole.position, recovered.next_offset).unwrap();
     assert_eq!(after, Some(hole.end()));
     // Below the recovery point only the headers are checked.
-    let recovered = torn.recover(&fs, Offset(157), INTERVAL, None, &mut |_| {}).unwrap();
+    let recovered =
+        torn.recover(&fs, Offset(157), Offset(157), INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!(recovered.valid_bytes, torn_at);
 }
 
@@ -151,7 +153,8 @@ fn wrong_batch_length_is_corruption() {
     let at = segment.find_offset(&fs, Offset(130), segment.size()).unwrap().unwrap();
     let file = segment.file(&fs).unwrap();
     file.write_at(&[IoSlice::new(&i32::MAX.to_be_bytes())], at.position + 8).unwrap();
-    let recovered = segment.recover(&fs, Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
+    let recovered =
+        segment.recover(&fs, Offset(0), Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!(recovered.valid_bytes, at.position);
     assert_eq!(segment.find_valid_batch(&fs, at.position, Offset(130)).unwrap(), Some(at.end()));
 }
@@ -162,7 +165,7 @@ fn recovery_gives_the_same_indexes_as_writing() {
     segment.seal(&fs).unwrap();
     let index = read_file(&fs, &segment.path(OFFSET_INDEX_SUFFIX), 10_000).unwrap();
     let again = reopened(&fs);
-    again.recover(&fs, Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
+    again.recover(&fs, Offset(0), Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
     again.seal(&fs).unwrap();
     assert_eq!(read_file(&fs, &segment.path(OFFSET_INDEX_SUFFIX), 10_000).unwrap(), index);
 }

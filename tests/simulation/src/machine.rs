@@ -33,6 +33,8 @@ pub(crate) struct Machine {
     pub(crate) bucket_faults: Arc<Mutex<BucketFaults>>,
     bucket: Arc<FaultyBackend>,
     metadata: Mutex<MemStore>,
+    /// Both copies of the Raft store are damaged, so it does not open until the node sets it aside.
+    is_metadata_corrupt: Mutex<bool>,
     /// The real markers depend on the boot ID and on inodes, so this is a model.
     running_markers: Mutex<BTreeMap<PathBuf, i64>>,
 }
@@ -58,6 +60,7 @@ impl Machine {
             bucket_faults: Arc::default(),
             bucket,
             metadata: Mutex::default(),
+            is_metadata_corrupt: Mutex::default(),
             running_markers: Mutex::default(),
         }
     }
@@ -83,11 +86,34 @@ impl Machine {
         }
     }
 
+    /// Ends the errors of a failing disk. The page cache may keep bytes that have not reached the disk.
+    pub(crate) fn end_disk_errors(&self) {
+        // A real node detects the write errors when it checks these.
+        self.running_markers.lock().clear();
+        for disk in &self.disks {
+            disk.faults.lock().error_probability = 0.0;
+            disk.files().discard_write_errors();
+            if kernel::random(|rng| rng.u8(..4)) == 0 {
+                disk.files().evict_clean_pages();
+            }
+        }
+    }
+
     pub(crate) fn replace_disk(&self, index: usize) {
         self.disks[index].replace(MemFs::new());
         self.disks[index].faults.lock().full_until = Duration::ZERO;
         if index == 0 {
             *self.metadata.lock() = MemStore::new();
+            *self.is_metadata_corrupt.lock() = false;
+        }
+    }
+
+    /// Makes the Raft store unreadable, if the machine has one.
+    pub(crate) fn corrupt_metadata(&self) {
+        let mut metadata = self.metadata.lock();
+        if metadata.last().index > 0 {
+            *metadata = MemStore::new();
+            *self.is_metadata_corrupt.lock() = true;
         }
     }
 
@@ -133,6 +159,7 @@ impl Machine {
         self.disks.iter().zip(files).for_each(|(disk, files)| disk.replace(files));
         metadata.set_restored(true).expect("the store is in memory");
         *self.metadata.lock() = metadata;
+        *self.is_metadata_corrupt.lock() = false;
     }
 }
 
@@ -163,8 +190,17 @@ impl Host for Machine {
     }
 
     fn open_raft_store(&self, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StoreError> {
+        if *self.is_metadata_corrupt.lock() {
+            let reason = "both copies have a flipped bit".to_owned();
+            return Err(StoreError::Corrupt { path: metadata_dir.to_owned(), reason });
+        }
         let store = self.metadata.lock().clone();
         Ok(Box::new(DiskStore::open(store, self.disks[0].clone(), metadata_dir)?))
+    }
+
+    fn set_raft_store_aside(&self, _metadata_dir: &Path) -> Result<(), StoreError> {
+        *self.is_metadata_corrupt.lock() = false;
+        self.metadata.lock().set_restored(true)
     }
 
     fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {

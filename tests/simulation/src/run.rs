@@ -6,6 +6,7 @@
 mod audit;
 mod availability;
 mod client;
+mod damage;
 mod faults;
 mod health;
 mod ledger;
@@ -16,6 +17,7 @@ mod operator;
 pub(crate) mod plan;
 mod random;
 pub(crate) mod report;
+mod restores;
 mod tiering;
 mod topics;
 mod workloads;
@@ -46,6 +48,8 @@ pub(crate) fn simulate(plan: Plan, log: Targets) -> ! {
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
         if plan.has(Feature::Mirroring) {
             LocalSet::new().block_on(&runtime, Box::pin(mirroring::run(plan)));
+        } else if plan.has(Feature::Restores) {
+            LocalSet::new().block_on(&runtime, Box::pin(restores::run(plan)));
         } else {
             LocalSet::new().block_on(&runtime, run(World::new(plan)));
         }

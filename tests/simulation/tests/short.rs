@@ -27,6 +27,12 @@ fn two_clusters_take_over_from_each_other() {
 }
 
 #[test]
+fn a_lost_cluster_is_restored_repeatedly() {
+    let output = simulate("search --from 1 --seeds 2 --with restores,bucket-faults,kill");
+    assert!(output.contains(" 6 restores\n"), "{output}");
+}
+
+#[test]
 fn a_seed_replays_identically_at_any_log_level() {
     let log = simulate("replay 3 --log debug");
     assert!(log == simulate("replay 3 --log debug"), "the logs differ");

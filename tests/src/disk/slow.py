@@ -1,8 +1,9 @@
 """Covers the file IMAGE with a rate-limited FUSE file. Usage: slow.py IMAGE MOUNT_POINT
 
 Each line of standard input sets the limits: bytes per second, operations per second (0 means unlimited) and
-seconds per flush. When standard input closes, which also happens if the test is killed, the limits are
-lifted, and MOUNT_POINT and IMAGE are unmounted. The message layouts are those of `man 4 fuse`.
+seconds per flush. If a fourth word follows, each write that contains it fails with EIO. When standard input closes,
+which also happens if the test is killed, the limits are lifted, and MOUNT_POINT and IMAGE are unmounted. The message
+layouts are those of `man 4 fuse`.
 """
 
 import ctypes
@@ -24,6 +25,7 @@ BURST = 0.02
 
 libc = ctypes.CDLL(None, use_errno=True)
 limits = (ctypes.c_double * 3).from_buffer(mmap.mmap(-1, 24))
+rejected = (ctypes.c_char * 256).from_buffer(mmap.mmap(-1, 256))
 
 
 def check(result):
@@ -56,6 +58,8 @@ class Volume:
             self.transfer(offset, size)
             if opcode == READ:
                 return os.pread(self.image, size, offset)
+            if (word := rejected.value) and word in bytes(body[40:]):
+                raise OSError(errno.EIO, "injected write error")
             return struct.pack("I4x", os.pwrite(self.image, body[40:], offset))
         if opcode == FSYNC:
             self.wait(time.monotonic(), lambda: limits[2])
@@ -114,10 +118,13 @@ def main(image_path, mount_point):
     os.close(device)
     try:
         for number, line in enumerate(sys.stdin, 1):
-            limits[:] = [float(word) for word in line.split()]
+            words = line.split()
+            limits[:] = [float(word) for word in words[:3]]
+            rejected.value = "".join(words[3:]).encode()
             print(f"limits {number} applied", flush=True)
     finally:
         limits[:] = [0] * len(limits)
+        rejected.value = b""
         for path in (mount_point, image_path):
             libc.umount2(path, MNT_DETACH)
 

@@ -41,8 +41,17 @@ impl SlowDisk {
     /// Without root, loop devices or FUSE.
     #[must_use]
     pub fn new(mebibytes: u64) -> Self {
+        Self::formatted_by(mebibytes, &["mkfs.ext4", "-F"])
+    }
+
+    /// Like [`SlowDisk::new`], with the file system that the command `mkfs` creates.
+    ///
+    /// # Panics
+    /// Also if the command is missing, or the kernel cannot mount its file system.
+    #[must_use]
+    pub fn formatted_by(mebibytes: u64, mkfs: &[&str]) -> Self {
         assert!(Path::new("/dev/fuse").exists(), "a slow disk needs /dev/fuse");
-        let disk = LoopDisk::formatted(mebibytes);
+        let disk = LoopDisk::formatted(mebibytes, mkfs);
         let mut command = Command::new("python3");
         command.args(["-c", include_str!("slow.py")]).arg(disk.image()).arg(disk.path());
         let server = Process::start("the slow disk", &mut command);
@@ -61,7 +70,16 @@ impl SlowDisk {
     pub fn limit(&mut self, limits: DiskLimits) {
         let DiskLimits { bytes_per_second, iops, flush_latency } = limits;
         let seconds = flush_latency.as_secs_f64();
-        self.server.write_line(&format!("{bytes_per_second} {iops} {seconds}"));
+        self.configure(&format!("{bytes_per_second} {iops} {seconds}"));
+    }
+
+    /// Lifts the limits, and fails each write to the device that contains `word` with EIO. [`SlowDisk::limit`] ends this.
+    pub fn fail_writes_of(&mut self, word: &str) {
+        self.configure(&format!("0 0 0 {word}"));
+    }
+
+    fn configure(&mut self, line: &str) {
+        self.server.write_line(line);
         self.changes += 1;
         let _ = self.server.wait_for_line(&format!("limits {} applied", self.changes));
     }

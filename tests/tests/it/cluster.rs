@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod chaos;
+mod damaged_metadata;
 mod dedicated;
 mod deleted_topics;
 mod describe_producers;
@@ -30,6 +31,7 @@ mod rate_limit;
 mod readiness;
 mod reassignment;
 mod rejoin;
+mod repair;
 mod roles;
 mod runbooks;
 mod shutdown;

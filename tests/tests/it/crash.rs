@@ -7,3 +7,4 @@ mod full_disk;
 mod injected;
 mod kill;
 mod power_failure;
+mod write_error;

@@ -296,7 +296,10 @@ fn storage_info_shows_features_without_modifying_files() {
     let (text, json) = info(&node);
     let (text, json) = (text.failed(), json.failed());
     assert!(text.contains("features       cannot be read\n"), "{text}");
-    assert!(text.contains(&format!("{} is corrupt", checkpoint.display())), "{text}");
+    let expected =
+        format!("{} is corrupt: 00000000000000099999-0000000001.checkpoint: ", metadata.display());
+    assert!(text.contains(&expected), "{text}");
+    assert!(text.contains("the next startup repairs this"), "{text}");
     assert!(json.contains("is corrupt"), "{json}");
     assert!(state_of(&node.data()) == before, "files changed");
 }

@@ -35,6 +35,7 @@ mod records;
 mod recovery;
 mod registry;
 mod rewriting;
+mod rollback;
 mod schedule;
 mod security;
 mod share_groups;

@@ -56,7 +56,7 @@ fn logs_the_lines_that_scripts_wait_for() {
 /// Checks the order too, because each file and its name must be durable before the next step depends on them.
 #[test]
 #[ignore = "needs strace; run ./test full"]
-fn first_startup_needs_eight_fsyncs() {
+fn first_startup_needs_nine_fsyncs() {
     let node = Node::new();
     let trace = node.scratch().join("trace").display().to_string();
     // With -D, the broker remains the direct child, so that the test stops it instead of strace.
@@ -77,7 +77,9 @@ fn first_startup_needs_eight_fsyncs() {
     let fsyncs = startup
         .lines()
         .filter(|line| !line.contains("write(") && line.split(' ').next() != clock_thread);
-    let paths: Vec<_> = fsyncs.filter_map(synced_path).collect();
+    let mut paths: Vec<_> = fsyncs.filter_map(synced_path).collect();
+    // The last two run concurrently.
+    paths[7..].sort();
     let expected = [
         "data/meta.properties.tmp",
         "data",
@@ -86,6 +88,7 @@ fn first_startup_needs_eight_fsyncs() {
         "data/__cluster_metadata-1",
         "data/__cluster_metadata-1/raft",
         "data",
+        "data/__cluster_metadata-1/copy",
         "data/__cluster_metadata-1/raft/db",
     ];
     assert_eq!(paths, expected);

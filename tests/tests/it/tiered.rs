@@ -28,6 +28,7 @@ mod read;
 mod replicas;
 mod restore;
 mod switching;
+mod transactions;
 mod uploads;
 
 /// A topic name and a partition index.

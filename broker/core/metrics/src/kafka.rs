@@ -342,6 +342,16 @@ pub fn incomplete_partitions(out: &mut Exposition, count: usize) {
     out.gauge("barnabas_partitions_with_incomplete_replicas", help, &[], count as f64);
 }
 
+/// Writes the number of repairs of each kind, and the number of replicas that are `damaged` now.
+pub fn repairs(out: &mut Exposition, counts: &[(&str, u64)], damaged: usize) {
+    let help = "Damaged files or incomplete logs that this node has repaired.";
+    for (kind, count) in counts {
+        out.counter("barnabas_repairs_total", help, &[("kind", kind)], *count);
+    }
+    let help = "Replicas on this broker whose damage has not been repaired yet.";
+    out.gauge("barnabas_damaged_replicas", help, &[], damaged as f64);
+}
+
 /// Writes how often a replica on this broker had to remove committed records.
 pub fn truncations(out: &mut Exposition, below_high_watermark: u64) {
     let help = "Truncations that removed committed records because the leader did not have them. The \

@@ -1,4 +1,4 @@
-//! A delayed DeleteRecords. It waits until all in-sync replicas have deleted the records, because a new leader could
+//! A delayed DeleteRecords. It waits until all in-sync replicas have durably deleted the records, because a new leader could
 //! otherwise bring them back. The log start offset of a tiered partition is in the metadata instead, so the request
 //! waits until the controller has committed it.
 
@@ -28,6 +28,7 @@ impl DelayedDeleteRecords {
     pub fn new(partition: Arc<Partition>, offset: Offset) -> Self {
         // Wake delayed follower fetches, so that they see the new log start offset immediately.
         partition.wake_waiters();
+        partition.request_start_checkpoint();
         Self { partition, offset, tiered: None }
     }
 
@@ -49,10 +50,12 @@ impl DelayedDeleteRecords {
             Ok((log, _)) => match self.tiered {
                 Some((_, ErrorCode::None)) => (Some(log.log_start_offset()), ErrorCode::None),
                 Some((_, error)) => (None, error),
-                None => match self.partition.low_watermark(log) {
-                    low if low >= Some(self.offset) => (low, ErrorCode::None),
-                    low => (low, ErrorCode::RequestTimedOut),
-                },
+                None => {
+                    match self.partition.low_watermark(log).min(Some(log.durable_start_offset())) {
+                        low if low >= Some(self.offset) => (low, ErrorCode::None),
+                        low => (low, ErrorCode::RequestTimedOut),
+                    }
+                }
             },
         }
     }

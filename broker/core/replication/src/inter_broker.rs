@@ -112,6 +112,7 @@ pub fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client>
             Link::Mirrors => "mirrors".to_owned(),
             Link::RegistryReads => "registry-reads".to_owned(),
             Link::RegistryWrites => "registry-writes".to_owned(),
+            Link::Repair => "repair".to_owned(),
             Link::Produce => format!("writer-{}", image.brokers.get(node.node_id)?.incarnation_id),
         };
         let client_id = format!("broker-{}-{purpose}", node.node_id).into();

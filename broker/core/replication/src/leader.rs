@@ -28,15 +28,19 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use crate::fetch_tags::FollowerTags;
 use crate::isr_reason::IsrReason;
+use crate::repair::Health;
 
 mod full_disks;
 mod idle_fetch;
+mod incomplete;
 mod invariants;
 mod recopy;
 mod resignation;
 mod view;
 
 pub use idle_fetch::{IdleFetch, LastFetch};
+use incomplete::IncompleteReplicas;
+pub(crate) use incomplete::OwnStart;
 pub(crate) use recopy::FollowerStart;
 use recopy::Recopy;
 pub use view::ReadableReplica;
@@ -68,6 +72,7 @@ pub(crate) struct LeaderState {
     followers: Vec<FollowerState>,
     /// A follower has two entries while it moves the partition to another fetch session.
     idle_fetches: Vec<Arc<idle_fetch::Link>>,
+    incomplete: IncompleteReplicas,
     change: PendingIsr,
     /// The reasons for the last proposal.
     proposal_reasons: Vec<IsrReason>,
@@ -101,6 +106,7 @@ struct FollowerState {
     log_start: Option<Offset>,
     /// See [`FollowerTags::is_start_expired`].
     is_start_expired: bool,
+    health: Health,
     recopy: Recopy,
     is_isr_eligible: bool,
     is_disk_full: bool,
@@ -123,6 +129,8 @@ pub(crate) struct RegisteredState<'a> {
     pub has_elr: bool,
     /// The replica whose fsync a reassignment waits for.
     pub last_remaining: Option<BrokerId>,
+    /// The replicas that are damaged or lack old records.
+    pub incomplete: &'a [BrokerId],
 }
 
 /// A fetch from a follower whose log matches the leader's up to `offset`.
@@ -168,6 +176,8 @@ pub(crate) struct IsrProposal {
     pub flushed: bool,
     /// `isr` omits this broker, so that another member becomes the leader.
     pub resign: bool,
+    /// The replicas that are damaged or lack old records.
+    pub incomplete: Vec<BrokerId>,
 }
 
 /// An ISR change that has arrived with the metadata.
@@ -213,6 +223,7 @@ impl FollowerState {
             end: None,
             log_start: None,
             is_start_expired: false,
+            health: Health::Intact,
             recopy: Recopy::None,
             is_isr_eligible: false,
             is_disk_full: false,
@@ -236,6 +247,7 @@ impl FollowerState {
         self.is_disk_full = fetch.is_disk_full;
         self.log_start = fetch.log_start;
         self.is_start_expired = fetch.tags.is_start_expired;
+        self.health = fetch.tags.health;
         (self.end, self.leader_end, self.fetched_ms) = (Some(fetch.offset), log_end, now_ms);
     }
 
@@ -267,6 +279,7 @@ impl LeaderState {
             is_flushed: false,
             followers: Vec::new(),
             idle_fetches: Vec::new(),
+            incomplete: IncompleteReplicas::default(),
             change: PendingIsr::None,
             proposal_reasons: Vec::new(),
             backoff_until_ms: now_ms,
@@ -297,6 +310,7 @@ impl LeaderState {
         self.partition_epoch = registered.partition_epoch;
         self.isr = registered.isr.to_vec();
         self.has_elr = registered.has_elr;
+        self.incomplete.registered = registered.incomplete.to_vec();
         self.is_last_remaining = registered.last_remaining == Some(self.node_id);
         self.is_flushed = false;
         let others = registered.replicas.iter().filter(|id| **id != self.node_id);
@@ -414,9 +428,10 @@ impl LeaderState {
             }
             reasons.extend(reason);
         }
-        if reasons.is_empty() && !self.is_flushed {
+        if reasons.is_empty() && !self.is_flushed && !self.must_report_incomplete() {
             return None;
         }
+        self.incomplete.proposed = self.incomplete_replicas();
         self.change = PendingIsr::InFlight(isr.clone());
         self.proposal_reasons = reasons;
         Some(self.proposal(isr))
@@ -427,7 +442,8 @@ impl LeaderState {
         let resign = isr.iter().all(|member| member.broker_id != self.node_id);
         // This broker's fsync does not make the log of its successor durable.
         let flushed = self.is_flushed && !resign;
-        IsrProposal { leader_epoch, partition_epoch, isr, flushed, resign }
+        let incomplete = self.incomplete.proposed.clone();
+        IsrProposal { leader_epoch, partition_epoch, isr, flushed, resign, incomplete }
     }
 
     /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or

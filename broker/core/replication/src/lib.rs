@@ -12,6 +12,7 @@
 //! | [`partition::isr_changes`] | sends ISR changes to the controller |
 //! | [`partition::isr_checks`] | the periodic check for lagging followers |
 //! | [`partition::start_checks`] | finds and repairs replicas that lack old records |
+//! | [`repair`] | the state and the counters of the repairs of damaged replicas |
 //! | [`fetch_tags`] | the tagged fields of a follower's fetch |
 //! | [`replica_manager::log_reports`] | reports the logs of leaderless partitions for unclean recovery |
 //! | [`replica_manager::fetcher`] | the replica fetchers |
@@ -22,7 +23,7 @@
 //! | [`purgatory`] | delayed fetches |
 //! | [`produce_wait`] | a produce that waits until its records are committed |
 //! | [`fetch_session`] | incremental fetch sessions (KIP-227) |
-//! | [`remote_log`] | the interface through which a follower skips the records in remote storage |
+//! | [`remote_log`] | the interface through which a replica skips the records in remote storage |
 //! | [`node`], [`inter_broker`] | this node's identity, and its requests to other brokers |
 //! | [`connectivity`], [`connectivity_monitor`] | detects unreachable brokers |
 //! | [`error_mapping`] | Kafka's error codes for internal errors |
@@ -49,6 +50,7 @@ pub mod partition;
 pub mod produce_wait;
 pub mod purgatory;
 pub mod remote_log;
+pub mod repair;
 pub mod replica_manager;
 pub mod throttle;
 

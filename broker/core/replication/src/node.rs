@@ -82,4 +82,6 @@ pub enum Link {
     /// The reads of the schema registry, which must not wait for its writes.
     RegistryReads,
     RegistryWrites,
+    /// The batches that replace damaged ones, which the other broker reads from its disk.
+    Repair,
 }

@@ -22,7 +22,7 @@ mod suspension;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use broker_config::Durability;
@@ -52,8 +52,10 @@ use crate::completeness::Completeness;
 use crate::error_mapping::ToErrorCode;
 use crate::leader::{IsrChanged, LeaderState};
 use crate::purgatory::{OffsetKind, Purgatory};
+use crate::repair::Repairs;
 
 pub(crate) use completeness::StartComparison;
+pub(crate) use remote::LeaderBootstrap;
 pub use replica_summary::ReplicaSummary;
 pub use state::Leadership;
 
@@ -68,6 +70,7 @@ pub struct ReplicaContext {
     pub isr_changes: IsrChangeQueue,
     pub isr_checks: IsrChecks,
     pub start_checks: StartChecks,
+    pub repairs: Repairs,
     pub isr_counters: IsrCounters,
 }
 
@@ -105,6 +108,8 @@ pub struct Partition {
     common_end: Mutex<Option<CutoverPoint>>,
     /// No other lock is taken while this one is held.
     completeness: Mutex<Completeness>,
+    /// See [`Partition::health`].
+    health: AtomicI8,
     this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
@@ -170,6 +175,7 @@ impl Partition {
             isr_check: ScheduledCheck::default(),
             common_end: Mutex::default(),
             completeness: Mutex::default(),
+            health: AtomicI8::default(),
             this: this.clone(),
             waiters: Purgatory::default(),
             counters,
@@ -251,7 +257,11 @@ impl Partition {
         let is_new_role = before.leadership() != leadership || before.role() == Role::Resetting;
         self.set_metadata(registration, write_mode, is_new_role);
         let isr_changed = if is_new_role {
-            self.state.start_epoch(leadership, self.take_role(registration, before.role().leads()));
+            // A copying leader may not have received the markers of all uploaded transactions yet.
+            let has_led = before.role().leads()
+                && before.leadership().epoch >= write_mode.first_local_epoch
+                && !remote::follows_restore(before.leadership().epoch, leadership.epoch);
+            self.state.start_epoch(leadership, self.take_role(registration, has_led));
             None
         } else {
             self.update_leader_state(registration)
@@ -274,9 +284,9 @@ impl Partition {
         self.publish_view(registration, mode.first_local_epoch, is_new_role);
     }
 
-    /// Sets the log's role, and returns the role that the caller must publish. `has_led` is true if the log was the
-    /// leader in the previous epoch, so that it matches tiered storage.
-    fn take_role(&self, registration: &PartitionRegistration, has_led: bool) -> Role {
+    /// Sets the log's role, and returns the role that the caller must publish. `matches_remote` is true if the log is
+    /// known to continue tiered storage.
+    fn take_role(&self, registration: &PartitionRegistration, matches_remote: bool) -> Role {
         let is_leader = registration.leader == Some(self.shared.node_id);
         let Some(log) = &self.log else {
             return if is_leader { Role::Leader } else { Role::Follower };
@@ -286,8 +296,8 @@ impl Partition {
         if is_leader {
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
-            let needs_reset =
-                self.may_need_truncation(log) || !has_led && remote::may_need_reset(log, epoch);
+            let needs_reset = self.may_need_truncation(log)
+                || !matches_remote && remote::may_need_reset(log, epoch);
             if !needs_reset {
                 self.init_leader_state(log, registration);
                 return Role::Leader;
@@ -438,7 +448,8 @@ impl Partition {
         Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })
     }
 
-    /// Reads records for a follower, up to the log end offset.
+    /// Reads records for a follower, up to the log end offset. A follower outside the ISR gets only verified batches,
+    /// because it cannot detect a damaged base offset or leader epoch, and reads older data than the others.
     ///
     /// # Errors
     /// The offset is out of range, or the read failed.
@@ -446,12 +457,15 @@ impl Partition {
     pub fn read_as_follower(
         &self,
         log: &Log,
+        follower: BrokerId,
         offset: Offset,
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<PartitionData, ReadError> {
-        // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
-        let slices = if self.replication().is_adding {
+        let slices = if !log.view().are_replicas_in_sync && !self.is_in_sync(follower) {
+            log.read_checked(offset, max_bytes, Offset::MAX, min_one_batch)?
+        } else if self.replication().is_adding {
+            // The rate limit of a reassignment would be charged twice for a partial batch, which could stall the move.
             log.read_whole_batches(offset, max_bytes, min_one_batch)?
         } else {
             log.read(offset, max_bytes, Offset::MAX, min_one_batch)?

@@ -1,4 +1,4 @@
-//! The interface through which a follower starts its log after the records in remote storage (KIP-1023).
+//! The interface through which a replica starts its log after the records in remote storage (KIP-1023).
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -18,17 +18,26 @@ pub trait RemoteLog: Debug + Send + Sync {
     fn bootstrap(self: Arc<Self>, key: (Uuid, i32)) -> Box<dyn Bootstrap>;
 }
 
-/// Resets the log of one follower to the end of the remote log. Dropping it cancels its download.
+/// Resets the log of one replica to the end of the remote log. Dropping it cancels its download.
 pub trait Bootstrap: Debug + Send + Sync {
-    /// Records that the leader no longer has the follower's next records, so the follower cannot fetch in the meantime.
-    fn require(&mut self);
+    /// Records that the replica cannot continue without the bootstrap.
+    fn require(&mut self, role: BootstrapRole);
 
     /// Starts or checks the download, and resets `log` once it is complete. Only the reset blocks. `log` must be a
     /// follower in `leader_epoch` with no fetch in flight.
     fn advance(&mut self, log: &Arc<Log>, leader_epoch: LeaderEpoch) -> BootstrapStep;
 }
 
-/// The fetcher's next action for a partition with a bootstrap.
+/// The role of a replica that requires a bootstrap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BootstrapRole {
+    /// Its leader no longer has the next records.
+    Follower,
+    /// It is about to lead, but its log does not continue the remote log or may lack the markers of its transactions.
+    Leader,
+}
+
+/// The next action for a partition with a bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BootstrapStep {
     /// Drop the bootstrap, and fetch from the log end offset, which may have changed.

@@ -9,6 +9,8 @@ pub mod fetcher;
 pub mod log_reports;
 mod moved;
 mod remote;
+mod repairs;
+mod start_checkpoints;
 mod start_checks;
 mod topics;
 
@@ -65,6 +67,8 @@ pub struct ReplicaManager {
     topics: ArcSwap<LocalTopics>,
     /// Incremented when a local partition is created or deleted, or gets a new log.
     generation: AtomicU64,
+    /// The index of the last image that [`ReplicaManager::apply`] has received.
+    applied_index: AtomicU64,
     fetchers: ReplicaFetchers,
     throttles: Throttles,
     /// Delayed follower fetches. They complete early when there may be new partitions to fetch.
@@ -116,6 +120,7 @@ impl ReplicaManager {
             log_reporter: LogReporter::default(),
             topics: ArcSwap::default(),
             generation: AtomicU64::new(0),
+            applied_index: AtomicU64::new(0),
             fetchers: ReplicaFetchers::default(),
             throttles: Throttles::default(),
             followers: Purgatory::default(),
@@ -223,6 +228,7 @@ impl ReplicaManager {
         log_config: &TopicLogConfig<'_>,
         now_ms: i64,
     ) {
+        self.applied_index.store(image.last_applied.index, Ordering::Release);
         // Only partitions that existed before this startup can have lost their logs.
         let is_startup = delta.previous.last_applied.index == 0;
         if is_startup {
@@ -232,7 +238,8 @@ impl ReplicaManager {
         }
         self.apply_pointers(delta, image);
         if delta.topics_deleted.is_empty() && delta.partitions_changed.is_empty() {
-            return self.reset_leaders(&[], image);
+            self.reset_leaders(&[], image, None);
+            return;
         }
         let mut topics = LocalTopics::clone(&self.topics.load());
         let mut deleted = Vec::new();
@@ -274,7 +281,7 @@ impl ReplicaManager {
         self.topics.store(Arc::new(topics));
         // This must follow the store above, because a fetcher drops partitions that it cannot find in the snapshot.
         changes.updated.iter().for_each(|partition| self.follow(partition));
-        self.reset_leaders(&changes.updated, image);
+        self.reset_leaders(&changes.updated, image, None);
         self.log_reporter.note_changed(&changes.updated);
         let images = ImageTransition { before: &delta.previous, now: image };
         let unclean = images.log_changes(self.shared.node_id, &changes.updated, &changes.isr);
@@ -305,6 +312,11 @@ impl ReplicaManager {
         let config = Arc::new(config.clone());
         for partition in topic.partitions.iter().flatten() {
             partition.update_config(config.clone());
+            let mut unopened = self.shared.repairs.unopened.lock();
+            unopened
+                .get_mut(partition.topic_partition())
+                .into_iter()
+                .for_each(|it| *it = config.clone());
         }
     }
 
@@ -359,8 +371,10 @@ impl ReplicaManager {
         } else {
             Ok(())
         };
-        let open = |()| self.open_log(&topic_partition, topic.id, placement, config, context.image);
-        let opened = not_lost.and_then(open);
+        let open = || self.open_log(&topic_partition, topic.id, placement, config, context.image);
+        let opened = not_lost.and_then(|()| open()).or_else(|error| {
+            self.open_damaged_log(&topic_partition, topic, config, open).ok_or(error)
+        });
         let found = match &opened {
             Ok(_) => self.logs.directory_id(&topic_partition),
             Err(CreateLogError::DirectoryOffline { directory_id, .. }) => {
@@ -447,6 +461,12 @@ impl ReplicaManager {
         self.logs.resolve_duplicates(partition, topic_id, placement, was_deleted);
         let create = || self.logs.get_or_create(partition, topic_id, config.clone(), placement);
         match create() {
+            Err(CreateLogError::InconsistentTopicId { found, .. })
+                if repairs::is_damaged_id(found, topic_id) =>
+            {
+                self.logs.reject_topic_id(partition, topic_id);
+                create()
+            }
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
                 // The metadata records no deletion of the old topic, so its records are kept.
                 tracing::warn!(

@@ -36,6 +36,7 @@ use protocol_codec::BrokerId;
 use storage::TopicPartition;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER, format_version};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
+use storage::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use storage::fs::{Fs, RealFs};
 use storage::inspect::kafka_metadata::{KafkaMetadataLog, KafkaRecord};
 
@@ -92,6 +93,8 @@ pub enum ImportError {
     Fingerprint(std::io::Error),
     #[error("cannot record the format version in {}: {source}", dir.display())]
     FormatVersion { dir: PathBuf, source: std::io::Error },
+    #[error("cannot remove the outdated checksums in {}: {source}", dir.display())]
+    Checksums { dir: PathBuf, source: std::io::Error },
     #[error("Kafka has run during the import; nothing was changed: try again")]
     KafkaHasRun,
     #[error(transparent)]
@@ -331,9 +334,27 @@ impl ImportPlan {
                 dir: self.metadata_dir.clone(),
                 source,
             })?;
+        for dir in &self.directories.log_dirs {
+            remove_checksums(fs, &dir.path)
+                .map_err(|source| ImportError::Checksums { dir: dir.path.clone(), source })?;
+        }
         let file = (fingerprint::FINGERPRINT_FILE, self.fingerprint.as_bytes());
         Ok(controller::import::write(&self.metadata_dir, &self.image, file)?)
     }
+}
+
+/// Removes the checksums that Barnabas has left before a rollback. Kafka changes segments without updating them, which
+/// would look like damage.
+fn remove_checksums(fs: &dyn Fs, log_dir: &Path) -> std::io::Result<()> {
+    for entry in fs.list(log_dir)?.iter().filter(|entry| entry.is_dir) {
+        let folder = log_dir.join(&entry.name);
+        let file = folder.join(SEALED_CHECKSUMS_FILE);
+        if is_partition(&folder) && fs.exists(&file)? {
+            fs.remove_file(&file)?;
+            fs.sync_dir(&folder)?;
+        }
+    }
+    Ok(())
 }
 
 fn is_partition(folder: &Path) -> bool {

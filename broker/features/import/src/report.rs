@@ -8,7 +8,7 @@ use controller::image::MetadataImage;
 use controller::image::configs::ConfigResourceType;
 use controller::image::features::METADATA_VERSION;
 use controller::import::LoweredFeature;
-use protocol_codec::{BrokerId, Offset, ProducerId};
+use protocol_codec::{BrokerId, Offset};
 
 use super::coordinators::CoordinatorCounts;
 
@@ -39,7 +39,6 @@ pub struct MetadataCounts {
     topic_configs: usize,
     broker_configs: usize,
     other_configs: usize,
-    next_producer_id: ProducerId,
     acls: usize,
     scram: usize,
     quotas: usize,
@@ -62,7 +61,6 @@ impl MetadataCounts {
             other_configs: configs(|kind| {
                 !matches!(kind, ConfigResourceType::Topic | ConfigResourceType::Broker)
             }),
-            next_producer_id: image.producer_ids.next_producer_id,
             acls: image.acls.iter().count(),
             scram: image.scram.iter().count(),
             quotas: image.client_quotas.iter().map(|(_, quotas)| quotas.len()).sum(),
@@ -90,7 +88,7 @@ impl fmt::Display for ImportReport {
         writeln!(
             f,
             "Imported: {} topics with {} partitions; configs: {} of topics, {} of brokers, {} of \
-             others; {} quotas; {} groups; {} transactional ids; producer ids from {}",
+             others; {} quotas; {} groups; {} transactional ids",
             counts.topics,
             counts.partitions,
             counts.topic_configs,
@@ -99,7 +97,6 @@ impl fmt::Display for ImportReport {
             counts.quotas,
             self.coordinators.groups,
             self.coordinators.transactional_ids,
-            counts.next_producer_id,
         )?;
         writeln!(
             f,

@@ -153,8 +153,7 @@ impl LocalMirror {
         } else if self.tasks.is_empty() {
             let source = context.sources.open(&self.shared.name, Some(&*self.source_cluster_id));
             self.tasks.spawn(router::run(self.shared.clone(), source, self.leaders.subscribe()));
-            let logs = context.replicas.logs().clone();
-            self.tasks.spawn(reporter::run(self.shared.clone(), logs, self.leaders.subscribe()));
+            self.tasks.spawn(reporter::run(self.shared.clone(), self.leaders.subscribe()));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Restores configs, quotas, users and ACLs with the controller's ordinary commands.
+//! Restores configs, quotas, users and ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,10 +9,11 @@ use broker_security::{CLUSTER_NAME, Decision, Operation, ResourceType};
 use controller::acl::{AclBinding, RESOURCE_TYPES, code_name};
 use controller::command::{
     AlterClientQuotas, AlterConfigs, AlterUserScramCredentials, ConfigChange, ConfigOperation,
-    ConfigOperations, CreateAcls, QuotaAlteration,
+    ConfigOperations, QuotaAlteration, Restore, RestoreStep,
 };
+use controller::features::tier::image::BucketOwner;
 use controller::image::configs::ConfigResourceType;
-use controller::image::security::{AclsImage, ScramCredential};
+use controller::image::security::{AccessControlEntry, AclsImage, ScramCredential};
 use controller::{ControllerHandle, MetadataImage};
 
 use crate::error::RestoreError;
@@ -22,10 +23,10 @@ use crate::plan::list_warning;
 const ELEMENTS_PER_COMMAND: usize = 250;
 
 /// Returns the ACLs of the cluster resource, or all others.
-pub(crate) fn acls(image: &MetadataImage, of_cluster: bool) -> Vec<AclBinding> {
+pub(crate) fn acls(image: &MetadataImage, of_cluster: bool) -> Vec<AccessControlEntry> {
     let is_cluster = |acl: &AclBinding| code_name(RESOURCE_TYPES, acl.resource_type) == "CLUSTER";
-    let bindings = image.acls.iter().map(|entry| &entry.binding);
-    bindings.filter(|acl| is_cluster(acl) == of_cluster).cloned().collect()
+    let entries = image.acls.iter().filter(|entry| is_cluster(&entry.binding) == of_cluster);
+    entries.map(|entry| (**entry).clone()).collect()
 }
 
 /// Returns a warning if the restored ACLs have no effect, or deny `operator` the administration of the cluster.
@@ -43,7 +44,11 @@ pub(crate) fn acl_warning(
                 .to_owned(),
         );
     };
-    let merged: AclsImage = acls(backup, true).into_iter().chain(acls(current, true)).collect();
+    let merged: AclsImage = acls(backup, true)
+        .into_iter()
+        .chain(acls(current, true))
+        .map(|entry| entry.binding)
+        .collect();
     let index = AclIndex::default().updated(&AclsImage::default(), &merged);
     let found = index.find(operator, Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
     let is_allowed = authorizer.super_users.contains(operator.principal)
@@ -107,14 +112,14 @@ pub(crate) async fn restore_quotas(
     Ok(())
 }
 
-/// Restores the ACLs of all resources except the cluster.
+/// Creates ACLs in the restore with this `owner`.
 pub(crate) async fn restore_acls(
     controller: &ControllerHandle,
-    backup: &MetadataImage,
+    owner: Option<BucketOwner>,
+    acls: &[AccessControlEntry],
 ) -> Result<(), RestoreError> {
-    for chunk in acls(backup, false).chunks(ELEMENTS_PER_COMMAND) {
-        let results = controller.submit(CreateAcls { acls: chunk.to_vec() }).await?;
-        results.into_iter().collect::<Result<(), _>>()?;
+    for chunk in acls.chunks(ELEMENTS_PER_COMMAND) {
+        controller.submit(Restore { owner, step: RestoreStep::Acls(chunk.to_vec()) }).await??;
     }
     Ok(())
 }

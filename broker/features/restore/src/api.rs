@@ -15,7 +15,8 @@ use crate::backup::relay::store_backup;
 use crate::error::RestoreError;
 use crate::node::Node;
 use crate::offsets::commit_offsets;
-use crate::restore::restore;
+use crate::restore::{abort, restore};
+use crate::schedule_backup::prune_copies;
 use crate::schedules::is_schedule_restored;
 
 /// The Tier API of any broker. It has no [`Node`] if the broker has no bucket.
@@ -30,9 +31,12 @@ impl JsonApi for TierApi<'_> {
     fn operation(request: &TierRequest) -> Option<Operation> {
         Some(match request {
             TierRequest::Status | TierRequest::Probe => Operation::Describe,
-            TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
+            TierRequest::Restore(_)
+            | TierRequest::AbortRestore { .. }
+            | TierRequest::Verify { .. } => Operation::Alter,
             TierRequest::RestoreOffsets(_)
             | TierRequest::StoreBackup(_)
+            | TierRequest::BeginScheduleBackup { .. }
             | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
         })
     }
@@ -59,10 +63,14 @@ impl JsonApi for TierApi<'_> {
                 store_backup(tier, backup).await.map_err(invalid)?;
                 encode_body(&())
             }
+            TierRequest::BeginScheduleBackup { topic_id, partition, leader_epoch } => {
+                let sequence = prune_copies(tier, (topic_id, partition), leader_epoch).await;
+                encode_body(&sequence.map_err(invalid)?)
+            }
             TierRequest::Verify { topic, partition, offset } => {
                 encode_body(&status::verify(tier, &topic, partition, offset).await?)
             }
-            TierRequest::Restore { url, dry_run, mode } => {
+            TierRequest::Restore(request) => {
                 let connection = &caller.context().connection;
                 let groups = connection.groups();
                 let operator = Requester {
@@ -70,8 +78,11 @@ impl JsonApi for TierApi<'_> {
                     groups: &groups,
                     address: connection.peer.ip(),
                 };
-                let report = restore(node, &url, dry_run, mode, operator).await;
+                let report = restore(node, &request, operator).await;
                 encode_body(&report.map_err(invalid)?)
+            }
+            TierRequest::AbortRestore { url, dry_run } => {
+                encode_body(&abort(tier, &url, dry_run).await.map_err(invalid)?)
             }
             TierRequest::IsScheduleRestored { topic, partition } => {
                 let result = is_schedule_restored(node.scheduler, &topic, partition);

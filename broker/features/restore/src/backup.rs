@@ -19,10 +19,11 @@ use broker_coordinator::group::view::GroupView;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
-use broker_tier::owner::OwnerState;
 use bytes::Bytes;
+use controller::MetadataImage;
 use controller::features::tier::image::{BackupPosition, BucketOwner};
 use futures_util::future::join_all;
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 use self::relay::Peers;
 use crate::error::RestoreError;
@@ -78,10 +79,7 @@ async fn run(
         let interval = tier.tier_config().backup_interval;
         // A broker that has never reached the bucket still sends its offsets through another one.
         let is_verified = tokio::time::timeout(interval, tier.wait_for_owner()).await.is_ok();
-        let Some(owner) = tier.image().tier.writing_owner() else { continue };
-        if matches!(tier.owner_state(), OwnerState::Fenced { .. } | OwnerState::RolledBack(_)) {
-            continue;
-        }
+        let Some(owner) = tier.backup_owner() else { continue };
         if last_owner.replace(owner) != Some(owner) {
             uploaded = Uploaded::default();
         }
@@ -116,7 +114,7 @@ async fn back_up_metadata(
     let position = image.backup_position();
     if !tier.is_collector()
         || tier.check_owner().is_err()
-        || uploaded.metadata == Some(position)
+        || (uploaded.metadata == Some(position) && tier.is_backed_up(position))
         || image.tier.writing_owner() != Some(owner)
     {
         return Ok(());
@@ -251,9 +249,35 @@ async fn upload(
         sequence: 1,
         time_ms: time_ms(tier),
     };
-    let Some((key, obsolete)) = next_in_series(keys, first, new.is_empty) else { return Ok(()) };
-    tier.bucket().put(&key.to_string(), new.bytes.clone()).await?;
+    let is_same =
+        |key: &&OffsetsKey| key.generation == first.generation && key.series == first.series;
+    let (later, series): (Vec<_>, Vec<_>) =
+        keys.iter().filter(is_same).cloned().partition(|key| key.epoch > first.epoch);
+    if let Some(key) = later.first() {
+        // The command waits for all earlier entries. An epoch that the metadata has still not reached is from a deleted
+        // internal topic or from metadata that was rolled back, and would outrank every new backup.
+        tier.announce_backup(BackupPosition::default()).await?;
+        if current_epoch(&tier.image(), &new.series).is_none_or(|epoch| key.epoch <= epoch) {
+            return Err(RestoreError::Superseded { key: key.to_string() });
+        }
+    }
+    let mut obsolete: Vec<String> = later.iter().map(OffsetsKey::to_string).collect();
+    if let Some((key, older)) = next_in_series(&series, first, new.is_empty) {
+        tier.bucket().put(&key.to_string(), new.bytes.clone()).await?;
+        obsolete.extend(older);
+    }
     delete(tier, obsolete).await
+}
+
+/// Returns the highest epoch that a backup of `series` can have according to `image`.
+fn current_epoch(image: &MetadataImage, series: &Series) -> Option<u64> {
+    let (topic, shard) = match series {
+        Series::Groups(shard) => (OFFSETS_TOPIC, *shard),
+        Series::Shares(shard) => (SHARE_STATE_TOPIC, *shard),
+        Series::HighWatermarks(_) => return Some(0),
+        Series::Topic(_) => return Some(image.last_applied.index),
+    };
+    u64::try_from(image.topics.by_name(topic)?.partition(shard)?.leader_epoch.0).ok()
 }
 
 /// Returns the key for a new backup and the keys that it makes obsolete, or `None` if no backup is needed. `first` is

@@ -11,6 +11,7 @@ use broker_schedule::Scheduler;
 use broker_tier::Tier;
 use controller::BoxFuture;
 
+use crate::backup::relay::Peers;
 use crate::backup::start_backups;
 use crate::gate::RestoreGate;
 use crate::schedule_backup::start_schedule_backups;
@@ -31,14 +32,14 @@ impl Component for Backups {
     fn on_start(self: Arc<Self>) -> BoxFuture<()> {
         Box::pin(async move {
             let node = self.node.clone();
-            let peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
+            let peers: Peers = Arc::new(move |id| client_on(&node, id, Link::Backups));
             start_backups(
                 &self.tier,
                 (self.groups.clone(), self.shares.clone()),
                 self.features.clone(),
-                peers,
+                peers.clone(),
             );
-            start_schedule_backups(&self.tier, self.scheduler.clone());
+            start_schedule_backups(&self.tier, self.scheduler.clone(), peers);
             self.gate.start().await;
         })
     }

@@ -4,6 +4,9 @@ use broker_bucket::BucketError;
 use broker_tier::TierError;
 use controller::{ApiError, ControllerError};
 
+/// The maximum number of names in a message.
+const NAMES_SHOWN_MAX: usize = 20;
+
 /// The reason that a backup or a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -18,7 +21,7 @@ pub enum RestoreError {
     #[error(
         "this cluster has already claimed or restored the bucket {url}, so there is nothing to restore. A new cluster \
          claims a bucket that is empty. If you expected a backup, check the URL. To restore again, start a cluster with \
-         empty disks"
+         empty disks. If this cluster was fenced or started from old disks, pass --reclaim"
     )]
     AlreadyOwner { url: String },
     #[error(
@@ -27,7 +30,7 @@ pub enum RestoreError {
     NoBackup { url: String },
     #[error(
         "the cluster that owns {url} is still running. To rehearse a restore, pass --read-only. To replace that \
-         cluster, stop it first, or pass --force to fence it permanently"
+         cluster, stop it first, or pass --force to fence it"
     )]
     OwnerRunning { url: String },
     #[error(
@@ -37,7 +40,7 @@ pub enum RestoreError {
     BackupDeleted { key: String },
     #[error(
         "a restore of this cluster was started {0} --read-only, which cannot be changed. Repeat that command, or \
-         start a cluster with empty disks"
+         end the restore with --abort"
     )]
     OtherMode(&'static str),
     #[error(
@@ -52,20 +55,35 @@ pub enum RestoreError {
     )]
     Corrupt { key: String, reason: String },
     #[error(
-        "partition {partition} has segments below {prefix}, but no readable manifest. Copy the manifest to the bucket. \
-         To restore the partition without its records instead, move these segments out of the bucket"
+        "the bucket has segments of these partitions that the restore cannot use, and whose records it would delete: {}. \
+         If the bucket is a copy, copy the missing manifests and segments to it. With --reclaim, these may be the \
+         records of the other cluster. To give them up, pass \
+         --discard-segments", .0.join(", ")
     )]
-    NoManifest { partition: String, prefix: String },
+    UnusableSegments(Vec<String>),
     #[error(
         "this cluster already has topics with the same names as topics in the backup: {}. Stop the clients, delete \
          these topics and run the command again", .0.join(", ")
     )]
     Conflicts(Vec<String>),
     #[error(
+        "this cluster has deleted topic {topic} of the backup, for example by an aborted restore, and cannot use its ID \
+         again. Start a cluster with empty disks, and run the command there"
+    )]
+    TopicWasDeleted { topic: String },
+    #[error(
+        "--reclaim needs a cluster that was fenced by a restore or started from old disks, but here {state}"
+    )]
+    NothingToReclaim { state: String },
+    #[error("this cluster has no incomplete restore, so there is nothing to abort")]
+    NotRestoring,
+    #[error(
         "another restore has taken over the bucket {url}. If that cluster is lost too, start a cluster with empty disks \
          and restore it"
     )]
     TakenOver { url: String },
+    #[error("another broker has become the coordinator, and has written {key}")]
+    Superseded { key: String },
     #[error("the offsets of group {group} could not be committed: {reason}")]
     Offsets { group: String, reason: String },
     #[error("the pending records of {partition} could not be restored: {reason}")]
@@ -87,4 +105,13 @@ pub enum RestoreError {
     /// A failure after the cluster or the bucket was changed.
     #[error("the restore is incomplete, and the same command continues it. It failed because {0}")]
     Incomplete(Box<RestoreError>),
+}
+
+/// Replaces the names beyond [`NAMES_SHOWN_MAX`] with their number.
+pub(crate) fn abbreviated(mut names: Vec<String>) -> Vec<String> {
+    if names.len() > NAMES_SHOWN_MAX {
+        let omitted = names.split_off(NAMES_SHOWN_MAX).len();
+        names.push(format!("and {omitted} more"));
+    }
+    names
 }

@@ -36,7 +36,8 @@ pub enum RestorePending {
     )]
     NotStarted,
     #[error(
-        "this cluster serves no applications until its restore is complete: if barnabas restore has failed, run it again"
+        "this cluster serves no applications until its restore is complete: if barnabas restore has failed, run it again, \
+         or pass --abort"
     )]
     Incomplete,
 }
@@ -62,7 +63,7 @@ impl RestoreGate {
         let ((attempted, first_attempt), gate) = (oneshot::channel::<()>(), self.clone());
         self.tier.spawn(async move {
             let (mut attempted, mut failures) = (Some(attempted), 0_u32);
-            while is_unclaimed(&gate.tier.image().tier) {
+            while may_be_unclaimed(&gate.tier.image().tier) {
                 // The ownership check reports the errors of the store.
                 if let Ok(backups) = list_metadata(gate.tier.bucket()).await {
                     gate.has_backup.get_or_init(|| !backups.is_empty());
@@ -101,6 +102,11 @@ impl RestoreGate {
             Some(has_backup) => has_backup.then_some(RestorePending::NotStarted),
         }
     }
+}
+
+/// A restore can be aborted.
+fn may_be_unclaimed(tier: &TierImage) -> bool {
+    is_unclaimed(tier) || tier.restoring.is_some()
 }
 
 fn is_unclaimed(tier: &TierImage) -> bool {

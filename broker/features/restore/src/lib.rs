@@ -7,6 +7,7 @@
 //! | `backup.rs` | the task that uploads backups |
 //! | `format.rs` | the format of a backup; `broker_tier::backup` defines the keys |
 //! | `restore.rs` | the steps of a restore |
+//! | `restore/reclaim.rs` | gives the bucket back to a cluster that was fenced or rolled back |
 //! | `gate.rs` | keeps applications out until the restore is complete |
 //! | `source.rs` | reads the backups and finds the newest manifests |
 //! | `plan.rs` | decides on the topics and offsets, and builds the report |

@@ -18,9 +18,8 @@ use protocol_codec::messages::offset_commit::{
 use protocol_codec::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
-use crate::error::RestoreError;
+use crate::error::{RestoreError, abbreviated};
 use crate::node::{CONCURRENT_REQUESTS_MAX, Node, time_ms};
-use crate::plan::abbreviated;
 use crate::{format, shares};
 
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.

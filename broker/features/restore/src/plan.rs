@@ -1,32 +1,28 @@
 //! Decides which topics and offsets a restore creates, and reports the losses. These functions perform no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use broker_client::json_api::tier::{
     GroupOffsets, LostOffsets, RestoreReport, TopicOffsets, TopicReport,
 };
-use broker_coordinator::transaction::producer_ids::RESTORE_GAP;
-use broker_tier::backup::LEADER_EPOCH_GAP;
 use controller::MetadataImage;
 use controller::command::{RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
 use controller::features::mirror::image::MirrorTopic;
-use controller::features::tier::image::{ManifestPointer, PartitionId};
+use controller::features::tier::image::{LEADER_EPOCH_GAP, ManifestPointer, PartitionId};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::topics::TopicImage;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use protocol_codec::{LeaderEpoch, ProducerId};
+use protocol_codec::LeaderEpoch;
 
-use crate::error::RestoreError;
+use crate::error::{RestoreError, abbreviated};
 use crate::format::TopicDefaults;
 use crate::source::{Backup, Manifests};
 
 /// The topic configs that name brokers of the lost cluster.
 const BROKER_LIST_KEYS: [&str; 2] =
     ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
-
-/// The maximum number of names in a message.
-const NAMES_SHOWN_MAX: usize = 20;
 
 const NOTES: [&str; 3] = [
     "Records that were not uploaded are lost, and so are changes after the backups. New records reuse their offsets.",
@@ -64,19 +60,21 @@ pub(crate) fn check_conflicts(
     backup: &Backup,
     current: &MetadataImage,
 ) -> Result<(), RestoreError> {
+    check_names(topics_to_restore(backup, current), current)
+}
+
+/// Like [`check_conflicts`], for these topics of a backup.
+pub(crate) fn check_names<'a>(
+    topics: impl Iterator<Item = &'a TopicImage>,
+    current: &MetadataImage,
+) -> Result<(), RestoreError> {
     let conflict = |topic: &TopicImage| {
         let same = current.topics.by_name(&topic.name).map(|existing| &existing.name);
         let name = same.or_else(|| current.topics.colliding(&topic.name))?;
         current.topics.by_id(&topic.id).is_none().then(|| name.to_string())
     };
-    let names: Vec<String> = topics_to_restore(backup, current).filter_map(conflict).collect();
+    let names: Vec<String> = topics.filter_map(conflict).collect();
     if names.is_empty() { Ok(()) } else { Err(RestoreError::Conflicts(abbreviated(names))) }
-}
-
-/// Returns the first producer ID that no earlier owner of the bucket can have used.
-pub(crate) fn next_producer_id(backup: &Backup, generation: u64) -> ProducerId {
-    let gap = RESTORE_GAP.saturating_mul(generations_since(backup, generation));
-    ProducerId(backup.image.producer_ids.next_producer_id.0.saturating_add(gap))
 }
 
 /// Each generation skips a gap of its own, because a cluster can be lost before its first backup.
@@ -149,11 +147,8 @@ impl Inputs<'_> {
             let pointer = self.pointer((topic.id, index));
             partitions.push(RestoredPartition { leader_epoch: LeaderEpoch(epoch), pointer });
         }
-        let brokers = &self.current.brokers;
-        let usable = brokers.unfenced().filter(|it| brokers.accepts_replicas(it.id)).count();
         let previous = replication_factor(topic);
-        let restored = self.current.topics.by_id(&topic.id);
-        let factor = restored.map_or(previous.min(usable.max(1)), |it| replication_factor(it));
+        let factor = new_replication_factor(topic, self.current);
         report.topics.push(TopicReport {
             name: topic.name.to_string(),
             is_tiered: self.backup.image.is_tiered(&topic.name),
@@ -165,9 +160,7 @@ impl Inputs<'_> {
         });
         let mut configs: ConfigMap =
             self.changed_defaults().map(|(key, value)| (key.into(), value.into())).collect();
-        let own = self.backup.image.configs.get(&ConfigResource::topic(topic.name.clone()));
-        configs.extend(own.into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
-        configs.retain(|key, _| !BROKER_LIST_KEYS.contains(&&**key));
+        configs.extend(own_configs(&self.backup.image, topic));
         Ok(RestoredTopic {
             name: topic.name.clone(),
             id: topic.id,
@@ -247,16 +240,8 @@ impl Inputs<'_> {
                  each restored topic that used the default."
             ));
         }
+        warnings.extend(manifest_warnings(self.manifests));
         let mut list = |text: &str, names| warnings.extend(list_warning(text, names));
-        list(
-            "These manifests cannot be read, so their partitions may lack records",
-            self.manifests.unreadable.clone(),
-        );
-        list(
-            "The bucket lacks objects of these partitions, so their newest complete state is used. If the bucket is \
-             still being copied, wait for the copy, because the restored cluster deletes the objects that it does not use",
-            self.manifests.incomplete.clone(),
-        );
         list(
             "These mirrors are paused, and the topics that they were copying are marked as failed",
             image.mirrors.by_name.keys().map(ToString::to_string).collect(),
@@ -280,6 +265,26 @@ impl Inputs<'_> {
     }
 }
 
+/// Returns the warnings about objects that are missing or stay unused.
+pub(crate) fn manifest_warnings(manifests: &Manifests) -> impl Iterator<Item = String> {
+    let lists = [
+        (
+            "These manifests cannot be read, so their partitions may lack records",
+            &manifests.unreadable,
+        ),
+        (
+            "The bucket lacks objects of these partitions, so their newest complete state is used. If the bucket is \
+             still being copied, wait for the copy, because the restored cluster deletes the objects that it does not use",
+            &manifests.incomplete,
+        ),
+        (
+            "These partitions have segments that cannot be used, and their records are given up",
+            &manifests.unusable,
+        ),
+    ];
+    lists.into_iter().filter_map(|(text, names)| list_warning(text, names.clone()))
+}
+
 /// Returns the state of a restored mirror topic. A topic to which the restore has to write becomes an ordinary one.
 fn mirror_state(backup: &Backup, topic: &TopicImage) -> Option<MirrorTopic> {
     let is_written =
@@ -292,6 +297,24 @@ fn owning_feature(backup: &Backup, topic: &TopicImage) -> Option<&'static str> {
     Some(feature.description())
 }
 
+/// Returns the configs that are set on a topic of `image`, except for those that name brokers.
+pub(crate) fn own_configs<'a>(
+    image: &'a MetadataImage,
+    topic: &TopicImage,
+) -> impl Iterator<Item = (Arc<str>, Arc<str>)> + use<'a> {
+    let own = image.configs.get(&ConfigResource::topic(topic.name.clone())).into_iter().flatten();
+    let kept = own.filter(|(key, _)| !BROKER_LIST_KEYS.contains(&&***key));
+    kept.map(|(key, value)| (key.clone(), value.clone()))
+}
+
+/// Returns the replication factor that a topic of a backup has in the cluster `current` once it is restored.
+pub(crate) fn new_replication_factor(topic: &TopicImage, current: &MetadataImage) -> usize {
+    let brokers = &current.brokers;
+    let usable = brokers.unfenced().filter(|it| brokers.accepts_replicas(it.id)).count();
+    let restored = current.topics.by_id(&topic.id);
+    restored.map_or(replication_factor(topic).min(usable.max(1)), |it| replication_factor(it))
+}
+
 /// Returns the highest number of replicas that a partition has once its reassignment is complete.
 fn replication_factor(topic: &TopicImage) -> usize {
     let counts =
@@ -302,15 +325,6 @@ fn replication_factor(topic: &TopicImage) -> usize {
 /// Returns a sentence that lists `names` after `text`, or `None` if there are none.
 pub(crate) fn list_warning(text: &str, names: Vec<String>) -> Option<String> {
     (!names.is_empty()).then(|| format!("{text}: {}.", abbreviated(names).join(", ")))
-}
-
-/// Replaces the names beyond [`NAMES_SHOWN_MAX`] with their number.
-pub(crate) fn abbreviated(mut names: Vec<String>) -> Vec<String> {
-    if names.len() > NAMES_SHOWN_MAX {
-        let omitted = names.split_off(NAMES_SHOWN_MAX).len();
-        names.push(format!("and {omitted} more"));
-    }
-    names
 }
 
 #[cfg(test)]

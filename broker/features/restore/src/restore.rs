@@ -9,12 +9,14 @@
 //!    and the users.
 //! 6. Restore the ACLs of the cluster and end the restore in one step, because they can deny the operator another try.
 
+mod reclaim;
+
 use std::time::Duration;
 
-use broker_client::json_api::tier::{RestoreMode, RestoreReport};
+use broker_client::json_api::tier::{RestoreMode, RestoreReport, RestoreRequest};
 use broker_security::standard::Requester;
 use broker_tier::Tier;
-use broker_tier::owner::{is_owner_running, read_markers, take_over};
+use broker_tier::owner::{is_owner_running, read_markers, stopped_brokers, take_over};
 use controller::MetadataImage;
 use controller::command::{Restore, RestoreStep, RestoredTopic};
 use controller::features::tier::image::BucketOwner;
@@ -22,8 +24,8 @@ use controller::image::configs::ConfigResource;
 
 use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
-use crate::plan::{self, Inputs};
-use crate::source::{Backup, read_backup, read_manifests};
+use crate::plan::{self, Inputs, list_warning};
+use crate::source::{Backup, Manifests, Rules, read_backup, read_manifests};
 use crate::{access, feature_topics, offsets, schedules, transactions};
 
 /// A command ends with the topic that reaches this number of partitions. It bounds the size of a metadata log entry.
@@ -36,16 +38,19 @@ const PARTITIONS_PER_COMMAND: usize = 2000;
 /// unchanged.
 pub(crate) async fn restore(
     node: &Node<'_>,
-    url: &str,
-    dry_run: bool,
-    mode: RestoreMode,
+    request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
+    let RestoreRequest { ref url, dry_run, mode, .. } = *request;
     let tier = node.tier;
-    let configured = tier.bucket().url();
-    if configured.trim_end_matches('/') != url.trim_end_matches('/') {
-        let (configured, requested) = (configured.to_owned(), url.to_owned());
-        return Err(RestoreError::OtherUrl { configured, requested });
+    check_url(tier, url)?;
+    let dry_run = dry_run || mode == RestoreMode::CheckOwner;
+    if request.reclaim {
+        let report = reclaim::restore(tier, request, dry_run).await?;
+        if !dry_run {
+            log(&report, operator);
+        }
+        return Ok(report);
     }
     let before = tier.image();
     let backup = read_and_check(node).await?;
@@ -53,30 +58,53 @@ pub(crate) async fn restore(
     if before.tier.restoring.is_some() && was_read_only != (mode == RestoreMode::ReadOnly) {
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
-    let dry_run = dry_run || mode == RestoreMode::CheckOwner;
-    let mut report = if dry_run {
-        let report = preview(tier, &backup, operator).await?;
-        if mode == RestoreMode::CheckOwner && before.tier.restoring.is_none() {
-            check_owner_stopped(tier, &backup).await?;
-        }
-        report
-    } else {
-        if mode == RestoreMode::TakeOver && before.tier.restoring.is_none() {
-            // This rejects unusable manifests before the previous cluster is fenced.
-            preview(tier, &backup, operator).await?;
-            check_owner_stopped(tier, &backup).await?;
-        }
-        let result = execute(node, mode == RestoreMode::ReadOnly, operator).await;
-        result.map_err(|error| RestoreError::Incomplete(Box::new(error)))?
-    };
+    // This rejects unusable segments before the previous cluster is fenced.
+    let mut report = preview(tier, &backup, request, operator).await?;
+    let shutdown = shutdown_warning(tier, &backup).await?.filter(|_| mode != RestoreMode::ReadOnly);
+    if checks_owner(request) && before.tier.restoring.is_none() {
+        check_owner_stopped(tier, &backup).await?;
+    }
+    if !dry_run {
+        let result = execute(node, request, operator).await;
+        report = result.map_err(|error| RestoreError::Incomplete(Box::new(error)))?;
+    }
     report.is_resumed = before.tier.restoring.is_some();
     let config = tier.config();
     let warning = access::acl_warning(&backup.image, &before, config.authorizer.as_ref(), operator);
-    report.warnings.extend(warning);
+    report.warnings.extend(warning.into_iter().chain(shutdown));
     if !dry_run {
         log(&report, operator);
     }
     Ok(report)
+}
+
+/// Ends an incomplete restore, and returns the names of the topics that it had created.
+///
+/// # Errors
+/// No restore is in progress, or the controller is unavailable.
+pub(crate) async fn abort(
+    tier: &Tier,
+    url: &str,
+    dry_run: bool,
+) -> Result<Vec<String>, RestoreError> {
+    check_url(tier, url)?;
+    let image = tier.image();
+    image.tier.restoring.as_ref().ok_or(RestoreError::NotRestoring)?;
+    let topics = image.topics.iter().filter(|it| image.tier.restored_topics.contains(&it.id));
+    let names = topics.map(|topic| topic.name.to_string()).collect();
+    if !dry_run {
+        submit(tier, image.tier.confirmed_owner(), RestoreStep::Abort).await?;
+        tracing::warn!("The restore from {url} was aborted, and its topics were deleted");
+    }
+    Ok(names)
+}
+
+fn check_url(tier: &Tier, url: &str) -> Result<(), RestoreError> {
+    let configured = tier.bucket().url();
+    if configured.trim_end_matches('/') == url.trim_end_matches('/') {
+        return Ok(());
+    }
+    Err(RestoreError::OtherUrl { configured: configured.to_owned(), requested: url.to_owned() })
 }
 
 async fn read_and_check(node: &Node<'_>) -> Result<Backup, RestoreError> {
@@ -88,6 +116,12 @@ async fn read_and_check(node: &Node<'_>) -> Result<Backup, RestoreError> {
     let image = tier.image();
     check_not_owner(tier, &image)?;
     plan::check_conflicts(&backup, &image)?;
+    // Otherwise the restore would take the topic for one that the operator has deleted between two attempts.
+    if image.tier.restoring.is_none()
+        && let Some(topic) = backup.image.topics.iter().find(|it| image.topics.was_deleted(&it.id))
+    {
+        return Err(RestoreError::TopicWasDeleted { topic: topic.name.to_string() });
+    }
     Ok(backup)
 }
 
@@ -96,6 +130,34 @@ fn check_not_owner(tier: &Tier, image: &MetadataImage) -> Result<(), RestoreErro
         return Err(RestoreError::AlreadyOwner { url: tier.bucket().url().to_owned() });
     }
     Ok(())
+}
+
+/// Returns a warning if the owner may only be stopped, which the challenge cannot detect.
+async fn shutdown_warning(tier: &Tier, backup: &Backup) -> Result<Option<String>, RestoreError> {
+    let stopped = stopped_brokers(tier.bucket(), backup.key.generation).await?;
+    Ok(list_warning(
+        "If the previous cluster will start again, use --read-only. Otherwise it is fenced until you run barnabas \
+         restore --reclaim on it. These of its brokers were shut down cleanly",
+        stopped,
+    ))
+}
+
+/// Returns whether a request includes the check that the owner has stopped.
+fn checks_owner(request: &RestoreRequest) -> bool {
+    request.mode == RestoreMode::CheckOwner
+        || (request.mode == RestoreMode::TakeOver && !request.dry_run)
+}
+
+async fn find_manifests(
+    tier: &Tier,
+    backup: &Backup,
+    request: &RestoreRequest,
+) -> Result<Manifests, RestoreError> {
+    let new_manifest = (request.mode != RestoreMode::ReadOnly).then(|| tier.random());
+    let rules = Rules { new_manifest, keeps_end_offsets: false };
+    read_manifests(tier.bucket(), &backup.image, rules)
+        .await?
+        .check_usable(request.discard_segments)
 }
 
 async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), RestoreError> {
@@ -109,9 +171,10 @@ async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), Restore
 async fn preview(
     tier: &Tier,
     backup: &Backup,
+    request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
-    let manifests = &read_manifests(tier.bucket(), &backup.image).await?;
+    let manifests = &find_manifests(tier, backup, request).await?;
     let mut defaults = topic_defaults(tier);
     // The restore also sets the dynamic broker defaults, whose keys have the prefix `log.`.
     for (key, value) in &backup.topic_defaults {
@@ -123,7 +186,8 @@ async fn preview(
     let (current, generation) = (&*tier.image(), backup.key.generation + 1);
     let inputs = Inputs { backup, manifests, current, topic_defaults: &defaults, generation };
     let plan::Plan { topics, mut report, .. } = inputs.plan()?;
-    transactions::find_incomplete(tier.bucket(), &backup.image, &topics, &mut report.warnings)
+    let warnings = &mut report.warnings;
+    transactions::find_incomplete(tier.bucket(), &backup.image, &topics, manifests, warnings)
         .await?;
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
     for feature in &backup.feature_topics {
@@ -135,24 +199,24 @@ async fn preview(
 
 async fn execute(
     node: &Node<'_>,
-    is_read_only: bool,
+    request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     let (tier, controller) = (&**node.tier, node.tier.controller());
-    let owner = if is_read_only { None } else { Some(fence(tier).await?) };
+    let owner = if request.mode == RestoreMode::ReadOnly { None } else { Some(fence(tier).await?) };
     let backup = &read_and_check(node).await?;
     let generation = owner.map_or(backup.key.generation + 1, |owner| owner.generation);
     let begin = RestoreStep::Begin {
         backup: backup.key.to_string().into(),
-        next_producer_id: plan::next_producer_id(backup, generation),
         deleted_topics: backup.image.tier.deleted_topics.iter().copied().collect(),
     };
     submit(tier, owner, begin).await?;
-    let manifests = &read_manifests(tier.bucket(), &backup.image).await?;
+    let manifests = &find_manifests(tier, backup, request).await?;
+    manifests.store(tier.bucket()).await?;
 
     let config_warnings = access::restore_configs(controller, &backup.image).await?;
     access::restore_quotas(controller, &backup.image).await?;
-    access::restore_acls(controller, &backup.image).await?;
+    access::restore_acls(controller, owner, &access::acls(&backup.image, false)).await?;
 
     let current = tier.image();
     let defaults = topic_defaults(tier);
@@ -161,7 +225,8 @@ async fn execute(
     let plan::Plan { topics, groups, mut report } = inputs.plan()?;
     let warnings = &mut report.warnings;
     let incomplete =
-        transactions::find_incomplete(tier.bucket(), &backup.image, &topics, warnings).await?;
+        transactions::find_incomplete(tier.bucket(), &backup.image, &topics, manifests, warnings)
+            .await?;
     if backup.image.mirrors.records().next().is_some() {
         let mirrors = backup.image.mirrors.by_name.values().cloned().collect();
         let shared_producer_ids_end = backup.image.mirrors.shared_producer_ids_end;

@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker_client::json_api::tier::TierRequest;
 use broker_schedule::{BackupCursor, Scheduler};
 use broker_tier::backup::schedule::{CopyId, ScheduleKey};
 use broker_tier::{LedPartition, PartitionKey, Tier, TierError};
+use bytes::Bytes;
+use controller::features::tier::image::BackupPosition;
 use futures_util::{StreamExt as _, stream};
 use protocol_codec::Offset;
 
+use crate::backup::relay::{self, Peers};
 use crate::error::RestoreError;
 use crate::format;
 
@@ -35,24 +39,25 @@ struct LogCopy {
 
 /// Starts the task that backs up schedule partitions at each `barnabas.tier.backup.interval.ms`. It is a separate task, so
 /// that a large partition does not delay the other backups.
-pub(crate) fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>) {
-    tier.supervise("schedule backup", move |tier| run(tier, scheduler.clone()));
+pub(crate) fn start_schedule_backups(tier: &Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
+    tier.supervise("schedule backup", move |tier| run(tier, scheduler.clone(), peers.clone()));
 }
 
-async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>) {
+async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
     let mut copies: BTreeMap<PartitionKey, LogCopy> = BTreeMap::new();
     let mut last_owner = None;
     loop {
         tokio::time::sleep(tier.tier_config().backup_interval).await;
-        let Some(owner) = tier.image().tier.writing_owner() else { continue };
+        let Some(owner) = tier.backup_owner() else { continue };
         if last_owner.replace(owner) != Some(owner) {
             // The cluster has claimed an empty bucket, which lacks the earlier parts.
             copies.clear();
         }
-        let (tier, scheduler, mut uploads) = (&*tier, &*scheduler, Vec::new());
+        let (tier, scheduler, peers) = (&*tier, &*scheduler, &peers);
+        let mut uploads = Vec::new();
         for led in led_partitions(tier, scheduler) {
             let copy = copies.remove(&led.key);
-            uploads.push(async move { (back_up(tier, scheduler, &led, copy).await, led) });
+            uploads.push(async move { (back_up(tier, scheduler, peers, &led, copy).await, led) });
         }
         copies.clear();
         let mut failure = None;
@@ -88,6 +93,7 @@ fn led_partitions(tier: &Tier, scheduler: &Scheduler) -> Vec<LedPartition> {
 async fn back_up(
     tier: &Tier,
     scheduler: &Scheduler,
+    peers: &Peers,
     led: &LedPartition,
     copy: Option<LogCopy>,
 ) -> Result<LogCopy, RestoreError> {
@@ -99,19 +105,22 @@ async fn back_up(
     let mut copy = match copy.filter(is_current) {
         Some(copy) if copy.cursor.end >= led.log.last_stable_offset() => return Ok(copy),
         Some(copy) => copy,
-        None => begin(tier, led).await?,
+        None => begin(tier, peers, led).await?,
     };
     copy.passes += 1;
     loop {
         let (batches, is_complete) = copy.cursor.read(scheduler, &led.log, PART_BYTES).await?;
         let progress = copy.cursor.progress.clone();
         let bytes = tier.blocking(move || format::encode_schedule(&progress, &batches)).await?;
-        tier.check_owner()?;
         if !led.is_active() {
             return Err(TierError::NotLeader.into());
         }
         let end_offset = if is_complete { copy.cursor.end.0 } else { 0 };
-        tier.bucket().put(&ScheduleKey { end_offset, ..copy.next }.to_string(), bytes).await?;
+        let key = ScheduleKey { end_offset, ..copy.next }.to_string();
+        if let Err(error) = put(tier, &key, bytes.clone()).await {
+            let request = relay::store_request(key, &bytes, false);
+            relay::call_any::<()>(tier, peers, &request).await.ok_or(error)?;
+        }
         copy.next.part += 1;
         if is_complete {
             return Ok(copy);
@@ -119,22 +128,53 @@ async fn back_up(
     }
 }
 
-/// Deletes all copies except the newest complete one, and returns a new one without parts.
-async fn begin(tier: &Tier, led: &LedPartition) -> Result<LogCopy, RestoreError> {
+async fn put(tier: &Tier, key: &str, bytes: Bytes) -> Result<(), RestoreError> {
+    tier.check_owner()?;
+    Ok(tier.bucket().put(key, bytes).await?)
+}
+
+/// Deletes all copies except the newest complete one, and returns the sequence number of the next copy.
+///
+/// # Errors
+/// A request failed, or a later leader has begun a copy.
+pub(crate) async fn prune_copies(
+    tier: &Tier,
+    partition: PartitionKey,
+    leader_epoch: i32,
+) -> Result<u64, RestoreError> {
     // As for the other backups, the listing precedes the check of the owner.
-    let keys = ScheduleKey::list(tier.bucket(), led.key).await?;
+    let keys = ScheduleKey::list(tier.bucket(), partition).await?;
     tier.verify_owner().await?;
-    let (leader_epoch, newest) = (led.leader_epoch.0, keys.last().map(|key| key.copy));
-    if newest.is_some_and(|newest| newest.leader_epoch > leader_epoch) {
-        return Err(TierError::NotLeader.into());
+    let (own, later) =
+        keys.split_at(keys.partition_point(|key| key.copy.leader_epoch <= leader_epoch));
+    if !later.is_empty() {
+        // The command waits for all earlier entries. If the leader is still current, these copies are from metadata that
+        // was rolled back, and would outrank every new one.
+        tier.announce_backup(BackupPosition::default()).await?;
+        let image = tier.image();
+        let state = image.topics.by_id(&partition.0).and_then(|topic| topic.partition(partition.1));
+        if state.is_none_or(|state| state.leader_epoch.0 != leader_epoch) {
+            return Err(TierError::NotLeader.into());
+        }
     }
-    let kept = ScheduleKey::newest_complete(&keys).first().map(|key| key.copy);
+    let kept = ScheduleKey::newest_complete(own).first().map(|key| key.copy);
     let obsolete: Vec<String> =
         keys.iter().filter(|key| Some(key.copy) != kept).map(ToString::to_string).collect();
-    if !obsolete.is_empty() {
-        tier.bucket().delete(&obsolete).await?;
-    }
-    let sequence = newest.map_or(0, |newest| newest.sequence.saturating_add(1));
+    tier.bucket().delete(&obsolete).await?;
+    Ok(own.last().map_or(0, |newest| newest.copy.sequence.saturating_add(1)))
+}
+
+/// Returns a new copy without parts.
+async fn begin(tier: &Tier, peers: &Peers, led: &LedPartition) -> Result<LogCopy, RestoreError> {
+    let (topic_id, partition) = led.key;
+    let leader_epoch = led.leader_epoch.0;
+    let sequence = match prune_copies(tier, led.key, leader_epoch).await {
+        Ok(sequence) => sequence,
+        Err(error) => {
+            let request = TierRequest::BeginScheduleBackup { topic_id, partition, leader_epoch };
+            relay::call_any(tier, peers, &request).await.ok_or(error)?
+        }
+    };
     let copy = CopyId { leader_epoch, sequence, random: tier.random() };
     Ok(LogCopy {
         next: ScheduleKey { partition: led.key, copy, part: 0, end_offset: 0 },

@@ -1,6 +1,8 @@
 //! Reads the inputs of a restore from the bucket: the backups and the manifests, but no records.
 
 mod complete;
+mod listing;
+mod unused;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,10 +13,12 @@ use broker_component::TopicBackup;
 use broker_tier::backup::{MetadataKey, Series, list_metadata, list_offsets};
 use controller::MetadataImage;
 use controller::features::tier::image::{ManifestPointer, PartitionId};
+use controller::image::topics::TopicImage;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use storage::remote::{Manifest, ObjectId};
 
-use crate::error::RestoreError;
+use self::listing::Origin;
+use crate::error::{RestoreError, abbreviated};
 use crate::format::{self, HighWatermarks, TopicDefaults};
 use crate::node::CONCURRENT_REQUESTS_MAX;
 
@@ -43,6 +47,50 @@ pub(crate) struct Manifests {
     pub(crate) unreadable: Vec<String>,
     /// The name, a missing object and the restored offsets of each partition that lacks objects.
     pub(crate) incomplete: Vec<String>,
+    /// The name and one object of each partition with unused segments that may have records which it lacks.
+    pub(crate) unusable: Vec<String>,
+    /// The manifests in `newer` that are not in the bucket yet, by key.
+    pub(crate) new_manifests: BTreeMap<String, Manifest>,
+}
+
+/// Determines the states from which a restore may choose.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rules {
+    /// The random part of the ID of a new manifest, or `None` if the restore must not write to the bucket.
+    pub(crate) new_manifest: Option<u64>,
+    /// No partition may end later than in the metadata, because its replicas have the records that follow.
+    pub(crate) keeps_end_offsets: bool,
+}
+
+impl Manifests {
+    /// Adds the results for other partitions.
+    pub(crate) fn extend(&mut self, other: Self) {
+        self.newer.extend(other.newer);
+        self.unreadable.extend(other.unreadable);
+        self.incomplete.extend(other.incomplete);
+        self.unusable.extend(other.unusable);
+        self.new_manifests.extend(other.new_manifests);
+    }
+
+    /// Fails if the restore would give up segments, unless the operator has accepted that.
+    pub(crate) fn check_usable(self, discards_segments: bool) -> Result<Self, RestoreError> {
+        if discards_segments || self.unusable.is_empty() {
+            return Ok(self);
+        }
+        Err(RestoreError::UnusableSegments(abbreviated(self.unusable)))
+    }
+
+    /// Uploads the new manifests. The previous owner must be fenced, because it would take them for garbage.
+    pub(crate) async fn store(&self, bucket: &Bucket) -> Result<(), RestoreError> {
+        let mut uploads = Vec::new();
+        for (key, manifest) in &self.new_manifests {
+            uploads.push(async move { bucket.put(key, manifest.encode()).await });
+        }
+        Ok(stream::iter(uploads)
+            .buffer_unordered(CONCURRENT_REQUESTS_MAX)
+            .try_collect::<()>()
+            .await?)
+    }
 }
 
 /// Reads the newest backup, or the one with the key `started` that an earlier attempt began to restore.
@@ -116,31 +164,37 @@ async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), Restor
 pub(crate) async fn read_manifests(
     bucket: &Bucket,
     image: &MetadataImage,
+    rules: Rules,
+) -> Result<Manifests, RestoreError> {
+    let topics = image.topics.iter().filter(|topic| image.is_tiered(&topic.name));
+    let topics: Vec<&TopicImage> = topics.map(|topic| &**topic).collect();
+    read_manifests_of(bucket, image, &topics, rules).await
+}
+
+/// Like [`read_manifests`], for some topics of `image`.
+pub(crate) async fn read_manifests_of(
+    bucket: &Bucket,
+    image: &MetadataImage,
+    topics: &[&TopicImage],
+    rules: Rules,
 ) -> Result<Manifests, RestoreError> {
     let mut lookups = Vec::new();
-    for topic in image.topics.iter() {
-        for (index, partition) in topic.numbered_partitions() {
-            if image.is_tiered(&topic.name) {
-                let id = (topic.id, index);
-                lookups.push(complete::newest_state(
-                    bucket,
-                    &topic.name,
-                    id,
-                    partition.leader_epoch,
-                    image.tier.pointer(id),
-                ));
-            }
+    for topic in topics {
+        for (index, state) in topic.numbered_partitions() {
+            let partition = (topic.id, index);
+            let pointer = image.tier.pointer(partition);
+            let origin = Origin { partition, leader_epoch: state.leader_epoch, pointer };
+            lookups.push(complete::newest_state(bucket, &topic.name, origin, rules));
         }
     }
     let mut lookups = stream::iter(lookups).buffer_unordered(CONCURRENT_REQUESTS_MAX);
     let mut all = Manifests::default();
     while let Some(found) = lookups.try_next().await? {
-        all.newer.extend(found.newer);
-        all.unreadable.extend(found.unreadable);
-        all.incomplete.extend(found.incomplete);
+        all.extend(found);
     }
     all.unreadable.sort();
     all.incomplete.sort();
+    all.unusable.sort();
     Ok(all)
 }
 
@@ -153,6 +207,7 @@ fn advance(old: ManifestPointer, id: ObjectId, mut manifest: Manifest) -> Option
         manifest: Some(id),
         end_offset,
         last_epoch: manifest.epoch_for_offset(end_offset - 1),
+        markers_end: old.markers_end.filter(|_| end_offset == old.end_offset),
         size_bytes: manifest.size(),
         max_timestamp_ms: manifest.max_timestamp_ms(),
         ..old

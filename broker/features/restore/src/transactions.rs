@@ -14,6 +14,7 @@ use storage::remote::Manifest;
 use crate::error::RestoreError;
 use crate::node::CONCURRENT_REQUESTS_MAX;
 use crate::plan::list_warning;
+use crate::source::Manifests;
 
 /// The open transactions of a partition, or `None` if an object is missing or corrupt.
 type Open = Option<Vec<IncompleteTransaction>>;
@@ -23,6 +24,7 @@ pub(crate) async fn find_incomplete(
     bucket: &Bucket,
     backup: &MetadataImage,
     topics: &[RestoredTopic],
+    manifests: &Manifests,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(PartitionId, IncompleteTransaction)>, RestoreError> {
     let (mut incomplete, mut lookups) = (Vec::new(), Vec::new());
@@ -35,8 +37,9 @@ pub(crate) async fn find_incomplete(
             let earlier = backup.tier.incomplete_transactions.get(&id).into_iter().flatten();
             let retained = earlier.filter(|txn| txn.end_offset > pointer.start_offset);
             incomplete.extend(retained.map(|txn| (id, *txn)));
-            lookups
-                .push(async move { read_open(bucket, id, pointer).await.map(|it| (id, name, it)) });
+            lookups.push(async move {
+                read_open(bucket, manifests, id, pointer).await.map(|it| (id, name, it))
+            });
         }
     }
     let (mut aborted, mut unchecked) = (Vec::new(), Vec::new());
@@ -61,13 +64,18 @@ pub(crate) async fn find_incomplete(
 
 async fn read_open(
     bucket: &Bucket,
+    manifests: &Manifests,
     (topic_id, partition): PartitionId,
     pointer: ManifestPointer,
 ) -> Result<Open, RestoreError> {
     let Some(id) = pointer.manifest else { return Ok(None) };
-    let manifest = match bucket.get(&id.manifest_key(topic_id, partition)).await {
-        Err(error) if error.is_not_found() => None,
-        result => Manifest::decode(&result?).ok(),
+    let key = id.manifest_key(topic_id, partition);
+    let manifest = match manifests.new_manifests.get(&key) {
+        Some(manifest) => Some(manifest.clone()),
+        None => match bucket.get(&key).await {
+            Err(error) if error.is_not_found() => None,
+            result => Manifest::decode(&result?).ok(),
+        },
     };
     let segments = manifest.map(|it| it.segments).unwrap_or_default();
     let last = segments.into_iter().rfind(|it| it.base_offset < pointer.end_offset);

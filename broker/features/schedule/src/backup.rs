@@ -146,10 +146,10 @@ impl Replay {
     /// Commits the progress record that ends the replay. It keeps the batch in flight, which the target may lack.
     ///
     /// # Errors
-    /// No producer ID is available, or the log cannot be written.
+    /// The log cannot be written.
     pub async fn finish(self, host: &impl Host) -> Result<(), DeliveryError> {
         // With the old producer ID, the target could mistake new batches for those that followed the backup.
-        let producer_id = Some(host.new_producer_id().await.map_err(DeliveryError::ProducerId)?);
+        let producer_id = Some(host.new_producer_id());
         let in_flight = self.progress.in_flight;
         commit_progress(host, &Progress { producer_id, in_flight, ..Progress::default() }).await
     }

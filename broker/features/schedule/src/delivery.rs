@@ -74,7 +74,7 @@ pub trait Host {
     -> impl Future<Output = Result<(), ErrorCode>>;
 
     /// Allocates a producer ID that has never been used.
-    fn new_producer_id(&self) -> impl Future<Output = Result<ProducerId, ErrorCode>>;
+    fn new_producer_id(&self) -> ProducerId;
 }
 
 /// A time, and the log end offset after that time. All records that were acknowledged before it are below `end`.
@@ -272,7 +272,7 @@ impl<H: Host> Delivery<'_, H> {
         // Records that are in the progress can no longer be cancelled, so they stay out of it while the target is down.
         let target = self.target()?;
         if self.progress.producer_id.is_none() {
-            self.progress.producer_id = Some(self.new_producer_id().await?);
+            self.progress.producer_id = Some(self.host.new_producer_id());
         }
         scheduler.read(log, || self.take_batch(&target, before)).await?;
         Ok(true)
@@ -370,7 +370,7 @@ impl<H: Host> Delivery<'_, H> {
         } else if self.sequence_rejected_since.get_or_insert_with(Instant::now).elapsed()
             >= SEQUENCE_GAP_TIMEOUT
         {
-            self.progress.producer_id = Some(self.new_producer_id().await?);
+            self.progress.producer_id = Some(self.host.new_producer_id());
             (self.progress.sequence, self.is_committed, self.sequence_rejected_since) =
                 (0, false, None);
             tracing::warn!(
@@ -388,10 +388,6 @@ impl<H: Host> Delivery<'_, H> {
             Some(_) => Ok(target),
             None => Err(DeliveryError::NoTargetLeader(target.topic, target.partition)),
         }
-    }
-
-    async fn new_producer_id(&self) -> Result<ProducerId, DeliveryError> {
-        self.host.new_producer_id().await.map_err(DeliveryError::ProducerId)
     }
 }
 

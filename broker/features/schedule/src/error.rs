@@ -25,8 +25,6 @@ pub enum DeliveryError {
         "the record at offset {0} cannot be delivered, because {1}. Alternatively, cancel the record"
     )]
     Undeliverable(Offset, String),
-    #[error("cannot allocate a producer ID: {0}")]
-    ProducerId(ErrorCode),
     #[error("cannot write the progress record to the schedule topic: {0}")]
     Progress(String),
     #[error("cannot write the records of the backup to the schedule topic: {0}")]

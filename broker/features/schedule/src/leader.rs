@@ -22,7 +22,7 @@ use crate::{DeliveryError, Host, SchedulePartition, Scheduler, Target, deliver};
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Allocates a producer ID.
-pub type ProducerIds = Arc<dyn Fn() -> BoxFuture<Result<i64, ErrorCode>> + Send + Sync>;
+pub type ProducerIds = Arc<dyn Fn() -> ProducerId + Send + Sync>;
 
 /// Returns the work that a new leader completes before it delivers any record.
 pub type BeforeDelivery =
@@ -141,7 +141,7 @@ impl Host for Leader {
         produce_batch(node, local, target.leader, to, batch, REPLICATION_TIMEOUT).await
     }
 
-    async fn new_producer_id(&self) -> Result<ProducerId, ErrorCode> {
-        (self.context.producer_ids)().await.map(ProducerId)
+    fn new_producer_id(&self) -> ProducerId {
+        (self.context.producer_ids)()
     }
 }

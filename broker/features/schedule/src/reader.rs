@@ -45,7 +45,7 @@ fn read(
     range: Range<Offset>,
     max_bytes: usize,
 ) -> Result<(Vec<Batch>, Offset), DeliveryError> {
-    batches(&log.read(range.start, max_bytes, range.end, true)?, range.start, range.end)
+    batches(&log.read_checked(range.start, max_bytes, range.end, true)?, range.start, range.end)
 }
 
 /// Calls `visit` with the offset, the fields and the encoding of each record, and returns their total size. A transaction

@@ -19,9 +19,6 @@ use controller::features::tier::image::BackupPosition;
 const METADATA_PREFIX: &str = "metadata/";
 const OFFSETS_PREFIX: &str = "offsets/";
 
-/// The number of leader epochs that a restore skips, because the lost cluster may have used them after its last backup.
-pub const LEADER_EPOCH_GAP: i64 = 1_000_000;
-
 /// The key of a backup of the metadata image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MetadataKey {

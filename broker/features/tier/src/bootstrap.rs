@@ -1,28 +1,32 @@
-//! Starts a follower's log at the committed end offset, so that it does not copy the uploaded records (KIP-1023).
+//! Starts a replica's log at the committed end offset, with the leader epochs and the producer state of the bucket.
 //!
-//! The follower downloads the manifest and the producer snapshot of the last remote segment, and resets its log to
+//! The replica downloads the manifest and the producer snapshot of the last remote segment, and resets its log to
 //! their state. The download runs in its own task. The fetcher calls [`Bootstrap::advance`] between two
 //! fetches, so no response to an earlier fetch offset can follow the reset.
 //!
-//! A bootstrap is *required* after `OFFSET_MOVED_TO_TIERED_STORAGE`. It is *optional* for an out-of-sync follower that
-//! is empty or far behind, which fetches from the leader while the object store is slow or unavailable.
+//! A bootstrap is *required* after `OFFSET_MOVED_TO_TIERED_STORAGE`, and for a new leader whose log does not continue the
+//! bucket. It is *optional* for an out-of-sync follower that is empty or far behind (KIP-1023), which fetches from the
+//! leader while the object store is slow or unavailable.
 //!
-//! Invariant: a reset only increases the log end offset, so it removes no record that the bucket lacks.
+//! Transactions that are open in the snapshot stay open. A follower fetches their markers, and a leader writes them.
+//!
+//! Invariant: the reset of a follower only increases the log end offset, so it removes no record that the bucket lacks.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_replication::remote_log::{Bootstrap, BootstrapStep, RemoteLog};
+use broker_replication::remote_log::{Bootstrap, BootstrapRole, BootstrapStep, RemoteLog};
+use bytes::Bytes;
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
 use storage::log::leader_epoch_cache::EpochEntry;
-use storage::log::producer_state::snapshot;
-use storage::{Log, LogJob};
+use storage::{Log, LogJob, UploadedTransaction};
 use tokio::sync::Semaphore;
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::read::{SegmentLocation, read_range};
+use crate::error::TierError;
+use crate::read::{SegmentLocation, read_producers};
 use crate::{PartitionKey, Tier};
 
 /// A follower that has records is bootstrapped only if that saves about this many bytes. Copying fewer takes about a
@@ -36,8 +40,13 @@ const OPTIONAL_WAIT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
+/// The time between two checks whether a restore has aborted the open transactions.
+const RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The maximum number of concurrent downloads on one broker.
 const DOWNLOADS_MAX: usize = 64;
+
+const NO_RESPONSE: &str = "the log directory does not respond";
 
 /// Limits the concurrent downloads of all bootstraps.
 #[derive(Debug)]
@@ -49,12 +58,13 @@ impl Default for DownloadSlots {
     }
 }
 
-/// The bootstrap of one follower. Dropping it cancels the download.
+/// The bootstrap of one replica. Dropping it cancels the download.
 #[derive(Debug)]
-struct FollowerBootstrap {
+struct ReplicaBootstrap {
     tier: Arc<Tier>,
     key: PartitionKey,
-    is_required: bool,
+    /// `None` while the bootstrap is optional.
+    required_by: Option<BootstrapRole>,
     started: Instant,
     download: Option<oneshot::Receiver<Result<RemoteState, String>>>,
     failures: u32,
@@ -67,7 +77,10 @@ struct RemoteState {
     end_offset: Offset,
     epochs: Vec<EpochEntry>,
     /// `None` if compaction has removed all remote segments.
-    producer_snapshot: Option<Vec<u8>>,
+    producer_snapshot: Option<Bytes>,
+    open_transactions: Vec<UploadedTransaction>,
+    /// The error of a missing or corrupt object. The other fields then lack its contents.
+    damage: Option<String>,
 }
 
 impl RemoteLog for Tier {
@@ -77,10 +90,10 @@ impl RemoteLog for Tier {
 
     fn bootstrap(self: Arc<Self>, key: PartitionKey) -> Box<dyn Bootstrap> {
         let now = Instant::now();
-        Box::new(FollowerBootstrap {
+        Box::new(ReplicaBootstrap {
             tier: self,
             key,
-            is_required: false,
+            required_by: None,
             started: now,
             download: None,
             failures: 0,
@@ -89,20 +102,24 @@ impl RemoteLog for Tier {
     }
 }
 
-impl Bootstrap for FollowerBootstrap {
-    fn require(&mut self) {
-        self.is_required = true;
+impl Bootstrap for ReplicaBootstrap {
+    fn require(&mut self, role: BootstrapRole) {
+        self.required_by = Some(role);
     }
 
     fn advance(&mut self, log: &Arc<Log>, leader_epoch: LeaderEpoch) -> BootstrapStep {
         let tier = &self.tier;
         let pointer = tier.image().tier.pointer(self.key);
-        if !pointer.has_records() || log.log_end_offset() >= pointer.end_offset {
+        let is_leader = self.required_by == Some(BootstrapRole::Leader);
+        if !is_leader && (!pointer.has_records() || log.log_end_offset() >= pointer.end_offset) {
             return BootstrapStep::Done;
         }
+        // The log can be ahead of the image.
+        let is_current =
+            !is_leader || log.remote().is_some_and(|it| it.end_offset == pointer.end_offset);
         let now = Instant::now();
         let downloaded = match self.download.as_mut().map(oneshot::Receiver::try_recv) {
-            None if now >= self.retry_at => {
+            None if now >= self.retry_at && is_current => {
                 self.download = Some(start_download(tier, self.key));
                 None
             }
@@ -110,18 +127,58 @@ impl Bootstrap for FollowerBootstrap {
             Some(Err(TryRecvError::Closed)) => Some(Err("the download has stopped".to_owned())),
             Some(Ok(result)) => Some(result),
         };
-        match downloaded.map(|state| reset(log, state?, leader_epoch)) {
+        let apply = |state: RemoteState| {
+            if is_leader {
+                self.start_leader(log, state, leader_epoch)
+            } else {
+                start_follower(log, state, leader_epoch)
+            }
+        };
+        match downloaded.map(|state| state.and_then(apply)) {
             None => {}
             Some(Ok(())) => return BootstrapStep::Done,
             Some(Err(cause)) => {
-                let error =
-                    format!("a follower cannot start at the end of the remote log: {cause}");
+                let replica = if is_leader { "the new leader" } else { "a follower" };
+                let error = format!("{replica} cannot start at the end of the remote log: {cause}");
                 tier.record_error(Some(self.key), &error);
                 self.failures = self.failures.saturating_add(1);
                 (self.download, self.retry_at) = (None, now + tier.backoff(self.failures));
             }
         }
-        pending_step(self.is_required, self.failures > 0, now - self.started)
+        pending_step(self.required_by.is_some(), self.failures > 0, now - self.started)
+    }
+}
+
+impl ReplicaBootstrap {
+    /// Resets the log if it does not continue the bucket, and ends the uploaded transactions.
+    fn start_leader(
+        &self,
+        log: &Arc<Log>,
+        state: RemoteState,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), String> {
+        if let Some(damage) = &state.damage {
+            // Waiting would be permanent, because only a leader can delete the affected records or upload later ones.
+            let error =
+                format!("the new leader starts without the producer state in the bucket: {damage}");
+            self.tier.record_error(Some(self.key), &error);
+        } else {
+            self.tier.activity.lock().clear_error(self.key);
+        }
+        let now_ms = self.tier.wall_ms();
+        let job = move |log: LogJob<'_>| -> Result<(), String> {
+            // A hung disk can delay this job until tiering is disabled, or until a later leader has uploaded records.
+            let range = log.remote().filter(|range| {
+                range.end_offset == state.end_offset && range.commit_epoch <= Some(leader_epoch)
+            });
+            let range = range.ok_or("the remote log has changed")?;
+            if log.check_remote(&range).map_err(|error| error.to_string())?.needs_reset() {
+                reset(log, &state, leader_epoch)?;
+            }
+            log.restore_markers(state.end_offset, &state.open_transactions, leader_epoch, now_ms)
+                .map_err(|error| error.to_string())
+        };
+        log.run_job(job).ok_or(NO_RESPONSE)?
     }
 }
 
@@ -166,45 +223,86 @@ fn start_download(
 }
 
 async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, String> {
-    let _slot = tier.bootstrap_slots.0.acquire().await;
-    let pointer = tier.image().tier.pointer(key);
-    let id = pointer.manifest.ok_or("the partition no longer has remote segments")?;
-    let manifest =
-        tier.manifest(key, id, pointer.end_offset).await.map_err(|error| error.to_string())?;
-    let (end_offset, epochs) = (pointer.end_offset, manifest.epochs.clone());
-    let Some(&segment) = manifest.segments.last() else {
-        return Ok(RemoteState { end_offset, epochs, producer_snapshot: None });
-    };
-    let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
-    let bytes = read_range(tier.bucket(), &location, segment.snapshot_range()).await;
-    let bytes = bytes.map_err(|error| error.to_string())?;
-    let corrupt = |cause: &dyn std::fmt::Display| {
-        let object = segment.id.part_key(key.0, key.1, segment.part_count().saturating_sub(1));
-        format!("the producer snapshot in {object} is corrupt: {cause}")
-    };
-    let file = segment.decode_snapshot(&bytes).map_err(|error| corrupt(&error))?;
-    // Only decided transactions are uploaded, and the footers list the aborted ones. After a restore or an unclean
-    // election their markers may be lost, so an open transaction would hold back the last stable offset forever.
-    let file = snapshot::without_open_transactions(file).map_err(|error| corrupt(&error))?;
-    Ok(RemoteState { end_offset, epochs, producer_snapshot: Some(file) })
+    let slot = tier.bootstrap_slots.0.acquire().await;
+    let mut state = read_state(tier, key).await?;
+    drop(slot);
+    // A restore aborts the open transactions in a step that follows the creation of their topic.
+    loop {
+        let (image, mut aborted) = (tier.image(), Vec::new());
+        image.tier.add_aborted(key, state.end_offset - 1..state.end_offset, &mut aborted);
+        for open in &mut state.open_transactions {
+            open.is_committed &= aborted.iter().all(|txn| txn.producer_id != open.producer_id);
+        }
+        if image.tier.restoring.is_none()
+            || state.open_transactions.iter().all(|it| !it.is_committed)
+        {
+            return Ok(state);
+        }
+        sleep(RESTORE_POLL_INTERVAL).await;
+    }
 }
 
-fn reset(log: &Arc<Log>, state: RemoteState, leader_epoch: LeaderEpoch) -> Result<(), String> {
-    let job = move |log: LogJob<'_>| {
-        let RemoteState { end_offset, epochs, producer_snapshot } = state;
-        let previous_end = log.log_end_offset();
-        if previous_end >= end_offset {
-            return Ok(());
-        }
-        let reset = log.reset(end_offset, &epochs, producer_snapshot.as_deref(), leader_epoch);
-        reset.map_err(|error| error.to_string())?;
-        tracing::info!(
-            partition = %log.topic_partition(), epoch = leader_epoch.0, end = previous_end.0,
-            "Starting the local log at offset {end_offset}: the earlier records are in tiered storage"
-        );
-        Ok(())
+async fn read_state(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, String> {
+    let pointer = tier.image().tier.pointer(key);
+    let id = pointer.manifest.ok_or("the partition no longer has remote segments")?;
+    let end_offset = pointer.end_offset;
+    // This entry makes a follower that has another epoch there truncate below the committed end offset.
+    let last = pointer.last_epoch.map(|epoch| EpochEntry { epoch, start_offset: end_offset - 1 });
+    let mut state = RemoteState {
+        end_offset,
+        epochs: Vec::from_iter(last),
+        producer_snapshot: None,
+        open_transactions: Vec::new(),
+        damage: None,
     };
-    log.run_job(job).ok_or("the log directory does not respond")?
+    let manifest = match tier.manifest(key, id, end_offset).await {
+        Ok(manifest) => manifest,
+        Err(error) if error.is_not_found() || matches!(error, TierError::Corrupt { .. }) => {
+            return Ok(RemoteState { damage: Some(error.to_string()), ..state });
+        }
+        Err(error) => return Err(error.to_string()),
+    };
+    state.epochs.clone_from(&manifest.epochs);
+    let Some(&segment) = manifest.segments.last() else { return Ok(state) };
+    let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
+    match read_producers(tier.bucket(), &location).await {
+        Ok((snapshot, open_transactions)) => {
+            Ok(RemoteState { producer_snapshot: Some(snapshot), open_transactions, ..state })
+        }
+        Err(error) if error.is_transient() => Err(error.to_string()),
+        Err(error) => Ok(RemoteState { damage: Some(error.to_string()), ..state }),
+    }
+}
+
+/// Resets the log, unless it has reached the end offset in the meantime.
+fn start_follower(
+    log: &Arc<Log>,
+    state: RemoteState,
+    leader_epoch: LeaderEpoch,
+) -> Result<(), String> {
+    if let Some(damage) = state.damage {
+        return Err(damage);
+    }
+    let job = move |log: LogJob<'_>| {
+        if log.log_end_offset() < state.end_offset {
+            reset(log, &state, leader_epoch)
+        } else {
+            Ok(())
+        }
+    };
+    log.run_job(job).ok_or(NO_RESPONSE)?
+}
+
+fn reset(log: LogJob<'_>, state: &RemoteState, leader_epoch: LeaderEpoch) -> Result<(), String> {
+    let RemoteState { end_offset, epochs, producer_snapshot, .. } = state;
+    let previous_end = log.log_end_offset();
+    let reset = log.reset(*end_offset, epochs, producer_snapshot.as_deref(), leader_epoch);
+    reset.map_err(|error| error.to_string())?;
+    tracing::info!(
+        partition = %log.topic_partition(), epoch = leader_epoch.0, end = previous_end.0,
+        "Starting the local log at offset {end_offset}: the earlier records are in tiered storage"
+    );
+    Ok(())
 }
 
 #[cfg(test)]

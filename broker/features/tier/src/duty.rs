@@ -15,6 +15,10 @@ use tokio::time::Instant;
 
 use crate::Tier;
 use crate::backup::MetadataKey;
+use crate::owner::OwnerState;
+
+/// The age up to which a backup without an error may only be slow.
+const OVERDUE_AGE_MIN: Duration = Duration::from_secs(300);
 
 /// This broker's knowledge of the backups of one owner.
 #[derive(Debug, Default)]
@@ -41,7 +45,7 @@ pub struct BackupAge {
     pub metadata: Duration,
     /// Covers the groups that this broker coordinates, and the schedule partitions that it leads.
     pub offsets: Duration,
-    /// The cause if a backup is overdue and this broker's last attempt has failed.
+    /// The cause if a backup is overdue.
     pub error: Option<String>,
 }
 
@@ -59,6 +63,15 @@ impl Tier {
         let backups = self.backups.lock();
         let wrote_newest = backups.written.is_some() && backups.written >= backups.listed;
         rank == 0 || wrote_newest || age.metadata > self.takeover_delay(rank as u32)
+    }
+
+    /// Returns the owner if this broker should back up its state, itself or through another broker.
+    pub fn backup_owner(&self) -> Option<BucketOwner> {
+        let is_paused = matches!(
+            self.owner_state(),
+            OwnerState::Starting | OwnerState::Fenced { .. } | OwnerState::RolledBack(_)
+        );
+        self.image().tier.writing_owner().filter(|_| !is_paused)
     }
 
     /// Leaves the first broker two attempts, each later one another, and this broker the time to list their result.
@@ -81,16 +94,37 @@ impl Tier {
         let offsets = now - *backups.offsets_current_at.get_or_insert(now);
         let (since, cause) = backups.schedule_failure.clone().unzip();
         let offsets = offsets.max(now - since.unwrap_or(now));
-        let error = backups
-            .error
-            .clone()
-            .or(cause)
-            .filter(|_| metadata.max(offsets) > self.takeover_delay(1));
+        let age = metadata.max(offsets);
+        let error = backups.error.clone().or(cause).filter(|_| age > self.takeover_delay(1));
+        let brokers = brokers_with_bucket(&image).count() as u32;
+        let is_overdue = age > self.takeover_delay(brokers).max(OVERDUE_AGE_MIN);
+        let error =
+            error.or_else(|| is_overdue.then(|| "no attempt has completed since then".to_owned()));
         Some(BackupAge { metadata, offsets, error })
     }
 
-    pub(crate) fn note_listed_backup(&self, newest: Option<MetadataKey>) {
-        self.backups.lock().listed = newest;
+    /// Returns whether the bucket has a metadata backup that includes `position`, as far as this broker knows.
+    pub fn is_backed_up(&self, position: BackupPosition) -> bool {
+        let backups = self.backups.lock();
+        backups.listed.max(backups.written).is_some_and(|key| key.position() >= position)
+    }
+
+    pub(crate) fn written_backup(&self) -> Option<MetadataKey> {
+        self.backups.lock().written
+    }
+
+    /// Records a listing. `written` is the result of [`Tier::written_backup`] before it.
+    pub(crate) fn note_listed_backup(
+        &self,
+        newest: Option<MetadataKey>,
+        written: Option<MetadataKey>,
+    ) {
+        let mut backups = self.backups.lock();
+        backups.listed = newest;
+        if newest < written && backups.written == written {
+            // The object was deleted, for example by a lifecycle rule.
+            backups.written = None;
+        }
     }
 
     /// Uploads a metadata backup. Announce it first.

@@ -24,6 +24,9 @@ pub enum TierError {
     /// The bucket is not known to belong to this cluster.
     #[error("{0}")]
     NotOwner(String),
+    /// The bucket lacks the last upload of the partition.
+    #[error("{0}")]
+    MissingUpload(String),
     #[error(transparent)]
     Invariant(#[from] Violation),
     #[error("internal error: {0}")]

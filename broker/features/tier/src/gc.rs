@@ -21,7 +21,9 @@ use broker_bucket::ObjectInfo;
 use controller::command::ForgetDeletedTopic;
 use futures_util::future::join_all;
 use protocol_codec::Uuid;
-use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
+use storage::remote::{
+    Manifest, ObjectId, ObjectKey, ObjectKind, RemoteSegment, partition_prefix, topic_prefix,
+};
 use tokio::time::{Instant, sleep};
 
 use self::invariants::{check_deleted, check_garbage};
@@ -29,6 +31,7 @@ use self::schedule::{Observed, Schedule, Target};
 use crate::backup::newest_metadata;
 use crate::backup::schedule::ScheduleKey;
 use crate::error::TierError;
+use crate::owner::OwnerState;
 use crate::{PartitionKey, Tier};
 
 /// The maximum number of prefixes that are collected at a time.
@@ -42,7 +45,7 @@ pub(crate) async fn run(tier: Arc<Tier>) {
     let mut schedule = Schedule::default();
     loop {
         sleep(tier.tier_config().gc_interval).await;
-        if !tier.is_collector() || tier.check_owner().is_err() {
+        if !tier.is_collector() || tier.check_owner_for_deletions().is_err() {
             schedule = Schedule::default();
         } else if let Err(error) = round(&tier, &mut schedule).await {
             tier.record_error(None, &format!("garbage collection failed: {error}"));
@@ -62,15 +65,18 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     // A restore writes its marker and then reads the newest backup. If the marker is not there after this listing, the
     // restore reads this backup or a later one.
     let backup = newest_metadata(tier.bucket(), owner.generation).await?;
-    if tier.verify_owner().await? != owner {
+    tier.refresh_owner().await?;
+    if tier.check_owner_for_deletions()? != owner {
         return Ok(());
     }
-    if !tier.backups.lock().is_put_failing {
+    let is_full = tier.backups.lock().is_put_failing
+        || matches!(tier.owner_state(), OwnerState::Unwritable(..));
+    if !is_full {
         due.retain(|it| backup.is_some_and(|backup| it.position <= backup.position()));
     }
     let mut first_error = None;
     for chunk in due.chunks(CONCURRENT_PREFIXES_MAX) {
-        tier.check_owner()?;
+        tier.check_owner_for_deletions()?;
         let results = join_all(chunk.iter().map(|it| collect(tier, it.target, it.observed))).await;
         for (it, result) in chunk.iter().zip(results) {
             match result {
@@ -136,11 +142,26 @@ async fn collect_topic(tier: &Tier, topic_id: Uuid) -> Result<usize, TierError> 
 ///
 /// An object enters a manifest only with the commit that has the object's version and leader epoch. The controller
 /// rejects that commit once the pointer has reached this version, or the partition has a higher leader epoch.
+///
+/// A missing segment may be the output of a compaction. The earlier objects then stay, because a restore can use its inputs.
 fn garbage(objects: Vec<ObjectInfo>, observed: Observed, manifest: &Manifest) -> Vec<String> {
     // A full bucket has no space for a manifest without the expired segments.
     let retained = manifest.segments_from(observed.start_offset);
     let segments: BTreeSet<ObjectId> = retained.iter().map(|segment| segment.id).collect();
+    let parsed = objects.iter().filter_map(|object| ObjectKey::parse(&object.key));
+    let part = |key: ObjectKey| match key.kind {
+        ObjectKind::Part(part) => Some((key.id, part)),
+        ObjectKind::Manifest => None,
+    };
+    let parts: BTreeSet<_> = parsed.filter_map(part).collect();
+    let is_whole =
+        |it: &&RemoteSegment| (0..it.part_count()).all(|part| parts.contains(&(it.id, part)));
+    let missing = retained.iter().filter(|segment| !is_whole(segment));
+    let inputs_end = missing.map(|segment| segment.id.version).max().unwrap_or(0);
     let is_garbage = |ObjectKey { id, kind, .. }| {
+        if id.version < inputs_end {
+            return false;
+        }
         let is_referenced = match kind {
             ObjectKind::Manifest => observed.manifest == Some(id),
             ObjectKind::Part(_) => segments.contains(&id),

@@ -29,12 +29,14 @@ mod upload;
 pub mod verify;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use broker_bucket::Bucket;
 use broker_component::Component;
 use broker_config::{BrokerConfig, LiveConfig, TierConfig};
+use controller::features::tier::image::BucketOwner;
 use controller::{BoxFuture, ControllerHandle, MetadataImage};
 use node_common::prometheus::exposition::Exposition;
 use parking_lot::Mutex;
@@ -96,7 +98,12 @@ pub struct Tier {
     bootstrap_slots: bootstrap::DownloadSlots,
     owner: tokio::sync::watch::Sender<owner::OwnerState>,
     backups: Mutex<duty::Backups>,
+    /// The owner in the metadata when the tasks were started.
+    initial_owner: OnceLock<Option<BucketOwner>>,
+    startup_check: tokio::sync::Mutex<owner::StartupCheck>,
     upload_check: tokio::sync::Mutex<owner::UploadCheck>,
+    /// The partitions whose last upload is not in the bucket, each with the cause and the fix.
+    missing_uploads: Mutex<BTreeMap<PartitionKey, String>>,
 }
 
 impl Tier {
@@ -139,13 +146,17 @@ impl Tier {
             bootstrap_slots: bootstrap::DownloadSlots::default(),
             owner: tokio::sync::watch::Sender::default(),
             backups: Mutex::default(),
+            initial_owner: OnceLock::new(),
+            startup_check: tokio::sync::Mutex::default(),
             upload_check: tokio::sync::Mutex::default(),
+            missing_uploads: Mutex::default(),
         })
     }
 
     /// Starts the background tasks without waiting for the bucket. Call it once the broker is unfenced, because earlier
     /// metadata may show the leaderships of its previous process.
     pub fn start(self: &Arc<Self>) {
+        self.initial_owner.get_or_init(|| self.image().tier.writing_owner());
         self.supervise("ownership", owner::run);
         self.supervise("local retention", owner::control_local_retention);
         self.supervise("garbage collection", gc::run);

@@ -50,6 +50,11 @@ pub(crate) fn collect(tier: &Tier, out: &mut Exposition) {
     let failing = status.partitions.iter().filter(|it| it.last_error.is_some()).count();
     let help = "Partitions whose last upload or compaction failed.";
     out.gauge("barnabas_tier_failing_partitions", help, &[], failing as f64);
+    let waiting = status.partitions.iter().filter(|it| it.waiting.is_some()).count();
+    let help = "Partitions whose sealed segments are held back without an error.";
+    out.gauge("barnabas_tier_waiting_partitions", help, &[], waiting as f64);
+    let help = "Partitions whose last upload is not in this broker's bucket.";
+    out.gauge("barnabas_tier_missing_uploads", help, &[], tier.missing_uploads.lock().len() as f64);
     let help = "1 while the broker has not confirmed that its cluster owns the bucket.";
     out.gauge("barnabas_tier_suspended", help, &[], f64::from(tier.check_owner().is_err()));
     let help = "Bytes that compaction has removed from remote segments.";

@@ -10,10 +10,12 @@
 
 mod challenge;
 mod decision;
+mod startup;
 mod uploads;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_bucket::{Bucket, BucketError, ObjectInfo};
 use bytes::Bytes;
@@ -25,18 +27,28 @@ use tokio::time::sleep;
 
 pub use self::challenge::is_owner_running;
 use self::decision::Decision;
+pub(crate) use self::startup::StartupCheck;
+pub use self::startup::stopped_brokers;
 pub(crate) use self::uploads::UploadCheck;
 use crate::Tier;
-use crate::backup::{list_metadata, newest_metadata};
+use crate::backup::{MetadataKey, list_metadata};
 use crate::error::TierError;
 
 const PREFIX: &str = "owner/";
+
+/// The time that a broker needs to write its challenge after it is unfenced. A slower one waits for the next check.
+const STARTUP_TIME: Duration = Duration::from_secs(1);
 
 /// The result of the last check of the bucket's owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnerState {
     /// The check or the claim is incomplete, for this reason.
     Unverified(String),
+    /// The broker waits for a response from any other copy of its cluster.
+    Starting,
+    /// The broker cannot write the object for that check, because of this error. The bucket may be full, so it still
+    /// collects garbage.
+    Unwritable(BucketOwner, String),
     Owned(BucketOwner),
     /// The bucket is not this cluster's, or is an outdated copy of it. The message names the cause and the fix.
     Rejected(String),
@@ -44,7 +56,7 @@ pub enum OwnerState {
     Fenced {
         generation: u64,
     },
-    /// The bucket has a metadata backup that this cluster has not announced. The message names the cause and the fix.
+    /// Another history of this cluster has used the bucket, or is using it. The message names the cause and the fix.
     RolledBack(String),
     /// This cluster was restored with `--read-only`.
     ReadOnly,
@@ -62,6 +74,11 @@ impl fmt::Display for OwnerState {
             Self::Unverified(reason) | Self::Rejected(reason) | Self::RolledBack(reason) => {
                 f.write_str(reason)
             }
+            Self::Starting => f.write_str(
+                "the broker is new or was not shut down cleanly, so it first checks that no copy of this cluster is \
+                 running. That takes up to about three times remote.log.manager.task.interval.ms",
+            ),
+            Self::Unwritable(_, cause) => write!(f, "the broker cannot write to the bucket: {cause}"),
             Self::ReadOnly => f.write_str(
                 "this cluster was restored with --read-only, so it never changes the bucket",
             ),
@@ -72,7 +89,8 @@ impl fmt::Display for OwnerState {
                 f,
                 "this cluster is fenced, because another cluster was restored from its bucket \
                  (generation {generation}). It no longer uploads or deletes objects: move its \
-                 clients to the restored cluster"
+                 clients to the restored cluster. If that restore was a mistake, stop the other \
+                 cluster and run barnabas restore --reclaim on this one"
             ),
         }
     }
@@ -157,16 +175,37 @@ impl Tier {
         }
     }
 
+    /// Like [`Tier::check_owner`], but also succeeds if the broker has been unable to write since its startup.
+    pub(crate) fn check_owner_for_deletions(&self) -> Result<BucketOwner, TierError> {
+        match self.owner_state() {
+            OwnerState::Unwritable(owner, _)
+                if self.image().tier.writing_owner() == Some(owner) =>
+            {
+                Ok(owner)
+            }
+            _ => self.check_owner(),
+        }
+    }
+
     /// Like [`Tier::check_owner`], but lists the markers and the backups first.
     ///
     /// # Errors
     /// The bucket cannot be listed, or it is not this cluster's.
     pub async fn verify_owner(&self) -> Result<BucketOwner, TierError> {
+        self.refresh_owner().await?;
+        self.check_owner()
+    }
+
+    /// Runs the ownership check, and stores its result.
+    ///
+    /// # Errors
+    /// The bucket or the controller is unavailable.
+    pub async fn refresh_owner(&self) -> Result<(), TierError> {
         let image = self.image();
         if let Decision::Is(state) = self.assess_owner(&image).await? {
             self.set_owner_state(&image, state);
         }
-        self.check_owner()
+        Ok(())
     }
 
     /// Waits until [`Tier::check_owner`] succeeds.
@@ -191,8 +230,15 @@ impl Tier {
                 if state != OwnerState::Owned(owner) {
                     return Ok(Decision::Is(state));
                 }
-                self.respond_to_challenges(objects).await;
-                let missing = self.find_missing_upload().await?;
+                let suspended = self.check_startup(owner, &objects).await?;
+                if !matches!(suspended, Some(OwnerState::RolledBack(_))) {
+                    self.respond_to_challenges(&objects).await;
+                }
+                if let Some(state) = suspended {
+                    return Ok(Decision::Is(state));
+                }
+                self.respond_to_startups(owner, &objects).await;
+                let missing = self.check_uploads().await?;
                 Ok(Decision::Is(missing.map_or(state, OwnerState::Rejected)))
             }
             other => Ok(other),
@@ -203,8 +249,16 @@ impl Tier {
     ///
     /// Only a verified owner announces backups, so a cluster that was rolled back never catches up with the bucket.
     async fn check_backups(&self, owner: BucketOwner) -> Result<OwnerState, TierError> {
-        let newest = newest_metadata(self.bucket(), owner.generation).await?;
-        self.note_listed_backup(newest);
+        let written = self.written_backup();
+        let newest = list_metadata(self.bucket()).await?.pop();
+        if let Some(MetadataKey { generation, .. }) = newest
+            && generation > owner.generation
+        {
+            // A lagging copy of a bucket can have the backups of a generation without its marker.
+            return Ok(OwnerState::Fenced { generation });
+        }
+        let newest = newest.filter(|key| key.generation == owner.generation);
+        self.note_listed_backup(newest, written);
         let unannounced =
             || newest.filter(|key| key.position() > self.image().tier.announced_backup);
         if unannounced().is_some() && !matches!(self.owner_state(), OwnerState::RolledBack(_)) {
@@ -217,7 +271,7 @@ impl Tier {
                 "the backup {key} in the bucket is newer than this cluster's metadata, so the nodes \
                  were probably started from an old copy of their disks, or barnabas storage only-voter \
                  was run on a node with outdated metadata. This cluster does not upload \
-                 or delete objects: stop it, start a cluster with empty disks, and run barnabas restore {url}"
+                 or delete objects. Unless it is a copy of a cluster that is still in use, run barnabas restore {url} --reclaim"
             ))
         }))
     }
@@ -245,10 +299,16 @@ impl Tier {
             self.activity.lock().clear_last_error();
         }
         match state {
-            OwnerState::Owned(_) | OwnerState::Unverified(_) | OwnerState::ReadOnly => {
+            OwnerState::Owned(_)
+            | OwnerState::Unverified(_)
+            | OwnerState::Starting
+            | OwnerState::ReadOnly => {
                 tracing::info!(url, "Tiered storage: {state}");
             }
-            OwnerState::Rejected(_) | OwnerState::Fenced { .. } | OwnerState::RolledBack(_) => {
+            OwnerState::Unwritable(..)
+            | OwnerState::Rejected(_)
+            | OwnerState::Fenced { .. }
+            | OwnerState::RolledBack(_) => {
                 self.record_error(None, &state);
             }
         }
@@ -297,20 +357,24 @@ pub(crate) async fn run(tier: Arc<Tier>) {
                 tier.record_error(None, &error);
                 let reason = format!("the owner of the bucket cannot be checked: {error}");
                 match tier.owner_state() {
-                    OwnerState::Unverified(_) => (OwnerState::Unverified(reason), true),
+                    OwnerState::Unverified(_) | OwnerState::Starting => {
+                        (OwnerState::Unverified(reason), true)
+                    }
                     known => (known, true),
                 }
             }
         };
-        let is_complete = !has_failed && !matches!(state, OwnerState::Unverified(_));
+        let is_pending = matches!(state, OwnerState::Unverified(_) | OwnerState::Starting);
+        let is_complete = !has_failed && !is_pending;
         attempts = if is_complete { 0 } else { attempts.saturating_add(1) };
         let delay =
             if is_complete { tier.tier_config().task_interval } else { tier.backoff(attempts) };
         tier.set_owner_state(&image, state);
         tokio::select! {
             biased;
-            () = claim_changed(&tier, image) => {}
+            () = changed(&tier, image.clone(), claim_of) => {}
             () = sleep(delay) => {}
+            () = broker_started(&tier, image) => {}
         }
     }
 }
@@ -324,16 +388,33 @@ pub(crate) async fn control_local_retention(tier: Arc<Tier>) {
         tier.logs().set_bucket_verified(tier.check_owner().is_ok());
         tokio::select! {
             biased;
-            () = claim_changed(&tier, image) => {}
+            () = changed(&tier, image, claim_of) => {}
             _open = states.changed() => {}
         }
     }
 }
 
-/// Waits until the claim differs from that in `image`.
-async fn claim_changed(tier: &Tier, mut image: Arc<MetadataImage>) {
-    let claim = claim_of(&image);
-    while claim_of(&image) == claim {
+/// Waits until a broker that was not active in `image` has had the time to write its challenge.
+async fn broker_started(tier: &Tier, image: Arc<MetadataImage>) {
+    let before = image.clone();
+    let has_new_broker = move |image: &MetadataImage| {
+        let mut active = image.brokers.iter().filter(|broker| broker.is_active());
+        active.any(|it| {
+            before.brokers.get(it.id).is_none_or(|old| !old.is_active() || old.epoch != it.epoch)
+        })
+    };
+    changed(tier, image, has_new_broker).await;
+    sleep(STARTUP_TIME).await;
+}
+
+/// Waits until `value` differs from its result for `image`.
+async fn changed<T: PartialEq>(
+    tier: &Tier,
+    mut image: Arc<MetadataImage>,
+    value: impl Fn(&MetadataImage) -> T,
+) {
+    let before = value(&image);
+    while value(&image) == before {
         if tier.controller().wait_for_applied(image.last_applied.index + 1).await.is_err() {
             // The node is shutting down.
             std::future::pending::<()>().await;

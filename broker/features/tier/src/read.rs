@@ -43,6 +43,7 @@ use cache::{Cache, DOWNLOADS_MAX};
 pub use entries::CacheOwner;
 pub use error::RemoteReadError;
 pub use fetch::{RemoteFetch, RemoteRead, RemoteRecords};
+pub(crate) use segment::read_producers;
 pub use segment::{
     SegmentLocation, SegmentStream, read_footer, read_open_transactions, read_range,
 };

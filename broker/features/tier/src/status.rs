@@ -10,6 +10,7 @@ use protocol_codec::{Offset, Uuid};
 use storage::TopicPartition;
 
 use crate::leadership::LedPartition;
+use crate::upload::Waiting;
 use crate::{PartitionKey, Tier};
 
 /// Totals since the startup of this broker.
@@ -54,6 +55,8 @@ pub struct PartitionStatus {
     pub lag_bytes: u64,
     /// The number of those segments (`RemoteCopyLagSegments`).
     pub lag_segments: u64,
+    /// The reason that the next upload has been held back for some time, without an error.
+    pub waiting: Option<&'static str>,
     /// The last error since the last successful commit.
     pub last_error: Option<LastError>,
 }
@@ -82,6 +85,7 @@ pub(crate) struct Activity {
     topic_counters: BTreeMap<Uuid, TierCounters>,
     last_error: Option<LastError>,
     partition_errors: BTreeMap<PartitionKey, LastError>,
+    pub(crate) waiting: Waiting,
 }
 
 impl Activity {
@@ -150,7 +154,9 @@ impl Tier {
         activity.prune(&image, &led);
         let describe = |partition: &LedPartition| {
             let last_error = activity.partition_errors.get(&partition.key).cloned();
-            partition_status(partition, &image.tier.pointer(partition.key), last_error)
+            let pointer = image.tier.pointer(partition.key);
+            let waiting = activity.waiting.get(partition.key, pointer.end_offset);
+            partition_status(partition, &pointer, waiting, last_error)
         };
         let partitions: Vec<PartitionStatus> = led.iter().map(describe).collect();
         TierStatus {
@@ -173,6 +179,7 @@ impl Tier {
 fn partition_status(
     partition: &LedPartition,
     pointer: &ManifestPointer,
+    waiting: Option<&'static str>,
     last_error: Option<LastError>,
 ) -> PartitionStatus {
     let log = &partition.log;
@@ -192,6 +199,7 @@ fn partition_status(
         remote_bytes: pointer.size_bytes,
         lag_bytes,
         lag_segments,
+        waiting,
         last_error,
     }
 }

@@ -69,6 +69,22 @@ impl fmt::Debug for TestController {
 }
 
 impl TestController {
+    fn start(config: &Arc<LiveConfig>, logs: &Arc<LogManager>) -> (ControllerHandle, Arc<Self>) {
+        let controller = Arc::new(Self {
+            config: config.clone(),
+            logs: logs.clone(),
+            image: Mutex::default(),
+            publisher: OnceLock::new(),
+            others: Mutex::default(),
+            faults: Mutex::default(),
+            commit_sizes: Mutex::default(),
+        });
+        let (handle, publisher) =
+            ControllerHandle::manual(NODE, BrokerId(0), controller.clone()).unwrap();
+        controller.publisher.set(publisher).unwrap();
+        (handle, controller)
+    }
+
     pub(crate) fn submit(&self, command: impl Into<AnyCommand>) -> AnyOutcome {
         let image = self.image.lock().clone();
         let index = image.last_applied.index + 1;
@@ -126,6 +142,7 @@ fn remote_range(pointer: &ManifestPointer) -> RemoteRange {
         last_epoch: pointer.last_epoch,
         min_local_offset: pointer.min_local_offset,
         commit_epoch: pointer.manifest.map(|id| id.leader_epoch),
+        markers_end: pointer.markers_end,
     }
 }
 
@@ -226,18 +243,7 @@ impl TestBroker {
         configs: &[&str],
     ) -> Self {
         let (config, logs) = (load_config(configs), open_logs());
-        let controller = Arc::new(TestController {
-            config: config.clone(),
-            logs: logs.clone(),
-            image: Mutex::default(),
-            publisher: OnceLock::new(),
-            others: Mutex::default(),
-            faults: Mutex::default(),
-            commit_sizes: Mutex::default(),
-        });
-        let (handle, publisher) =
-            ControllerHandle::manual(NODE, BrokerId(0), controller.clone()).unwrap();
-        controller.publisher.set(publisher).unwrap();
+        let (handle, controller) = TestController::start(&config, &logs);
         register(&controller);
         let topics = vec![NewTopic {
             name: TOPIC.into(),
@@ -271,10 +277,31 @@ impl TestBroker {
         self.controller.update_logs(&logs, &image);
         publisher.publish(image);
         self.controller.others.lock().push((logs.clone(), publisher));
+        self.start_tier(node_id, handle, logs)
+    }
+
+    /// Starts a broker on a copy of this cluster's metadata, with the same bucket.
+    pub(crate) fn copy(&self) -> Self {
+        let logs = open_logs();
+        let (handle, controller) = TestController::start(&self.tier.config, &logs);
+        let image = self.tier.image();
+        *controller.image.lock() = image.clone();
+        controller.update_logs(&logs, &image);
+        controller.publisher.get().unwrap().publish(image);
+        let tier = self.start_tier(NODE, handle, logs);
+        Self { tier, store: self.store.clone(), controller }
+    }
+
+    fn start_tier(
+        &self,
+        node_id: BrokerId,
+        controller: ControllerHandle,
+        logs: Arc<LogManager>,
+    ) -> Arc<Tier> {
         let tier = Tier::new(TierParts {
             node_id,
             bucket: self.store.bucket(),
-            controller: handle,
+            controller,
             logs,
             config: self.tier.config.clone(),
             tier_config: self.tier.tier_config(),

@@ -8,6 +8,7 @@ mod job;
 mod plan;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::AssertUnwindSafe;
@@ -18,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use self::job::JobState;
+pub(crate) use self::waiting::Waiting;
 use crate::error::TierError;
 use crate::leadership::LedPartition;
 use crate::writer::PreparedCommit;
@@ -100,7 +102,11 @@ impl Uploader {
         self.tier.reader().prune(&image);
         self.tier.writer_locks.prune();
         // The ownership check reports its own error.
-        if self.tier.check_owner().is_ok() {
+        let is_owner = self.tier.check_owner().is_ok();
+        let is_busy = |key| self.tracked.get(&key).is_some_and(|tracked| tracked.is_busy);
+        let states = led.iter().map(|it| (it, image.tier.pointer(it.key), is_busy(it.key)));
+        self.tier.activity.lock().waiting.update(states.filter(|_| is_owner));
+        if is_owner {
             led.iter().for_each(|partition| self.queue_if_due(partition));
         }
     }

@@ -80,6 +80,10 @@ impl Tier {
         let image = self.image();
         let partition = self.led_partition(&image, key).filter(LedPartition::is_active);
         let partition = partition.ok_or(TierError::NotLeader)?;
+        if let Some(reason) = self.missing_upload(Some(key)) {
+            // Another upload would hide the loss from the next check, and let the replicas delete their copies.
+            return Err(TierError::MissingUpload(reason));
+        }
         if let Some(violation) = self.writer_locks.stopped.lock().get(&key) {
             return Err(violation.clone().into());
         }

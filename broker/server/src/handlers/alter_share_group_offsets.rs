@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::share::states::{InitializedPartition, StatesError};
 use broker_coordinator::runtime::owned::owned_str;
-use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use broker_replication::error_mapping::default_message;
 use broker_security::context::RequestContext;
@@ -107,8 +106,8 @@ async fn alter(
             Some(topic) => {
                 let key = ShareKey::new(group, topic.id, partition.partition_index);
                 let start_offset = partition.start_offset;
-                let initialize = StateRequest::Initialize { state_epoch, start_offset };
-                let done = persister::change(broker.share_context(), &key, &initialize).await;
+                let done =
+                    persister::reset(broker.share_context(), &key, state_epoch, start_offset).await;
                 done.err().map_or(ErrorCode::None, |error| error.code)
             }
         };

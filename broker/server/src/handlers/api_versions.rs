@@ -1,5 +1,7 @@
 //! ApiVersions: lists the APIs and features that this broker supports, based on the dispatch table.
 
+use broker_replication::partition::ReplicaContext;
+use broker_replication::repair::RepairKind;
 use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use controller::state::features;
@@ -73,7 +75,9 @@ fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Resp
     };
     let not_ready = request.barnabas_check_ready.then(|| broker.check_ready().err()).flatten();
     let clock = request.barnabas_check_clock.then(|| broker.clock());
-    let violations = request.barnabas_check_state.then(Violation::count);
+    let replicas = request.barnabas_check_state.then(|| broker.replicas().context());
+    let state =
+        |count: fn(&ReplicaContext) -> u64| replicas.map_or(-1, |it| count(it).cast_signed());
     let known = features::SUPPORTED.iter().chain(features::ALWAYS_ENABLED);
     let stored = image.features.iter().map(|(name, level)| finalized(name, level));
     let fixed = features::ALWAYS_ENABLED.iter().map(|feature| finalized(feature.name, feature.max));
@@ -84,7 +88,12 @@ fn respond(broker: &Broker, context: &RequestContext, request: &Request) -> Resp
             .unwrap_or(-1),
         barnabas_clock_problem: clock.and_then(|it| it.problem()).map(StrBytes::from),
         barnabas_not_ready: not_ready.map(|reason| StrBytes::from(reason.to_string())),
-        barnabas_violations: violations.map_or(-1, u64::cast_signed),
+        barnabas_violations: state(|_| Violation::count()),
+        barnabas_repairs: state(|it| {
+            RepairKind::ALL.iter().map(|kind| it.repairs.count(*kind)).sum()
+        }),
+        barnabas_damaged_replicas: state(|it| it.repairs.damaged_replicas() as u64),
+        barnabas_incomplete_partitions: state(|it| it.start_checks.incomplete_count() as u64),
         api_keys: api_keys(context),
         supported_features: known.filter(may_name).map(supported).collect(),
         finalized_features_epoch: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),

@@ -9,7 +9,7 @@ use protocol_codec::ErrorCode;
 use protocol_codec::messages::end_txn::{Request, Response};
 use storage::TransactionVersion;
 
-use super::init_producer_id::{error_for_version, next_producer_id};
+use super::init_producer_id::error_for_version;
 use crate::broker::Broker;
 
 /// The first version whose clients understand `PRODUCER_FENCED`.
@@ -66,7 +66,7 @@ async fn end_transaction(
         match transactions.end(end.clone()).await? {
             ProducerOutcome::Assigned(producer) => return Ok(producer),
             ProducerOutcome::NeedsProducerId => {
-                end.new_producer_id = Some(next_producer_id(broker).await?)
+                end.new_producer_id = Some(broker.producer_ids().next().0)
             }
         }
     }

@@ -2,9 +2,7 @@
 
 use broker_coordinator::transaction::api::ProducerOutcome;
 use broker_coordinator::transaction::event::InitProducer;
-use broker_coordinator::transaction::producer_ids::ProducerIdError;
 use broker_coordinator::transaction::state::ProducerIdAndEpoch;
-use broker_replication::error_mapping::ToErrorCode;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, ResourceType};
 use protocol_codec::ErrorCode;
@@ -30,7 +28,7 @@ pub(crate) async fn handle(
     } else if request.transactional_id.is_some() {
         init_transactional(broker, context, &request).await
     } else {
-        next_producer_id(broker).await.map(|id| ProducerIdAndEpoch { id, epoch: 0 })
+        Ok(ProducerIdAndEpoch { id: broker.producer_ids().next().0, epoch: 0 })
     };
     let (error, producer) = match result {
         Ok(producer) => (ErrorCode::None, producer),
@@ -91,20 +89,10 @@ async fn init_transactional(
         match transactions.init(init.clone()).await? {
             ProducerOutcome::Assigned(producer) => return Ok(producer),
             ProducerOutcome::NeedsProducerId => {
-                init.new_producer_id = Some(next_producer_id(broker).await?)
+                init.new_producer_id = Some(broker.producer_ids().next().0)
             }
         }
     }
-}
-
-pub(crate) async fn next_producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
-    broker.producer_ids().next().await.map(|id| id.0).map_err(|error| match error {
-        ProducerIdError::Controller(failed) => match failed.error_code() {
-            ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
-            code => code,
-        },
-        ProducerIdError::Rejected(rejected) => rejected.code,
-    })
 }
 
 /// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request versions before `fenced_from`.

@@ -31,6 +31,7 @@ pub(crate) async fn handle(
                 leader_epoch: summary.leader_epoch,
                 start_offset: summary.start_offset,
                 delivery_complete_count: summary.complete_count,
+                barnabas_written_epoch: summary.written_epoch,
                 ..Default::default()
             },
             Err(error) => {

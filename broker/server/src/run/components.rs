@@ -15,7 +15,6 @@ use controller::BoxFuture;
 use self::coordinators::Coordinators;
 use super::startup::background;
 use crate::broker::Broker;
-use crate::handlers::init_producer_id::next_producer_id;
 use crate::handlers::produce::handle_internal;
 
 /// Creates the topic extensions in the order of their produce checks.
@@ -58,10 +57,7 @@ fn delayed_delivery(broker: &Arc<Broker>) -> DelayedDelivery {
         node: broker.node().clone(),
         scheduler: broker.scheduler().clone(),
         local: local_producer(broker),
-        producer_ids: Arc::new(move || {
-            let broker = own.clone();
-            Box::pin(async move { next_producer_id(&broker).await })
-        }),
+        producer_ids: Arc::new(move || own.producer_ids().next()),
         restore: broker.tier().cloned().map(restore_schedules),
     }
 }

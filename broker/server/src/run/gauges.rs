@@ -18,6 +18,7 @@ use broker_quorum::peers::QuorumPeers;
 use broker_quota::metrics;
 use broker_replication::Partition;
 use broker_replication::partition::ReplicaSummary;
+use broker_replication::repair::RepairKind;
 use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
 use node_common::prometheus::exposition::Exposition;
@@ -147,6 +148,9 @@ fn replica_activity(broker: &Broker, out: &mut Exposition) {
     }
     kafka::directory_moves(out, broker.log_manager().move_status());
     kafka::incomplete_partitions(out, broker.replicas().context().start_checks.incomplete_count());
+    let repairs = &broker.replicas().context().repairs;
+    let counts = RepairKind::ALL.map(|kind| (kind.label(), repairs.count(kind)));
+    kafka::repairs(out, &counts, repairs.damaged_replicas());
     kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
 }
 

@@ -23,6 +23,9 @@ pub trait Host: Debug + Send + Sync {
     /// The store is corrupt or cannot be accessed.
     fn open_raft_store(&self, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StoreError>;
 
+    /// See [`SledStore::set_aside`].
+    fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError>;
+
     /// Returns the bucket of tiered storage, without sending a request.
     ///
     /// # Errors
@@ -50,6 +53,10 @@ impl Host for RealHost {
 
     fn open_raft_store(&self, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StoreError> {
         Ok(Box::new(SledStore::open(metadata_dir)?))
+    }
+
+    fn set_raft_store_aside(&self, metadata_dir: &Path) -> Result<(), StoreError> {
+        SledStore::set_aside(metadata_dir)
     }
 
     fn open_bucket(&self, config: &BucketConfig) -> Result<Bucket, BucketError> {

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use broker_replication::ReplicaManager;
 use broker_replication::connectivity::Connectivity;
-use controller::command::{BrokerHeartbeat, BrokerIntent, Command, HeartbeatState, RegisterBroker};
+use controller::command::{
+    BrokerHeartbeat, BrokerIntent, Command, HeartbeatState, PartitionRef, RegisterBroker,
+    SkipLeaderEpochs,
+};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::task::spawn;
-use protocol_codec::{BrokerId, ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Uuid};
 use storage::LogManager;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -202,7 +205,27 @@ impl Heartbeater {
         }
     }
 
-    /// Submits an idempotent command, and retries until an active controller has processed it.
+    /// Skips leader epochs if the logs or a restored store show that the metadata may have been rolled back.
+    pub(super) async fn skip_used_epochs(&self) -> Result<(), ControllerError> {
+        let image = self.controller.image();
+        // Other voters bring a restored node up to date.
+        let is_restored = self.controller.was_restored() && image.voters.voters.len() == 1;
+        let ahead = log_furthest_ahead(&self.logs, &image);
+        if ahead.is_none() && !is_restored {
+            return Ok(());
+        }
+        let broker_id = self.registration.broker_id;
+        let command = SkipLeaderEpochs { broker_id, is_restored, ahead };
+        if let partitions @ 1.. = self.submit_with_retry(command).await? {
+            tracing::warn!(
+                partitions,
+                "Skipped leader epochs that may have been used, because the metadata was restored or copied"
+            );
+        }
+        Ok(())
+    }
+
+    /// Submits a command that may be repeated, and retries until an active controller has processed it.
     async fn submit_with_retry<C: Command>(
         &self,
         command: C,
@@ -337,4 +360,20 @@ impl Heartbeater {
             Err(error) => tracing::warn!("Failed to register this broker: {error}"),
         }
     }
+}
+
+/// Returns the log whose last leader epoch is furthest ahead of its partition's, with that epoch.
+fn log_furthest_ahead(
+    logs: &LogManager,
+    image: &MetadataImage,
+) -> Option<(PartitionRef, LeaderEpoch)> {
+    let ahead = logs.logs().into_iter().filter_map(|log| {
+        let name = log.topic_partition();
+        let last = log.epoch_for_offset(log.log_end_offset())?;
+        let lead = SkipLeaderEpochs::lead(image, &name.topic, name.partition, last)?;
+        let is_same_topic = logs.topic_id(name) == Some(image.topics.by_name(&name.topic)?.id);
+        let partition = PartitionRef { topic: name.topic.clone(), partition_id: name.partition };
+        is_same_topic.then_some((lead, partition, last))
+    });
+    ahead.max_by_key(|(lead, ..)| *lead).map(|(_, partition, last)| (partition, last))
 }

@@ -90,6 +90,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
             Durability::PowerLoss => default.journal_bytes_max,
             Durability::Kafka => None,
         },
+        has_peers: !config.roles.is_controller() || !config.listeners.controller.is_empty(),
         default_log_config: config.log.clone(),
         recovery_threads_per_data_dir: storage.num_recovery_threads_per_data_dir,
         recovery_point_checkpoint_interval_ms: ms(storage.log_flush_offset_checkpoint_interval_ms),

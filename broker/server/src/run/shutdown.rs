@@ -22,9 +22,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often to check whether they have finished.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long the remaining connection tasks get to exit at the very end.
-pub(super) const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The signals that stop a node and those that must not kill it, the same as in a JVM. They are caught from the
 /// beginning of startup.
 #[derive(Debug)]
@@ -165,6 +162,9 @@ pub(super) async fn stop(mut node: Node) {
         tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
     }
     node.components.stop();
+    if let Some(tier) = node.broker.tier() {
+        tier.record_shutdown().await;
+    }
     node.broker.controller().shutdown().await;
     drop(node.lifecycle);
     // A process that never registered has changed nothing, so it keeps the previous epoch.

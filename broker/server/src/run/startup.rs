@@ -30,6 +30,7 @@ use broker_quorum::peers::QuorumPeers;
 use broker_quota::Quotas;
 use broker_replication::connectivity::Connectivity;
 use broker_replication::connectivity_monitor;
+use broker_replication::repair::RepairKind;
 use broker_security::advice;
 use broker_security::authenticator::Authenticator;
 use broker_security::kerberos::{self, KerberosError};
@@ -48,6 +49,7 @@ use node_common::logging::LogLevels;
 use node_common::principal::Principal;
 use node_common::task::spawn;
 use storage::log_manager::OpenError;
+use storage::random_id::random_uuid;
 use storage::{DataDirsError, LogManager, RecoveryReport, Scrubber};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -221,7 +223,7 @@ pub(super) async fn start(
     let discovered =
         RegistrationDeadline::start(&config).limit(search.run(&locked, &*host)).await?;
     let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
-    let quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
+    let mut quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
     let killed_epoch = host.take_running_markers(&settings::data_dirs(&config).log_dirs);
     let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
@@ -259,6 +261,9 @@ pub(super) async fn start(
     let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
     let controller =
         quorum.start_controller(&*host, &metadata_dir, &config, format.features, follow)?;
+    if quorum.has_repaired_metadata {
+        replicas.context().repairs.record(RepairKind::Metadata);
+    }
     let parts = BrokerParts {
         node_id,
         epoch: epoch.clone(),
@@ -266,7 +271,7 @@ pub(super) async fn start(
         net: Arc::new(listeners::net_context(&config)),
         clock,
         auto_topics: Arc::new(AutoTopicCreator::new(controller.clone(), config.clone())),
-        producer_ids: ProducerIdManager::new(node_id, controller.clone(), epoch.clone()),
+        producer_ids: ProducerIdManager::new(random_uuid().map_err(StartError::Random)?),
         tier: tier::create(&*host, &config, &controller, &logs, clock)?,
         config,
         controller,
@@ -343,10 +348,6 @@ impl Node {
         }
         logging::announce_ready(self.broker.node_id());
         listeners::log_ready(&self.broker, &self.recovery, &self.console_urls, started);
-        if self.broker.config().roles.is_broker() {
-            // Reserving producer IDs fsyncs the metadata log, so an earlier call would delay the startup.
-            background::reserve_producer_ids(&self.broker);
-        }
         Ok(())
     }
 
@@ -382,7 +383,12 @@ impl Node {
         background::watch_dynamic_configs(broker, logs);
         background::start_cleaner(broker, logs)?;
         background::start_log_moves(broker, logs);
-        background::start_ticking(logs, broker.clock(), self.all_offline.clone())?;
+        background::start_ticking(
+            logs,
+            self.host.clone(),
+            broker.clock(),
+            self.all_offline.clone(),
+        )?;
         let scrub = settings::scrub(&broker.config());
         self.scrubber = Some(Scrubber::start(logs, scrub).map_err(StartError::Thread)?);
 
@@ -392,6 +398,7 @@ impl Node {
         // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
         self.respond_while(deadline.limit(heartbeater.register_first(limit))).await?;
+        self.respond_while(heartbeater.skip_used_epochs()).await?;
         logs::mark_running(&*self.host, &self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers direct clients here as soon as this one is unfenced, so listen first. Those clients wait
@@ -442,7 +449,7 @@ impl Node {
         let registration = RegisterBroker {
             broker_id,
             cluster_id: self.broker.identity().cluster_id().cloned(),
-            incarnation_id: storage::random_id::random_uuid().map_err(StartError::Random)?,
+            incarnation_id: random_uuid().map_err(StartError::Random)?,
             endpoints: self.sockets.endpoints.clone(),
             features: supported_features(),
             settings: registered_settings(&config),

@@ -344,6 +344,10 @@ impl ShareLeader {
             tracing::warn!(share = %self.key, "Failed to load a share partition: {error}");
             client_error(error.code)
         })?;
+        let truncated = self.truncate(context, state_epoch, &state).await;
+        if let Some(truncated) = truncated.map_err(|error| client_error(error.code))? {
+            state = truncated;
+        }
         let is_new = state.start_offset == NO_OFFSET;
         if is_new {
             state = PersistedState {
@@ -364,6 +368,39 @@ impl ShareLeader {
             confirm_at_ms: None,
             pending_acks: Vec::new(),
         })
+    }
+
+    /// Removes the state of records that the log has lost, because new records reuse their offsets and would never be
+    /// delivered. Returns the new state if it differs.
+    async fn truncate(
+        &self,
+        context: &ShareContext,
+        state_epoch: i32,
+        stored: &PersistedState,
+    ) -> Result<Option<PersistedState>, ApiError> {
+        let image = context.node.image();
+        let topic = image.topics.by_id(&self.key.topic_id);
+        let partition = topic.and_then(|topic| topic.partition(self.key.partition));
+        if partition.is_none_or(|partition| partition.possible_losses == 0) {
+            return Ok(None);
+        }
+        let written_epoch = persister::summarize(context, &self.key).await?.written_epoch;
+        let leading = self.partition.leader_log(Some(self.epoch));
+        let (log, _) = leading.map_err(|_| ErrorCode::FencedLeaderEpoch)?;
+        let is_earlier = (0..self.epoch.0).contains(&written_epoch);
+        let end =
+            is_earlier.then(|| log.end_offset_for_epoch(LeaderEpoch(written_epoch))).flatten();
+        let Some(state) = end.and_then(|end| stored.truncated(end.end_offset.0)) else {
+            return Ok(None);
+        };
+        let write =
+            StateRequest::Write { state_epoch, leader_epoch: self.epoch.0, state: state.clone() };
+        persister::change(context, &self.key, &write).await?;
+        tracing::warn!(
+            share = %self.key, start_offset = state.start_offset,
+            "The log has lost records that this share group had received, so the group reads their offsets again"
+        );
+        Ok(Some(state))
     }
 
     /// Returns the initial start offset, according to `share.auto.offset.reset`.

@@ -13,7 +13,7 @@ use broker_coordinator::share::state::{PersistedState, batches_of};
 use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
 use controller::ApiError;
 use node_common::backoff::Backoff;
-use node_common::internal_topics::SHARE_STATE_TOPIC;
+use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,
@@ -67,6 +67,32 @@ pub(crate) async fn change(
     operation: &StateRequest,
 ) -> Result<(), ApiError> {
     send(context, key, operation).await.map(|_done| ())
+}
+
+/// Resets a share partition to `start_offset`.
+///
+/// # Errors
+/// The coordinator rejects the request or stays unavailable.
+pub(crate) async fn reset(
+    context: &ShareContext,
+    key: &ShareKey,
+    state_epoch: i32,
+    start_offset: i64,
+) -> Result<(), ApiError> {
+    match change(context, key, &StateRequest::Initialize { state_epoch, start_offset }).await {
+        Err(error) if is_fenced_after_loss(context, &error) => {
+            let state_epoch = summarize(context, key).await?.state_epoch;
+            change(context, key, &StateRequest::Initialize { state_epoch, start_offset }).await
+        }
+        result => result,
+    }
+}
+
+/// Returns whether an initialization may have failed because the group has lost records, and with them its epoch.
+pub(crate) fn is_fenced_after_loss(context: &ShareContext, error: &ApiError) -> bool {
+    let image = context.node.image();
+    error.code == ErrorCode::FencedStateEpoch
+        && image.topics.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.possible_losses() > 0)
 }
 
 /// Returns a share partition's summary.
@@ -245,6 +271,7 @@ async fn send_remote(
             return Ok(PersisterResponse::Summary(StateSummary {
                 state_epoch: result.state_epoch,
                 leader_epoch: result.leader_epoch,
+                written_epoch: result.barnabas_written_epoch,
                 start_offset: result.start_offset,
                 complete_count: result.delivery_complete_count,
             }));

@@ -24,8 +24,11 @@ pub(super) fn text(status: &TierStatus) -> String {
         rows.extend(ids.iter().map(|id| vec![id.to_string(), Style::Warning.paint(state)]));
     }
     table(&mut out, &rows);
-    for BrokerStatus { id, suspended, last_error, .. } in &status.brokers {
+    for BrokerStatus { id, suspended, waiting, last_error, .. } in &status.brokers {
         // Writing to a string cannot fail.
+        if let Some(reason) = waiting {
+            let _ = write!(out, "\nOn node {id}, {reason}\n");
+        }
         if let Some(reason) = suspended {
             let _ = write!(out, "\nNode {id} does not upload: {reason}\n");
         } else if let Some(error) = last_error {
@@ -38,10 +41,18 @@ pub(super) fn text(status: &TierStatus) -> String {
 
 fn row(broker: &BrokerStatus) -> Row {
     let usage = &broker.usage;
-    let state = match (&broker.suspended, usage.failing_partitions) {
-        (Some(_), _) => Style::Bad.paint("suspended"),
-        (None, 0) => Style::Good.paint("ok"),
-        (None, failing) => Style::Bad.paint(format!("{failing} failing")),
+    let state = if broker.suspended.is_some() {
+        Style::Bad.paint("suspended")
+    } else if usage.failing_partitions > 0 {
+        Style::Bad.paint(format!("{} failing", usage.failing_partitions))
+    } else if broker.missing_upload.is_some() {
+        Style::Bad.paint("object missing")
+    } else if broker.overdue_backup.is_some() {
+        Style::Bad.paint("backup overdue")
+    } else if usage.waiting_partitions > 0 {
+        Style::Warning.paint(format!("{} waiting", usage.waiting_partitions))
+    } else {
+        Style::Good.paint("ok")
     };
     vec![
         broker.id.to_string(),

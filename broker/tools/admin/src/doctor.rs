@@ -17,6 +17,7 @@ mod oauth;
 mod partitions;
 mod policies;
 mod registry;
+mod repairs;
 mod schedule;
 mod tier;
 
@@ -30,7 +31,7 @@ pub use self::schedule::problems as delivery_problems;
 use super::status::{self, ClusterView};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 10] = [
+pub const BROKER_CHECKS: [Check; 11] = [
     Check::Config,
     Check::Disks,
     Check::Balancer,
@@ -41,6 +42,7 @@ pub const BROKER_CHECKS: [Check; 10] = [
     Check::Groups,
     Check::Clocks,
     Check::Invariants,
+    Check::Repairs,
 ];
 
 /// Runs all checks. `timeout` limits the description of the cluster, and then the remaining checks, which run

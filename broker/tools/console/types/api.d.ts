@@ -234,6 +234,7 @@ declare namespace Api {
     lag_bytes: number;
     lag_segments: number;
     failing_partitions: number;
+    waiting_partitions: number;
   }
 
   interface TierStatus extends TierUsage {
@@ -248,7 +249,10 @@ declare namespace Api {
     url: string;
     suspended: string | null;
     is_read_only: boolean;
+    is_starting: boolean;
     overdue_backup: string | null;
+    missing_upload: string | null;
+    waiting: string | null;
     topics: Record<string, TierUsage>;
     failed_reads: number;
     last_error: { time_ms: number; message: string } | null;

@@ -194,7 +194,7 @@ pub struct MirrorsImage {
     pub topics: OrdMap<Uuid, MirrorTopic>,
     /// A partition has no entry in `Mirroring` and `Draining`, or if it was added after the cutover.
     pub partitions: OrdMap<PartitionId, MirrorPartition>,
-    /// This cluster allocated the producer IDs below this one before it moved to a random range.
+    /// Kafka allocated the producer IDs below this one before the import. Other Kafka clusters use the same IDs.
     pub shared_producer_ids_end: i64,
 }
 

@@ -128,7 +128,7 @@ impl ChangeDecision<'_> {
         )?;
         let (topic_id, indexes) = (topic.id, topic.partition_count()..);
         for ((partition_id, mut registration), epoch) in indexes.zip(added).zip(epochs) {
-            registration.leader_epoch = raised(*epoch)?;
+            registration.leader_epoch = super::initial_epoch(self.image, *epoch)?;
             self.out.push(MetadataRecord::Partition { topic_id, partition_id, registration });
         }
         self.check_limits()

@@ -15,14 +15,20 @@ pub use crate::features::balancer::image::PartitionId;
 /// The topic config that enables tiering.
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 
+/// The number of leader epochs that a restore skips, because the lost cluster may have used them after its last backup.
+pub const LEADER_EPOCH_GAP: i64 = 1_000_000;
+
+/// The highest value of [`TierImage::first_leader_epoch`]. A mirror adds up to 2^30 to it.
+const FIRST_LEADER_EPOCH_MAX: i64 = 1 << 29;
+
 /// The committed state of a partition in the bucket. `start_offset <= end_offset`, and neither ever decreases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ManifestPointer {
     /// Increases by one with each commit, and when tiering is disabled. Advancing the start offset does not change it.
     pub version: u64,
-    /// The object that lists the remote segments. They can begin below `start_offset`. After a restore from an
-    /// incomplete bucket, it can also list segments from `end_offset` on, which are not part of the log.
+    /// The object that lists the remote segments. They can begin below `start_offset`. After a read-only restore
+    /// from an incomplete bucket, it can also list segments from `end_offset` on, which are not part of the log.
     #[serde(with = "optional_object_id")]
     pub manifest: Option<ObjectId>,
     /// The log start offset.
@@ -40,6 +46,10 @@ pub struct ManifestPointer {
     /// Replicas serve no local record below this offset, because compaction has changed these records in the bucket or
     /// may have changed them differently on each replica.
     pub min_local_offset: Offset,
+    /// If transactions are open at `end_offset`, an offset after their markers in the uploader's log, and the leader
+    /// epoch of the record before it. A new leader without that record reads their outcomes from the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub markers_end: Option<(Offset, LeaderEpoch)>,
 }
 
 impl Default for ManifestPointer {
@@ -61,6 +71,7 @@ impl ManifestPointer {
             max_timestamp_ms: -1,
             first_dirty_offset: start_offset,
             min_local_offset: Offset(0),
+            markers_end: None,
         }
     }
 
@@ -125,6 +136,10 @@ pub enum TierRecord {
     DeletedTopic { topic_id: Uuid, is_empty: bool },
     /// Sets [`TierImage::restoring`].
     Restoring(Option<Arc<str>>),
+    /// Adds a topic to [`TierImage::restored_topics`].
+    RestoredTopic(Uuid),
+    /// Ends an incomplete restore, after which the cluster has no bucket.
+    RestoreAborted,
     /// Sets [`TierImage::announced_backup`].
     AnnouncedBackup(BackupPosition),
     /// Adds an entry to [`TierImage::incomplete_transactions`].
@@ -145,6 +160,8 @@ pub struct TierImage {
     pub deleted_topics: OrdSet<Uuid>,
     /// The key of the metadata backup while a restore is incomplete. Until it ends, nothing may change the bucket.
     pub restoring: Option<Arc<str>>,
+    /// The topics that the incomplete restore has created.
+    pub restored_topics: OrdSet<Uuid>,
     /// The newest metadata backup that may be in the bucket, or zero. It is recorded before the upload, so a newer
     /// backup shows that this metadata has gone back in time.
     pub announced_backup: BackupPosition,
@@ -195,6 +212,14 @@ impl TierImage {
         self.confirmed_owner().filter(|_| self.restoring.is_none())
     }
 
+    /// Returns the leader epoch of a new partition whose topic ID an earlier owner of the bucket may have used. That owner
+    /// may have created the same partition after its last backup, and its objects must not outrank the new ones.
+    pub(crate) fn first_leader_epoch(&self) -> LeaderEpoch {
+        let restores = self.owner.map_or(0, |owner| owner.generation.saturating_sub(1));
+        let epoch = i64::try_from(restores).unwrap_or(i64::MAX).saturating_mul(LEADER_EPOCH_GAP);
+        LeaderEpoch(epoch.min(FIRST_LEADER_EPOCH_MAX) as i32)
+    }
+
     /// Returns whether any pointer references an object. Takes linear time if none does.
     pub fn has_manifests(&self) -> bool {
         self.pointers.values().any(|pointer| pointer.manifest.is_some())
@@ -219,7 +244,16 @@ impl TierImage {
             TierRecord::DeletedTopic { topic_id, is_empty: false } => {
                 self.deleted_topics.insert(topic_id);
             }
-            TierRecord::Restoring(ref backup) => self.restoring.clone_from(backup),
+            TierRecord::Restoring(ref backup) => {
+                self.restoring.clone_from(backup);
+                if backup.is_none() {
+                    self.restored_topics.clear();
+                }
+            }
+            TierRecord::RestoredTopic(topic_id) => _ = self.restored_topics.insert(topic_id),
+            TierRecord::RestoreAborted => {
+                *self = Self { pointers: std::mem::take(&mut self.pointers), ..Self::default() };
+            }
             TierRecord::AnnouncedBackup(position) => self.announced_backup = position,
             TierRecord::IncompleteTransaction(partition, transaction) => {
                 self.incomplete_transactions.entry(partition).or_default().insert(transaction);
@@ -256,7 +290,14 @@ impl TierImage {
         let restoring = self.restoring.clone().map(|backup| TierRecord::Restoring(Some(backup)));
         let backup = Some(self.announced_backup).filter(|it| *it != BackupPosition::default());
         let backup = backup.map(TierRecord::AnnouncedBackup);
-        owner.into_iter().chain(restoring).chain(backup).chain(pointers).chain(deleted)
+        let restored = self.restored_topics.iter().copied().map(TierRecord::RestoredTopic);
+        owner
+            .into_iter()
+            .chain(restoring)
+            .chain(restored)
+            .chain(backup)
+            .chain(pointers)
+            .chain(deleted)
     }
 }
 

@@ -7,10 +7,12 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use storage_fs::fs::{Fs, OpenMode, RealFs, read_at_most, rewrite_at};
 
+use super::damaged::DAMAGED;
 use super::reserve::RESERVE;
 use super::snapshot;
-use super::temporary::{sync_all, sync_data};
+use super::temporary::sync_all;
 use crate::image::LogPosition;
 use crate::raft::store::{SnapshotWriter, StoreError};
 
@@ -18,7 +20,8 @@ const SNAPSHOT_SUFFIX: &str = ".checkpoint";
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
 pub(super) const DURABLE_MARK: &str = "durable";
-const MARK_SIZE: usize = 8 + 8 + 4;
+const MARK_SIZE: usize = 8 + 1 + 4;
+const REWRITE_BYTES: usize = 256 << 10;
 
 /// The snapshot files of one directory. Like Kafka's, they are named by index and term.
 #[derive(Debug)]
@@ -32,7 +35,7 @@ impl SnapshotFiles {
     pub(super) fn open(dir: &Path) -> Result<SnapshotFiles, StoreError> {
         let files = SnapshotFiles { dir: dir.to_owned(), newest: Mutex::new(None) };
         let mut newest = None;
-        for name in files.names()? {
+        for name in names(dir)? {
             if name.ends_with(TEMPORARY_SUFFIX) {
                 let path = dir.join(&name);
                 fs::remove_file(&path).map_err(io("remove", &path))?;
@@ -70,7 +73,7 @@ impl SnapshotFiles {
 
     pub(super) fn remove_older(&self) -> Result<(), StoreError> {
         let newest = self.newest();
-        for name in self.names()? {
+        for name in names(&self.dir)? {
             if position_of(&name).is_some_and(|position| Some(position) < newest) {
                 let path = self.dir.join(&name);
                 fs::remove_file(&path).map_err(io("remove", &path))?;
@@ -82,15 +85,15 @@ impl SnapshotFiles {
     fn path(&self, at: LogPosition) -> PathBuf {
         self.dir.join(format!("{:020}-{:010}{SNAPSHOT_SUFFIX}", at.index, at.term))
     }
+}
 
-    fn names(&self) -> Result<Vec<String>, StoreError> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.dir).map_err(io("list", &self.dir))? {
-            let entry = entry.map_err(io("list", &self.dir))?;
-            names.extend(entry.file_name().into_string());
-        }
-        Ok(names)
+/// Returns the names of the entries in `dir`.
+pub(super) fn names(dir: &Path) -> Result<Vec<String>, StoreError> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir).map_err(io("list", dir))? {
+        names.extend(entry.map_err(io("list", dir))?.file_name().into_string());
     }
+    Ok(names)
 }
 
 impl SnapshotWriter for SnapshotFiles {
@@ -115,78 +118,100 @@ impl SnapshotWriter for SnapshotFiles {
     }
 }
 
-/// A file with the last entry that is known to be durable: `index u64, term u64, crc32c u32`.
+/// A file with the last write that is known to be durable: `sequence u64, is_writing u8, crc32c u32`.
 ///
-/// sled treats a corrupt page as the torn end of its log and drops everything after it. The mark detects that loss. It
-/// is written after each fsync of the log but not fsynced itself, so after a power failure it may be behind the log but
-/// never ahead.
+/// It is written after each fsync of the log but not fsynced itself, so after a power failure it may be behind the log
+/// but never ahead.
 #[derive(Debug)]
 pub(super) struct DurableMark {
     file: File,
     path: PathBuf,
     /// `None` before it is first written.
-    at: Option<LogPosition>,
+    sequence: Option<u64>,
+    /// A later write has begun and may have failed.
+    is_writing: bool,
 }
 
 impl DurableMark {
-    /// Opens the mark. A corrupt mark reads as the start of the log.
+    /// Opens the mark. A corrupt mark reads as the state during the first write.
     pub(super) fn open(dir: &Path) -> Result<DurableMark, StoreError> {
         let path = dir.join(DURABLE_MARK);
         let mut options = File::options();
         let options = options.read(true).write(true).create(true).truncate(false);
         let file = options.open(&path).map_err(io("open", &path))?;
         let mut bytes = [0; MARK_SIZE];
-        let at = match file.read_exact_at(&mut bytes, 0) {
-            Ok(()) => Some(decode_mark(&bytes).unwrap_or_else(|| {
+        let (sequence, is_writing) = match file.read_exact_at(&mut bytes, 0) {
+            Ok(()) => decode_mark(&bytes).unwrap_or_else(|| {
                 tracing::warn!(path = %path.display(), "The durable mark of the metadata log is corrupt and is ignored");
-                LogPosition::default()
-            })),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
+                (Some(0), true)
+            }),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => (None, true),
             Err(error) => return Err(io("read", &path)(error)),
         };
-        Ok(DurableMark { file, path, at })
+        Ok(DurableMark { file, path, sequence, is_writing })
     }
 
     /// Returns whether the mark was ever written, which follows the first fsync of the log.
     pub(super) fn exists(&self) -> bool {
-        self.at.is_some()
+        self.sequence.is_some()
     }
 
-    pub(super) fn at(&self) -> LogPosition {
-        self.at.unwrap_or_default()
+    pub(super) fn sequence(&self) -> u64 {
+        self.sequence.unwrap_or_default()
     }
 
-    /// Lowers the mark before the log is truncated to `end`. It is fsynced so that the old mark cannot outlive the
-    /// truncation in a power failure.
-    pub(super) fn lower(&mut self, end: LogPosition) -> Result<(), StoreError> {
-        if self.at().index <= end.index {
+    /// Returns whether all writes have succeeded, so that the disk has everything that the page cache has.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_writing
+    }
+
+    /// Records that a write begins. A process that shares the page cache with this one sees that without an fsync.
+    pub(super) fn begin_write(&mut self) -> Result<(), StoreError> {
+        self.sequence.map_or(Ok(()), |sequence| self.write(sequence, true))
+    }
+
+    /// Records that the writes up to `sequence` are durable.
+    pub(super) fn set(&mut self, sequence: u64) -> Result<(), StoreError> {
+        self.write(sequence, false)
+    }
+
+    fn write(&mut self, sequence: u64, is_writing: bool) -> Result<(), StoreError> {
+        if (self.sequence, self.is_writing) == (Some(sequence), is_writing) {
             return Ok(());
         }
-        self.set(end)?;
-        sync_data(&self.file).map_err(io("sync", &self.path))
-    }
-
-    /// Updates the mark after the log was fsynced up to `end`.
-    pub(super) fn set(&mut self, end: LogPosition) -> Result<(), StoreError> {
-        let mut bytes = Vec::with_capacity(MARK_SIZE);
-        bytes.extend_from_slice(&end.index.to_le_bytes());
-        bytes.extend_from_slice(&end.term.to_le_bytes());
-        let crc = snapshot::checksum(&bytes);
-        bytes.extend_from_slice(&crc.to_le_bytes());
+        let mut bytes = sequence.to_le_bytes().to_vec();
+        bytes.push(is_writing.into());
+        bytes.extend(snapshot::checksum(&bytes).to_le_bytes());
         self.file.write_all_at(&bytes, 0).map_err(io("write", &self.path))?;
-        self.at = Some(end);
+        self.sequence = Some(sequence);
+        self.is_writing = is_writing;
         Ok(())
     }
 }
 
-fn decode_mark(bytes: &[u8; MARK_SIZE]) -> Option<LogPosition> {
+fn decode_mark(bytes: &[u8; MARK_SIZE]) -> Option<(Option<u64>, bool)> {
     let (body, crc) = bytes.split_last_chunk::<4>()?;
-    let (index, term) = body.split_first_chunk::<8>()?;
-    let at = LogPosition {
-        index: u64::from_le_bytes(*index),
-        term: u64::from_le_bytes(term.try_into().ok()?),
+    let (sequence, is_writing) = body.split_first_chunk::<8>()?;
+    let mark = (Some(u64::from_le_bytes(*sequence)), is_writing != [0]);
+    (u32::from_le_bytes(*crc) == snapshot::checksum(body)).then_some(mark)
+}
+
+/// Writes a file again and fsyncs it, if it exists. See [`rewrite_at`].
+pub(super) fn rewrite(path: &Path) -> Result<(), StoreError> {
+    let file = match RealFs.open(path, OpenMode::ReadWrite) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened.map_err(io("open", path))?,
     };
-    (u32::from_le_bytes(*crc) == snapshot::checksum(body)).then_some(at)
+    let mut buffer = vec![0; REWRITE_BYTES];
+    for position in (0..file.len().map_err(io("stat", path))?).step_by(REWRITE_BYTES) {
+        let read = read_at_most(&*file, &mut buffer, position).map_err(io("read", path))?;
+        rewrite_at(&*file, &buffer[..read], position).map_err(io("write", path))?;
+    }
+    file.sync_data().map_err(io("sync", path))
+}
+
+pub(super) fn is_snapshot(name: &str) -> bool {
+    position_of(name).is_some()
 }
 
 fn position_of(name: &str) -> Option<LogPosition> {
@@ -199,10 +224,10 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), StoreError> {
     File::open(dir).and_then(|file| sync_all(&file)).map_err(io("sync", dir))
 }
 
-/// Returns whether a startup reads this file of the store.
+/// Returns whether a startup reads this file or folder of the store.
 pub(crate) fn is_read_at_start(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
-    name != RESERVE && !name.ends_with(TEMPORARY_SUFFIX)
+    name != RESERVE && name != DAMAGED && !name.ends_with(TEMPORARY_SUFFIX)
 }
 
 /// Creates the metadata directory with mode 0700, because it contains credentials and sled chooses the modes of its own
@@ -213,16 +238,6 @@ pub(super) fn create_private(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created,
     }
-}
-
-/// Renames an unreadable directory that contains no acknowledged data, replacing any earlier one with the new name.
-pub(super) fn set_aside(dir: &Path, name: &str) -> Result<(), StoreError> {
-    let (from, to) = (dir.join(name), dir.join(format!("{name}.unfinished")));
-    tracing::warn!(from = %from.display(), to = %to.display(), "Renaming an incomplete metadata store and creating a new one");
-    if to.exists() {
-        fs::remove_dir_all(&to).map_err(io("remove", &to))?;
-    }
-    fs::rename(&from, &to).map_err(io("rename", &from))
 }
 
 /// Removes sled's `conf` file if a power failure has left it incomplete, so that sled writes it again. A complete file

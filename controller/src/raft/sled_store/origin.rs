@@ -5,7 +5,7 @@
 //! detected here.
 //!
 //! Its first byte is the format of the whole folder, including `durable`, which has no version of its own. It can be
-//! checked without opening sled, which always writes.
+//! checked without opening sled, which always writes. The file ends with a checksum in all formats.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -13,7 +13,8 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use super::files::{DURABLE_MARK, io};
+use super::files::{DURABLE_MARK, io, rewrite};
+use super::snapshot::checksum;
 use super::temporary::sync_data;
 use crate::raft::store::StoreError;
 
@@ -27,7 +28,10 @@ const RESTORED: u128 = u128::MAX;
 pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
     let path = dir.join(ORIGIN);
     // `is_restored` reports an unreadable file when the store is opened.
-    match fs::read(&path).ok().and_then(|stored| stored.first().copied()) {
+    let stored = fs::read(&path).unwrap_or_default();
+    let intact =
+        stored.split_last_chunk::<4>().filter(|(body, crc)| checksum(body).to_le_bytes() == **crc);
+    match intact.and_then(|(body, _)| body.first().copied()) {
         Some(found) if found > FORMAT => {
             Err(StoreError::NewerFormat { path, found: found.into(), known: FORMAT.into() })
         }
@@ -40,7 +44,9 @@ pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
 pub(super) fn is_restored(dir: &Path) -> Result<bool, StoreError> {
     let path = dir.join(ORIGIN);
     match fs::read(&path) {
-        Ok(stored) if stored.iter().any(|byte| *byte != 0) => Ok(stored != content(identity(dir)?)),
+        Ok(stored) if stored == content(identity(dir)?) => Ok(false),
+        // The previous process may have written this only to the page cache.
+        Ok(stored) if stored.iter().any(|byte| *byte != 0) => rewrite(&path).map(|()| true),
         Err(error) if error.kind() != ErrorKind::NotFound => Err(io("read", &path)(error)),
         Ok(_) | Err(_) => {
             fs::write(&path, content(identity(dir)?)).map_err(io("write", &path))?;
@@ -55,12 +61,18 @@ pub(super) fn set_restored(dir: &Path, is_restored: bool) -> Result<(), StoreErr
     let path = dir.join(ORIGIN);
     let content = content(if is_restored { RESTORED } else { identity(dir)? });
     let file = File::options().write(true).create(true).truncate(false).open(&path);
-    file.and_then(|file| file.write_all_at(&content, 0).and_then(|()| sync_data(&file)))
-        .map_err(io("write", &path))
+    file.and_then(|file| {
+        file.write_all_at(&content, 0)?;
+        file.set_len(content.len() as u64)?;
+        sync_data(&file)
+    })
+    .map_err(io("write", &path))
 }
 
 fn content(identity: u128) -> Vec<u8> {
-    std::iter::once(FORMAT).chain(identity.to_le_bytes()).collect()
+    let mut bytes: Vec<u8> = std::iter::once(FORMAT).chain(identity.to_le_bytes()).collect();
+    bytes.extend(checksum(&bytes).to_le_bytes());
+    bytes
 }
 
 fn identity(dir: &Path) -> Result<u128, StoreError> {

@@ -1,5 +1,7 @@
 //! Tests the on-disk store: recovery, power failures and corruption.
 
+mod repair;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -168,6 +170,7 @@ fn power_failure_keeps_fsynced_entries() {
             write_mixture(crashed.path(), &synced, &after, &mut below);
             let reopened = SledStore::open(crashed.path())
                 .unwrap_or_else(|error| panic!("round {round}, entry {index}: {error}"));
+            assert_eq!(reopened.repaired_damage(), None, "a power failure is no damage");
             let found = all_entries(&reopened);
             let added_too: Vec<Entry> = entries.iter().chain(&added).cloned().collect();
             assert!(
@@ -246,7 +249,7 @@ fn files_without_an_fsync_may_be_lost_after_the_first_durable_write() {
     entries.push(entry(4, 1, 5));
     store.append(&entries[2..], None).unwrap();
     assert!(!store.has_deferred_writes() && store.unsynced_dirs.is_empty());
-    assert_eq!(store.durable.at(), store.last());
+    assert_eq!(store.durable.sequence(), store.sequence);
     for is_zeroed in [false, true] {
         let crashed = tempfile::tempdir().unwrap();
         copy_dir(dir.path(), crashed.path());
@@ -333,6 +336,7 @@ fn corrupt_value_error_names_the_entry() {
     let error = store.entries(1, 4, u64::MAX).unwrap_err().to_string();
     assert!(error.contains("the checksum of entry 2 part 0 is"), "{error}");
     drop(store);
+    fs::remove_file(dir.path().join(METADATA_DIR).join(copy::COPY)).unwrap();
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(error.contains("is corrupt: the checksum of entry 2 part 0 is"), "{error}");
 }
@@ -344,12 +348,13 @@ fn missing_piece_error_names_the_entry() {
     store.append(&[entry(1, 1, 5), entry(2, 1, 200_000), entry(3, 1, 5)], None).unwrap();
     store.tree.remove(StoreKey::Entry { index: 2, part: 1 }.bytes()).unwrap();
     drop(store);
+    fs::remove_file(dir.path().join(METADATA_DIR).join(copy::COPY)).unwrap();
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(error.ends_with("found entry 2 part 2, but expected entry 2 part 1"), "{error}");
 }
 
 #[test]
-fn flipped_bit_never_silently_loses_entries() {
+fn flipped_bit_in_the_database_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     let entries: Vec<Entry> = (1..=40).map(|index| entry(index, 1, 3000)).collect();
@@ -360,7 +365,7 @@ fn flipped_bit_never_silently_loses_entries() {
     let db = Path::new(METADATA_DIR).join("raft").join("db");
     let seed = *b"a fixed seed for the bits to flip";
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed[..32]);
-    let mut rejected = 0;
+    let mut repaired = 0;
     for _ in 0..rounds(40, 1_000) {
         let mut corrupt = files.clone();
         let bytes = corrupt.get_mut(&db).unwrap();
@@ -368,12 +373,11 @@ fn flipped_bit_never_silently_loses_entries() {
         bytes[at] ^= 1 << rand_below(&mut random, 8);
         let copy = tempfile::tempdir().unwrap();
         write_mixture(copy.path(), &corrupt, &corrupt, &mut |_| 0);
-        match SledStore::open(copy.path()) {
-            Ok(store) => assert_eq!(all_entries(&store), entries),
-            Err(_) => rejected += 1,
-        }
+        let store = SledStore::open(copy.path()).unwrap();
+        assert_eq!(all_entries(&store), entries);
+        repaired += usize::from(store.repaired_damage().is_some());
     }
-    assert!(rejected > 0, "no flipped bit was detected");
+    assert!(repaired > 0, "no flipped bit was detected");
 }
 
 #[test]
@@ -382,7 +386,7 @@ fn rejects_newer_format() {
     let mut store = SledStore::open(dir.path()).unwrap();
     let mut batch = sled::Batch::default();
     values::put(&mut batch, &StoreKey::Format, &2_u32.to_le_bytes());
-    store.write(batch).unwrap();
+    store.write(batch, None, &[]).unwrap();
     drop(store);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     let path = dir.path().join(METADATA_DIR);

@@ -1,6 +1,6 @@
 //! Keys and values of the sled tree; the layout is described in [`super`].
 
-use raft::eraftpb::Entry;
+use raft::eraftpb::{Entry, HardState};
 
 use super::snapshot::checksum;
 use super::store;
@@ -17,6 +17,7 @@ const CRC_SIZE: usize = 4;
 pub(super) enum StoreKey {
     Format,
     HardState,
+    Sequence,
     Truncated,
     Entry { index: u64, part: u16 },
 }
@@ -26,6 +27,7 @@ impl StoreKey {
         match self {
             StoreKey::Format => vec![b'F'],
             StoreKey::HardState => vec![b'H'],
+            StoreKey::Sequence => vec![b'S'],
             StoreKey::Truncated => vec![b'T'],
             StoreKey::Entry { index, part } => {
                 let mut bytes = vec![ENTRY_PREFIX];
@@ -50,6 +52,12 @@ pub(super) fn put(batch: &mut sled::Batch, key: &StoreKey, value: &[u8]) {
     bytes.extend_from_slice(value);
     bytes.extend_from_slice(&crc(&key, value).to_le_bytes());
     batch.insert(key, bytes);
+}
+
+/// Adds the values that every write sets.
+pub(super) fn put_state(batch: &mut sled::Batch, sequence: u64, state: &HardState) {
+    put(batch, &StoreKey::Sequence, &sequence.to_le_bytes());
+    put(batch, &StoreKey::HardState, &bytes_of([state.term, state.vote, state.commit]));
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -81,6 +89,7 @@ fn name(key: &[u8]) -> String {
         (_, Some((index, part))) => format!("entry {index} part {part}"),
         (b"F", _) => "the format version".to_owned(),
         (b"H", _) => "the hard state".to_owned(),
+        (b"S", _) => "the sequence number".to_owned(),
         (b"T", _) => "the log start position".to_owned(),
         (other, _) => format!("the key {other:?}"),
     }

@@ -15,6 +15,7 @@ use crate::image::MetadataImage;
 use crate::image::voters::Voter;
 use crate::raft::inspect::read_image;
 use crate::raft::mem_store::MemStore;
+use crate::raft::node::RaftNodeError;
 use crate::raft::sled_store::{METADATA_DIR, SledStore};
 use crate::raft::store::RaftStore;
 use crate::testing::{block_on, new_topic, register_and_unfence, start_without_peers};
@@ -184,14 +185,12 @@ fn corrupt_store_fails_startup_with_advice() {
     bytes[middle] ^= 1;
     std::fs::write(&newest, bytes).unwrap();
 
-    let store = SledStore::open(dir.path()).unwrap();
-    let config = ControllerConfig::sole_voter(BrokerId(1), "c");
-    let listener = Box::new(|_: &_, _: &_| {});
-    let error = start_without_peers(config, Box::new(store), listener).unwrap_err().to_string();
+    std::fs::remove_file(metadata.join("copy")).unwrap();
+    let error = RaftNodeError::from(SledStore::open(dir.path()).unwrap_err()).with_remedy();
     let start = format!("the metadata in {} is corrupt: its checksum is", newest.display());
     assert!(error.starts_with(&start), "{error}");
     let remedy =
-        ". To recover: if this node is the only controller, stop the broker-only nodes and restore";
+        "If it cannot and it is the only controller, stop the broker-only nodes and restore";
     assert!(error.contains(remedy), "{error}");
 }
 
@@ -213,7 +212,7 @@ fn inspection_does_not_modify_the_store() {
 
         let durable = killed.path().join(METADATA_DIR).join("durable");
         let mut mark = 1000_u64.to_le_bytes().to_vec();
-        mark.extend(1_u64.to_le_bytes());
+        mark.push(0);
         let crc = crc32c::crc32c(&mark);
         mark.extend(crc.to_le_bytes());
         std::fs::write(durable, mark).unwrap();

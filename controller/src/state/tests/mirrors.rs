@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{ErrorCode, LeaderEpoch, Offset, ProducerId, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use super::*;
 use crate::command::{
@@ -106,17 +106,6 @@ impl ScenarioCluster {
         let epochs = partitions.map(|it| it.leader_epoch.0).collect();
         (self.image.mirrors.topic(&topic_id).unwrap().state.name(), epochs)
     }
-}
-
-#[test]
-fn the_first_mirror_leaves_the_low_producer_ids() {
-    let mut cluster = ScenarioCluster::default();
-    cluster.image.producer_ids.next_producer_id = ProducerId(2000);
-    cluster.run("register 1");
-    assert_eq!(cluster.mirror(new_mirror()), OK);
-    assert!(cluster.image.producer_ids.next_producer_id.0 >= 1 << 40);
-    let collides = [1999, 2000].map(|id| cluster.image.mirrors.may_collide(ProducerId(id)));
-    assert_eq!(collides, [true, false]);
 }
 
 #[test]

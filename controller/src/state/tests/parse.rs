@@ -6,15 +6,15 @@ use crate::acl::{
     AclBinding, AclBindingFilter, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES,
 };
 use crate::command::{
-    AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterPartition,
-    AlterPartitionReassignments, AlterUserScramCredentials, AnyCommand, AssignReplicasToDirs,
-    Bootstrap, BrokenLink, BrokerHeartbeat, BrokerIntent, BypassLinks, ChangeDelegationToken,
-    ConfigChange, ConfigOperation, ConfigOperations, CreateAcls, CreateDelegationToken,
-    CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, ElectionType,
-    FeatureUpdate, FenceBroker, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
-    MaintainPartitions, NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment,
-    RegisterBroker, RemoveExpiredTokens, ReplicaDirectory, ReportLogs, RequesterCredential,
-    ScramDeletion, TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures,
+    AlterClientQuotas, AlterConfigs, AlterPartition, AlterPartitionReassignments,
+    AlterUserScramCredentials, AnyCommand, AssignReplicasToDirs, Bootstrap, BrokenLink,
+    BrokerHeartbeat, BrokerIntent, BypassLinks, ChangeDelegationToken, ConfigChange,
+    ConfigOperation, ConfigOperations, CreateAcls, CreateDelegationToken, CreatePartitions,
+    CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, ElectionType, FeatureUpdate, FenceBroker,
+    InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState, MaintainPartitions,
+    NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
+    RemoveExpiredTokens, ReplicaDirectory, ReportLogs, RequesterCredential, ScramDeletion,
+    SkipLeaderEpochs, TokenChange, TopicRef, UnfenceBroker, UnregisterBroker, UpdateFeatures,
     UpgradeType,
 };
 use crate::image::MetadataImage;
@@ -36,13 +36,12 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> AnyCommand {
         "unregister" => {
             AnyCommand::UnregisterBroker(UnregisterBroker { broker_id: number(words[0]) })
         }
-        "fence" | "unfence" | "heartbeat" | "isr" | "report" | "allocate" => {
-            broker_command(verb, &words, image)
-        }
+        "fence" | "unfence" | "heartbeat" | "isr" | "report" => broker_command(verb, &words, image),
         "elect" => elect(&words),
         "reassign" => reassign(&words),
         "balance" => super::balancer::command(&words, image),
         "bypass" => bypass(&words),
+        "skip-epochs" => skip_epochs(&words),
         "maintain" => {
             AnyCommand::MaintainPartitions(MaintainPartitions { prefer: words == ["prefer"] })
         }
@@ -267,6 +266,16 @@ fn reassign(words: &[&str]) -> AnyCommand {
     })
 }
 
+/// `skip-epochs BROKER [restored] [t-0=EPOCH]`
+fn skip_epochs(words: &[&str]) -> AnyCommand {
+    let ahead = words.iter().find_map(|word| word.split_once('='));
+    AnyCommand::SkipLeaderEpochs(SkipLeaderEpochs {
+        broker_id: number(words[0]),
+        is_restored: words.contains(&"restored"),
+        ahead: ahead.map(|(log, epoch)| (partition(log), LeaderEpoch(number(epoch)))),
+    })
+}
+
 /// `TOPIC-NUMBER`
 fn partition(word: &str) -> PartitionRef {
     let (topic, partition_id) = word.rsplit_once('-').unwrap();
@@ -290,9 +299,6 @@ fn broker_command(verb: &str, words: &[&str], image: &MetadataImage) -> AnyComma
             let logs = vec![log_report(&words[1..], image)];
             AnyCommand::ReportLogs(ReportLogs { broker_id, broker_epoch, logs })
         }
-        "allocate" => {
-            AnyCommand::AllocateProducerIds(AllocateProducerIds { broker_id, broker_epoch })
-        }
         other => panic!("unknown command {other}"),
     }
 }
@@ -305,6 +311,7 @@ fn log_report(words: &[&str], image: &MetadataImage) -> LogReport {
     let state = match words[1].split(':').collect::<Vec<_>>()[..] {
         ["absent"] => LogState::Absent,
         ["offline"] => LogState::Offline,
+        ["damaged", high_watermark] => LogState::Damaged { high_watermark: number(high_watermark) },
         ref numbers => LogState::Present(LogEnd {
             last_epoch: LeaderEpoch::from_wire(number(numbers[0])),
             end_offset: number(numbers[1]),
@@ -436,11 +443,13 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
         flushed: words.contains(&"flushed"),
         take_over: words.contains(&"take-over"),
         resign: words.contains(&"resign"),
+        incomplete: Vec::new(),
     };
     for word in
         words[2..].iter().filter(|word| !["stale", "flushed", "take-over", "resign"].contains(word))
     {
         match word.split_once('=').unwrap() {
+            ("incomplete", ids) => change.incomplete = ids.split(',').map(number).collect(),
             ("leader-epoch", by) => change.leader_epoch.0 += number::<i32>(by),
             ("partition-epoch", by) => change.partition_epoch += number::<i32>(by),
             (other, _) => panic!("unknown {other}"),

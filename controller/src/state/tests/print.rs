@@ -67,9 +67,9 @@ pub(super) fn outcome(outcome: &AnyOutcome) -> String {
                 |acls: &Vec<AclBinding>| acls.iter().map(acl).collect::<Vec<_>>().join("; ");
             results.iter().for_each(|result| line(&mut out, "filter", result, removed));
         }
-        AnyOutcome::MaintainPartitions(count) | AnyOutcome::BypassLinks(count) => {
-            writeln!(out, "partitions: {count}").unwrap()
-        }
+        AnyOutcome::MaintainPartitions(count)
+        | AnyOutcome::BypassLinks(count)
+        | AnyOutcome::SkipLeaderEpochs(count) => writeln!(out, "partitions: {count}").unwrap(),
         AnyOutcome::CreateTopics(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |created| {
@@ -123,9 +123,6 @@ pub(super) fn outcome(outcome: &AnyOutcome) -> String {
             for altered in results {
                 line(&mut out, &entity(&altered.entity), &altered.result, |()| ok());
             }
-        }
-        AnyOutcome::AllocateProducerIds(result) => {
-            line(&mut out, "block", result, |block| format!("{} from {}", block.len, block.first));
         }
     }
     out
@@ -267,6 +264,7 @@ fn show_topic(image: &MetadataImage, name: &str, out: &mut String) {
         let lists = [
             ("elr", &partition.eligible_leader_replicas),
             ("last known elr", &partition.last_known_elr),
+            ("incomplete", &partition.incomplete_replicas),
             ("adding", &partition.adding_replicas),
             ("removing", &partition.removing_replicas),
         ];

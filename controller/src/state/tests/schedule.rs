@@ -1,6 +1,6 @@
 //! Tests the restore of schedule topics. `scenarios/schedule_topics.txt` has the other rules.
 
-use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
 use super::*;
 use crate::command::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
@@ -30,8 +30,7 @@ fn restore_ignores_targets() {
     let mut cluster = ScenarioCluster::default();
     cluster.run("register 1 bucket");
     cluster.run("unfence 1");
-    let (backup, next_producer_id) = ("backup".into(), ProducerId(0));
-    let begin = RestoreStep::Begin { backup, next_producer_id, deleted_topics: Vec::new() };
+    let begin = RestoreStep::Begin { backup: "backup".into(), deleted_topics: Vec::new() };
     assert_eq!(restore(&mut cluster, begin), Ok(()));
     let topics = RestoreStep::Topics(vec![
         restored_topic(1, "before-target", Some("target")),

@@ -6,12 +6,14 @@ use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 use storage_types::object_key::ObjectId;
 
 use super::*;
+use crate::acl::{ALLOW, AclBinding, LITERAL};
 use crate::command::{
     AdvanceStartOffsets, AnnounceBackup, CommitPointers, ForgetDeletedTopic, PointerCommit,
-    SetBucketOwner, StartAdvance,
+    Restore, RestoreStep, SetBucketOwner, StartAdvance,
 };
 use crate::delta::MetadataDelta;
 use crate::features::tier::image::{BucketOwner, ManifestPointer, PartitionId};
+use crate::image::security::{AccessControlEntry, AclOrigin};
 
 const OWNER: BucketOwner = BucketOwner { generation: 1, id: Uuid::ONE };
 const OTHER: BucketOwner = BucketOwner { generation: 2, ..OWNER };
@@ -43,7 +45,7 @@ impl ScenarioCluster {
             AnyOutcome::CommitPointers(mut all) | AnyOutcome::AdvanceStartOffsets(mut all) => {
                 all.pop().unwrap()
             }
-            AnyOutcome::SetBucketOwner(result) => result,
+            AnyOutcome::SetBucketOwner(result) | AnyOutcome::Restore(result) => result,
             AnyOutcome::ForgetDeletedTopic(()) | AnyOutcome::AnnounceBackup(()) => Ok(()),
             other => panic!("{other:?}"),
         };
@@ -195,4 +197,34 @@ fn the_announced_backup_never_decreases_and_needs_no_further_backup() {
     cluster.tier(AnnounceBackup(Default::default()));
     assert_eq!(cluster.image.tier.announced_backup, position);
     assert_eq!(cluster.image.last_applied.index, position.index + 2);
+}
+
+#[test]
+fn a_restored_acl_still_belongs_to_its_mirror() {
+    let (mut cluster, _) = ScenarioCluster::tiered();
+    let entry = |resource_type, mirror: Option<&str>| AccessControlEntry {
+        id: Uuid::ONE,
+        binding: AclBinding {
+            resource_type,
+            resource_name: "kafka-cluster".into(),
+            pattern_type: LITERAL,
+            principal: "User:alice".into(),
+            host: "*".into(),
+            operation: 3,
+            permission_type: ALLOW,
+        },
+        origin: mirror.map(|it| AclOrigin { mirror: it.into(), source_cluster_id: "c".into() }),
+    };
+    let entries = [entry(2, Some("m")), entry(3, None), entry(4, Some("n"))];
+    for step in [
+        RestoreStep::Begin { backup: "b".into(), deleted_topics: Vec::new() },
+        RestoreStep::Acls(entries[..2].to_vec()),
+        RestoreStep::Finish { acls: entries[2..].to_vec() },
+    ] {
+        assert_eq!(cluster.tier(Restore { owner: Some(OTHER), step }), ErrorCode::None);
+    }
+    for expected in entries {
+        let found = cluster.image.acls.iter().find(|it| it.binding == expected.binding);
+        assert_eq!(found.unwrap().origin, expected.origin);
+    }
 }

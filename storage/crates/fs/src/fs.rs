@@ -9,11 +9,12 @@
 //! - `sync_data` makes a file's contents and length durable, but not its name. Creating, renaming or removing a
 //!   file is durable after `sync_dir` on its directory.
 //! - A write may be short, and may fail after writing part of the data.
-//! - After a failed fsync, the contents of the file on disk are unknown.
+//! - After a failed fsync or writeback, the contents of the file on disk are unknown. Reads and later fsyncs still
+//!   succeed, also in the next process, so the bytes must be written again ([`rewrite_at`]).
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,7 @@ mod mem;
 mod pacing;
 mod real;
 mod region;
+mod rewrite;
 mod throttled;
 pub mod watch;
 mod watched;
@@ -38,6 +40,7 @@ pub use faulty::{Fault, FaultRule, FaultyFs, Op};
 pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
 pub use real::RealFs;
 pub use region::FileRegion;
+pub use rewrite::{Rewriter, rewrite_at};
 pub use throttled::ThrottledFs;
 pub use watched::WatchedFs;
 pub use window::{Crc, WINDOW_BYTES, WindowReader};
@@ -103,11 +106,6 @@ pub trait Fs: Debug + Send + Sync + 'static {
     }
     /// Makes the entries of a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Writes back everything below a directory at once, to speed up many subsequent fsyncs. This is only a hint and
-    /// guarantees no durability.
-    fn sync_ahead(&self, _path: &Path) -> io::Result<()> {
-        Ok(())
-    }
     /// Returns whether [`Fs::sync_all`] is supported.
     fn can_sync_all(&self) -> bool {
         false
@@ -116,6 +114,11 @@ pub trait Fs: Debug + Send + Sync + 'static {
     /// one of those fsyncs would have returned.
     fn sync_all(&self, _path: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Opens a directory for `syncfs`, which reports all write errors since then. [`Fs::sync_all`] misses an error that
+    /// another caller has received. Returns `None` if there are no such descriptors.
+    fn open_for_sync_all(&self, _path: &Path) -> io::Result<Option<OwnedFd>> {
+        Ok(None)
     }
     /// Returns the space of the file system that contains `path`.
     fn space(&self, path: &Path) -> io::Result<DiskSpace>;

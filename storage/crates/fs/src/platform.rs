@@ -152,10 +152,10 @@ pub(crate) fn sync_file_system_reports_errors() -> bool {
     matches!(version, Some((Ok(major), Ok(minor))) if (major, minor) >= (5, 8))
 }
 
-/// Fsyncs the whole file system that contains `path`. Fails with `Unsupported` if [`is_portable`].
+/// Fsyncs the whole file system that contains `file`. Fails with `Unsupported` if [`is_portable`].
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-pub(crate) fn sync_file_system(path: &Path) -> io::Result<()> {
-    linux_or!(Ok(rustix::fs::syncfs(File::open(path)?)?), unsupported())
+pub(crate) fn sync_file_system(file: BorrowedFd<'_>) -> io::Result<()> {
+    linux_or!(Ok(rustix::fs::syncfs(file)?), unsupported())
 }
 
 /// Writes the dirty pages in a range of `file`, or waits for them. Fails with `Unsupported` if [`is_portable`].

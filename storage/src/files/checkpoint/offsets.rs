@@ -1,4 +1,7 @@
 //! Offset checkpoint files of a log directory, with one `topic partition offset` line per partition.
+//!
+//! The checkpoints of start offsets end with a checksum of their entries, because a changed digit would delete or revive
+//! records. It has the form of an entry, which Kafka ignores, and drops when it rewrites the file.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -22,6 +25,9 @@ pub const CONFIRMED_START_CHECKPOINT: &str = "barnabas-confirmed-start-checkpoin
 /// The first dirty offset of each compacted log.
 pub const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 
+/// The beginning of the line with the checksum. No topic can have this name.
+const CHECKSUM_PREFIX: &str = "barnabas:crc32c 0 ";
+
 /// Enough for half a million lines with the longest topic names.
 const FILE_BYTES_MAX: u64 = 128 << 20;
 
@@ -35,24 +41,44 @@ pub enum ReadCheckpointError {
 }
 
 /// Serializes `offsets` as a checkpoint file.
-pub fn encode(offsets: &BTreeMap<TopicPartition, Offset>) -> Vec<u8> {
-    let mut writer = CheckpointWriter::new(offsets.len());
+fn encode(offsets: &BTreeMap<TopicPartition, Offset>, has_checksum: bool) -> Vec<u8> {
+    let mut writer = CheckpointWriter::new(offsets.len() + usize::from(has_checksum));
+    let mut crc = 0;
     for (partition, offset) in offsets {
         writer.line(format_args!("{} {} {offset}", partition.topic, partition.partition));
+        crc = extend_checksum(crc, partition, *offset);
+    }
+    if has_checksum {
+        writer.line(format_args!("{CHECKSUM_PREFIX}{crc}"));
     }
     writer.finish()
 }
 
-/// Parses a file written by [`encode`] or Kafka. The last line for a partition wins.
+fn extend_checksum(crc: u32, partition: &TopicPartition, offset: Offset) -> u32 {
+    let fields: [&[u8]; 3] =
+        [partition.topic.as_bytes(), &partition.partition.to_be_bytes(), &offset.0.to_be_bytes()];
+    fields.into_iter().fold(crc, crc32c::crc32c_append)
+}
+
+/// Parses a file written by [`write()`] or Kafka. The last line for a partition wins.
 ///
 /// # Errors
-/// Fails if the header or any line is malformed.
+/// Fails if the header or any line is malformed, or if the file has a checksum that does not match.
 pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, Offset>, CheckpointError> {
     let mut reader = CheckpointReader::new(file)?;
     let mut offsets = HashMap::new();
+    let mut computed = 0;
     while let Some(line) = reader.line()? {
-        let (partition, offset) = parse(line.text).ok_or_else(|| line.malformed())?;
-        offsets.insert(partition, offset);
+        if let Some(stored) = line.text.strip_prefix(CHECKSUM_PREFIX) {
+            let stored = stored.parse().map_err(|_| line.malformed())?;
+            if stored != computed {
+                return Err(CheckpointError::Checksum { stored, computed });
+            }
+        } else {
+            let (partition, offset) = parse(line.text).ok_or_else(|| line.malformed())?;
+            computed = extend_checksum(computed, &partition, offset);
+            offsets.insert(partition, offset);
+        }
     }
     Ok(offsets)
 }
@@ -81,6 +107,12 @@ pub fn read(
     }
 }
 
+/// Returns whether the checkpoint `name` is missing, empty, unreadable or corrupt.
+pub(crate) fn is_lost(fs: &dyn Fs, dir: &Path, name: &str) -> bool {
+    !read_file(fs, &dir.join(name), FILE_BYTES_MAX)
+        .is_ok_and(|bytes| !bytes.is_empty() && decode(&bytes).is_ok())
+}
+
 /// Atomically and durably replaces the checkpoint `name` in the log directory `dir`.
 ///
 /// # Errors
@@ -91,7 +123,8 @@ pub fn write(
     name: &str,
     offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> io::Result<()> {
-    replace_file(fs, &dir.join(name), &encode(offsets))
+    let has_checksum = [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT].contains(&name);
+    replace_file(fs, &dir.join(name), &encode(offsets, has_checksum && !offsets.is_empty()))
 }
 
 #[cfg(test)]
@@ -107,9 +140,9 @@ mod tests {
     fn matches_kafka_format() {
         let some = offsets(&[("orders", 0, 42), ("__consumer_offsets", 49, i64::MAX)]);
         let text = format!("0\n2\n__consumer_offsets 49 {}\norders 0 42\n", i64::MAX);
-        assert_eq!(encode(&some), text.as_bytes());
+        assert_eq!(encode(&some, false), text.as_bytes());
         assert_eq!(decode(text.as_bytes()).unwrap(), some.into_iter().collect());
-        assert_eq!(encode(&BTreeMap::new()), b"0\n0\n");
+        assert_eq!(encode(&BTreeMap::new(), false), b"0\n0\n");
         assert_eq!(decode(b"").unwrap(), HashMap::new(), "Kafka creates empty files");
     }
 

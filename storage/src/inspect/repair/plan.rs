@@ -125,6 +125,7 @@ fn add_to_plan(
         | Remedy::DeleteEpochs
         | Remedy::DeleteChecksums
         | Remedy::DeleteCheckpoint
+        | Remedy::AcceptJournalLoss
         | Remedy::DeletePartitionMetadata => {
             if parent == dir {
                 plan.files.push(removal());

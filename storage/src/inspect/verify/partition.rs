@@ -15,6 +15,7 @@ use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
+use crate::files::damaged::JOURNAL_LOST_FILE;
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
 use crate::files::partition_metadata;
 use crate::files::sealed_checksums::{
@@ -111,7 +112,7 @@ fn verify_once(
         report,
         next_offset: None,
         latest_epoch: -1,
-        open: OpenTransactions::of_log(fs, dir),
+        open: OpenTransactions::default(),
         epochs_reported: false,
     };
     walk.open.set_log_start(first.unwrap_or_default());
@@ -194,7 +195,7 @@ fn missing_logs(
     let size_of =
         |index: usize| Some(fs.metadata(&path(dir, *bases.get(index)?, LOG_SUFFIX)).ok()?.len);
     let start = checkpointed.log_start.unwrap_or_default();
-    let lost = checksums.find_lost_segment(bases, start, checkpointed.compacted_up_to, size_of);
+    let lost = checksums.find_lost_segment(bases, start, size_of);
     if let Some(lost) = lost {
         let file = path(dir, lost.previous, LOG_SUFFIX);
         report.add_corruption(
@@ -274,6 +275,10 @@ fn check_small_file(
             (Remedy::DeletePartitionMetadata, read)
         }
         Some(FileKind::MetadataSnapshot) => (Remedy::RestoreFile, check_batches(fs, &file)),
+        _ if name == JOURNAL_LOST_FILE => {
+            let message = "the log may lack acknowledged records, because the journal was corrupt";
+            (Remedy::AcceptJournalLoss, Err((None, message.to_owned())))
+        }
         _ => return,
     };
     if let (remedy, Err((position, message))) = found {

@@ -38,6 +38,8 @@ pub enum Remedy {
     RestoreFile,
     /// The journal may hold the only copy of acknowledged records.
     RestoreJournal,
+    /// The file marks a log that may lack the records of a corrupt journal.
+    AcceptJournalLoss,
     /// The metadata has no other local copy, and its files must be restored together.
     RestoreMetadata,
 }
@@ -58,6 +60,7 @@ impl Remedy {
             Self::DeletePartitionMetadata => "delete-partition-metadata",
             Self::RestoreFile => "restore-file",
             Self::RestoreJournal => "restore-journal",
+            Self::AcceptJournalLoss => "accept-journal-loss",
             Self::RestoreMetadata => "restore-metadata",
         }
     }
@@ -85,7 +88,7 @@ impl fmt::Display for Remedy {
             Self::DeleteChecksums => "stop the broker and delete the file: it is rebuilt",
             Self::DeleteCheckpoint => "stop the broker and delete the file: startup does not need it",
             Self::EditLogStart => {
-                "stop the broker and correct the line by hand: without it, deleted records may reappear"
+                "stop the broker and delete the file: the confirmed start offsets then replace it"
             }
             Self::DeletePartitionMetadata => {
                 "stop the broker and delete the file: the topic ID is restored from the metadata"
@@ -94,10 +97,14 @@ impl fmt::Display for Remedy {
             Self::RestoreJournal => {
                 "restore the file from a backup; the partitions were verified without it"
             }
+            Self::AcceptJournalLoss => {
+                "the broker copies the records from another replica; if there is none, 'barnabas \
+                 storage repair' continues with the data in the segment files"
+            }
             Self::RestoreMetadata => {
-                "if this node is the only controller, restore the whole directory from a backup \
-                 taken while the node was stopped: later changes to topics, configs and other \
-                 metadata are lost, but no records"
+                "start the node, which repairs its metadata if a good copy exists; otherwise \
+                 restore the whole directory from a backup taken while the node was stopped: later \
+                 changes to topics, configs and other metadata are lost, but no records"
             }
         })
     }

@@ -12,7 +12,6 @@ use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{MemFs, OpenMode, read_file, replace_file};
 use crate::log::append::RequiredAcks;
-use crate::log::start::file::{START_OFFSETS_FILE, StoredOffsets};
 use crate::{LogConfig, LogManager, LogManagerConfig, Placement};
 
 const DIR: &str = "/logs";
@@ -355,21 +354,6 @@ fn transaction_index_must_match_aborts() {
 }
 
 #[test]
-fn transaction_index_may_omit_records_below_the_minimum_local_offset() {
-    let (fs, whole) = transactions();
-    let index = file("00000000000000000000.txnindex");
-    let released = [&[0, 0][..], &[1_i64, 2, 3, 4].map(i64::to_be_bytes).concat()].concat();
-    replace_file(&fs, &index, &released).unwrap();
-    assert!(!run_verify(&fs, DIR).is_ok());
-    let stored = StoredOffsets { released_end: Some(Offset(2)), ..StoredOffsets::NONE };
-    replace_file(&fs, &file(START_OFFSETS_FILE), &stored.encode()).unwrap();
-    for entry in [released, whole] {
-        replace_file(&fs, &index, &entry).unwrap();
-        assert_eq!(run_verify(&fs, DIR).corruptions, []);
-    }
-}
-
-#[test]
 fn ignores_files_deleted_by_running_broker() {
     let fs = directory(false);
     // The segment is rolled but not flushed, so recovery would rebuild its index.
@@ -430,6 +414,7 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
         last_epoch: Some(LeaderEpoch(0)),
         min_local_offset: Offset(0),
         commit_epoch: Some(LeaderEpoch(0)),
+        markers_end: None,
     }));
     assert_eq!(log.delete_old_segments(0).unwrap(), 1);
     assert!(manager.close(1));

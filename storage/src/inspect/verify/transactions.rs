@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use protocol_codec::records::BatchHeader;
 use protocol_codec::{Offset, ProducerId};
@@ -13,7 +13,6 @@ use protocol_codec::{Offset, ProducerId};
 use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
 use crate::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
-use crate::log::start::file::{ReadError, StoredOffsets};
 
 /// The first offsets of the transactions that are open at the current position, by producer ID.
 #[derive(Debug, Default)]
@@ -23,22 +22,9 @@ pub(super) struct OpenTransactions {
     ended: HashSet<ProducerId>,
     /// Records before this offset may have been deleted or compacted, so unknown transactions may be open.
     missing_before: Offset,
-    /// The broker may have removed the records before this offset from their transactions, because the bucket decides
-    /// them.
-    released_end: Offset,
 }
 
 impl OpenTransactions {
-    /// Creates the state for the log in `dir`.
-    pub(super) fn of_log(fs: &dyn Fs, dir: &Path) -> Self {
-        let released_end = match StoredOffsets::read(fs, dir) {
-            Ok(stored) => stored.released_end.unwrap_or(Offset::MAX),
-            Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::NotFound => Offset::ZERO,
-            Err(_) => Offset::MAX,
-        };
-        Self { missing_before: released_end, released_end, ..Self::default() }
-    }
-
     /// Sets the offset at which the log starts.
     pub(super) fn set_log_start(&mut self, offset: Offset) {
         self.missing_before = self.missing_before.max(offset);
@@ -65,8 +51,7 @@ impl OpenTransactions {
 
     /// Processes a data batch.
     pub(super) fn batch(&mut self, header: &BatchHeader) {
-        let is_data = header.attributes.is_transactional() && !header.attributes.is_control();
-        if is_data && Offset(header.last_offset()) >= self.released_end {
+        if header.attributes.is_transactional() && !header.attributes.is_control() {
             self.first_offsets
                 .entry(ProducerId(header.producer_id))
                 .or_insert(Offset(header.base_offset));
@@ -116,9 +101,7 @@ impl TxnCheck {
     ) {
         let first = open.first_offsets.remove(&producer_id);
         let missing_before = open.missing_before_for(producer_id);
-        if offset >= open.released_end {
-            open.ended.insert(producer_id);
-        }
+        open.ended.insert(producer_id);
         if committed || self.corruption.is_some() {
             return;
         }

@@ -72,7 +72,7 @@ impl JournalFixture {
         let dir = PathBuf::from(format!("/logs/t-{partition}"));
         self.mem.create_dir_all(&dir).unwrap();
         partition_metadata::write(&self.mem, &dir, key.topic_id).unwrap();
-        partition_metadata::sync(&self.mem, &dir).unwrap();
+        partition_metadata::sync(&self.mem, &dir, None).unwrap();
         let created =
             TestPartition { key, topic: Arc::from("t"), dir, bytes: Vec::new(), durable: 0 };
         self.file(&created).sync_data().unwrap();

@@ -167,7 +167,9 @@ impl LogCopy {
                 log.ensure_txn_index(&self.pass.list, number)?;
             }
             let dir = Arc::clone(&destination.segment_dir);
-            segments.push(Arc::new(copy.segment.copied_to(log.fs(), dir, copy.is_sealed)?));
+            let copied = copy.segment.copied_to(log.fs(), dir, copy.is_sealed)?;
+            copied.inherit_health(&copy.segment);
+            segments.push(Arc::new(copied));
         }
         locations.toggle_switch();
         Ok(Some(FrozenLog {

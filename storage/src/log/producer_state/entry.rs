@@ -147,11 +147,6 @@ impl ProducerStateEntry {
         self.batches().last().map_or(0, |batch| batch.offset_delta)
     }
 
-    /// Returns whether a coordinator has written a marker for this producer.
-    pub(super) fn has_marker(&self) -> bool {
-        self.coordinator_epoch != NO_COORDINATOR_EPOCH
-    }
-
     /// Returns the retained batch with the same epoch and sequences as `batch`.
     #[must_use]
     pub fn find_duplicate(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {

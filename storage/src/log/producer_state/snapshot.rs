@@ -121,23 +121,6 @@ pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     (0..entries_len).map(|_| decode_entry(&mut fields).map_err(|_| wrong_count)).collect()
 }
 
-/// Returns a copy of the snapshot `file` in which no producer has an open transaction.
-///
-/// # Errors
-/// The errors of [`decode`].
-pub fn without_open_transactions(file: &[u8]) -> Result<Vec<u8>, SnapshotError> {
-    let count = decode(file)?.len();
-    let none = Offset::to_wire(None).to_be_bytes();
-    let mut copy = file.to_vec();
-    // `decode` has checked the length.
-    for entry in copy[HEADER_LEN..].chunks_exact_mut(ENTRY_LEN).take(count) {
-        entry[ENTRY_LEN - none.len()..].copy_from_slice(&none);
-    }
-    let crc = crc32c(&copy[CRC_END..]);
-    copy[size_of::<i16>()..CRC_END].copy_from_slice(&crc.to_be_bytes());
-    Ok(copy)
-}
-
 fn decode_entry(fields: &mut &[u8]) -> Result<ProducerStateEntry, TryGetError> {
     let producer_id = ProducerId(fields.try_get_i64()?);
     let producer_epoch = fields.try_get_i16()?;

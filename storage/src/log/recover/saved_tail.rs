@@ -10,7 +10,8 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::data_dirs::log_dir::is_out_of_space;
-use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, write_all_at};
+use crate::files::damaged::is_set_aside;
+use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, rewrite_at, write_all_at};
 
 /// The part of the file name between the base offset and the truncation position.
 pub(crate) const CUT_INFIX: &str = ".log.cut-";
@@ -131,6 +132,7 @@ pub(super) fn prune(fs: &dyn Fs, dir: &Path) {
     let mut kept: Vec<(Reverse<i64>, PathBuf)> = entries
         .into_iter()
         .filter(|entry| !entry.is_dir && is_saved_tail(&entry.name))
+        .filter(|entry| !is_set_aside(&entry.name))
         .filter_map(|entry| {
             let path = dir.join(&entry.name);
             fs.metadata(&path).ok().map(|metadata| (Reverse(metadata.modified_ms), path))
@@ -176,6 +178,9 @@ fn free_name(
         }
         let earlier = fs.open(&to, OpenMode::ReadWrite)?;
         if earlier.len()? == end - start && is_equal(log, start, end, &*earlier)? {
+            for_each_chunk(log, start, end, &mut |position, bytes| {
+                rewrite_at(&*earlier, bytes, position - start)
+            })?;
             earlier.sync_data()?;
             return Ok(None);
         }
@@ -195,7 +200,13 @@ fn is_equal(log: &dyn File, start: u64, end: u64, other: &dyn File) -> io::Resul
     Ok(equal)
 }
 
-fn copy_range(fs: &dyn Fs, log: &dyn File, start: u64, end: u64, to: &Path) -> io::Result<()> {
+pub(in crate::log) fn copy_range(
+    fs: &dyn Fs,
+    log: &dyn File,
+    start: u64,
+    end: u64,
+    to: &Path,
+) -> io::Result<()> {
     let copy = fs.open(to, OpenMode::Create)?;
     for_each_chunk(log, start, end, &mut |position, bytes| {
         write_all_at(&*copy, &mut [IoSlice::new(bytes)], position - start)

@@ -1,4 +1,4 @@
-//! Scans the segments from the recovery point on, without modifying anything on disk.
+//! Scans the segments from the recovery point on. The batches that may not be durable are written again, unchanged.
 
 use std::sync::Arc;
 
@@ -104,16 +104,23 @@ impl LogLoader<'_> {
         saved: Option<IndexCheckpoint>,
     ) -> Result<SegmentRecovery, OpenLogError> {
         let interval = u64::try_from(self.open.config.index_interval_bytes).unwrap_or(0);
+        let durable_end = self.open.durable_end();
         let (epochs, changed) = (&mut self.epochs, &mut self.epochs_changed);
-        let recovered =
-            segment.recover(self.fs, recovery_point, interval, saved, &mut |header| {
+        let recovered = segment.recover(
+            self.fs,
+            recovery_point,
+            durable_end,
+            interval,
+            saved,
+            &mut |header| {
                 let epoch = LeaderEpoch(header.partition_leader_epoch);
                 let base_offset = Offset(header.base_offset);
                 // Reassigning a known epoch would drop the later ones.
                 if epochs.epoch_for_offset(base_offset) != Some(epoch) {
                     *changed |= epochs.assign(epoch, base_offset);
                 }
-            })?;
+            },
+        )?;
         Ok(recovered)
     }
 }

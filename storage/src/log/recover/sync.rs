@@ -1,11 +1,14 @@
 //! Writes the files that recovery has rebuilt, and makes the recovered log durable.
 
 use std::io;
+use std::path::Path;
+
+use protocol_codec::Offset;
 
 use super::{LogLoader, OpenLogError};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::partition_metadata;
-use crate::fs::{replace_file, replace_file_unsynced};
+use crate::fs::{OpenMode, replace_file, replace_file_unsynced, rewrite_at};
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
@@ -21,7 +24,7 @@ impl LogLoader<'_> {
                 segment.sync_whole(self.fs).map_err(|error| segment.io_error(error))?;
             }
             // Without it, the log could be mistaken for that of a recreated topic.
-            partition_metadata::sync(self.fs, &self.path)
+            partition_metadata::sync(self.fs, &self.path, None)
                 .map_err(|error| self.io_error(&self.path, error))?;
             // The directory entries may have been created just before the crash.
             for dir in [Some(&*self.path), self.path.parent()].into_iter().flatten() {
@@ -56,11 +59,16 @@ impl LogLoader<'_> {
 
     /// Writes the leader epochs if the scan changed them, because the recovery point will pass their batches. Returns
     /// whether the file is up to date, which it is not on a full disk.
-    pub(super) fn write_epochs(&self) -> Result<bool, OpenLogError> {
+    pub(super) fn write_epochs(&self, next_offset: Offset) -> Result<bool, OpenLogError> {
+        let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         if !self.epochs_changed || self.segments.is_empty() {
+            // A shutdown or a recovery that failed may have replaced the file without an fsync.
+            let is_unsure = !self.open.clean_shutdown && next_offset > self.open.recovery_point;
+            if is_unsure && !self.epochs_lost {
+                self.rewrite_epochs(&path).map_err(|error| self.io_error(&path, error))?;
+            }
             return Ok(!self.epochs_changed);
         }
-        let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
         let content = self.epochs.encode();
         let written = if self.open.sync_later {
             replace_file_unsynced(self.fs, &path, &content)
@@ -72,5 +80,11 @@ impl LogLoader<'_> {
             Err(error) if is_out_of_space(&error) => Ok(false),
             Err(source) => Err(OpenLogError::Io { path, source }),
         }
+    }
+
+    fn rewrite_epochs(&self, path: &Path) -> io::Result<()> {
+        let file = self.fs.open(path, OpenMode::ReadWrite)?;
+        rewrite_at(&*file, &self.epoch_file, 0)?;
+        if self.open.sync_later { Ok(()) } else { file.sync_data() }
     }
 }

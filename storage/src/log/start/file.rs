@@ -10,7 +10,7 @@ use protocol_codec::Offset;
 use crate::fs::{Fs, read_file};
 use crate::log::recover::{OpenLogError, OpenLogParams};
 
-/// The name of the file. A log that has neither been compacted nor released records has none.
+/// The name of the file. A log that was never compacted has none.
 pub(crate) const START_OFFSETS_FILE: &str = "barnabas-start-offsets";
 
 const VERSION: u32 = 1;
@@ -23,9 +23,6 @@ const FILE_BYTES_MAX: u64 = 4096;
 pub(crate) struct StoredOffsets {
     /// The offset below which compaction may have removed tombstones and markers. See `removal_offset.rs`.
     pub(crate) removal: Offset,
-    /// The end of the records that only the bucket may serve. See `uploaded_transactions.rs`. It is `None` if it was
-    /// lost, which hides the uploaded records, and no others.
-    pub(crate) released_end: Option<Offset>,
 }
 
 /// An error reading [`START_OFFSETS_FILE`].
@@ -38,18 +35,15 @@ pub(crate) enum ReadError {
 
 impl StoredOffsets {
     /// The offsets of a log that needs no file.
-    pub(crate) const NONE: Self = Self { removal: Offset::ZERO, released_end: Some(Offset::ZERO) };
+    pub(crate) const NONE: Self = Self { removal: Offset::ZERO };
 
     /// The offsets that are safe whatever a corrupt file contained.
-    pub(super) const UNKNOWN: Self = Self { removal: Offset::MAX, released_end: None };
+    pub(super) const UNKNOWN: Self = Self { removal: Offset::MAX };
 
     /// Returns the contents of the file.
     pub(crate) fn encode(self) -> Vec<u8> {
         let removal = self.removal;
-        let released = self.released_end.map_or("unknown".to_owned(), |end| end.to_string());
-        let lines =
-            format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\nreleased {released}\n");
-        with_checksum(&lines)
+        with_checksum(&format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\n"))
     }
 
     /// Reads the file in the partition directory `dir`.
@@ -78,11 +72,7 @@ impl StoredOffsets {
             Ok(version) if version > VERSION => return Err(ReadError::NewerVersion(version)),
             _ => return Err(ReadError::Corrupt),
         }
-        let released_end = match field("released")? {
-            "unknown" => None,
-            digits => Some(offset(digits)?),
-        };
-        Ok(Self { removal: offset(field("removal")?)?, released_end })
+        Ok(Self { removal: offset(field("removal")?)? })
     }
 }
 
@@ -99,7 +89,7 @@ pub(in crate::log) fn load(
     if !names.iter().any(|name| name == START_OFFSETS_FILE) {
         // Kafka removes tombstones without writing the file.
         let removal = open.first_dirty_offset.unwrap_or_default();
-        return Ok(StoredOffsets { removal, ..StoredOffsets::NONE });
+        return Ok(StoredOffsets { removal });
     }
     let path = open.path.join(START_OFFSETS_FILE);
     match StoredOffsets::read(fs, &open.path) {
@@ -125,7 +115,7 @@ mod tests {
 
     #[test]
     fn decodes_what_it_encodes_and_detects_every_flipped_bit() {
-        let some = StoredOffsets { removal: Offset(1200), released_end: Some(Offset(7)) };
+        let some = StoredOffsets { removal: Offset(1200) };
         for stored in [some, StoredOffsets::NONE, StoredOffsets::UNKNOWN] {
             let bytes = stored.encode();
             assert_eq!(StoredOffsets::decode(&bytes).unwrap(), stored);
@@ -142,7 +132,7 @@ mod tests {
 
     #[test]
     fn rejects_a_newer_version() {
-        let newer = with_checksum("barnabas-start-offsets 2\nremoval 1\nreleased 0\n");
+        let newer = with_checksum("barnabas-start-offsets 2\nremoval 1\n");
         assert!(matches!(StoredOffsets::decode(&newer), Err(ReadError::NewerVersion(2))));
     }
 }

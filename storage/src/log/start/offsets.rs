@@ -23,9 +23,11 @@ pub(crate) struct StartOffsets {
     confirmed: Offset,
     /// The end of the records that retention has deleted, in this process and with the current limits.
     expired_end: Offset,
+    /// The base offset of the first segment that a crash can leave.
+    durable_base: Offset,
+    /// The value of `local` that a checkpoint has made durable.
+    checkpointed: Offset,
     stored: StoredOffsets,
-    /// The file has a higher released end than `stored`, and would hide new records after a restart.
-    is_file_outdated: bool,
     remote: Option<RemoteRange>,
 }
 
@@ -36,21 +38,22 @@ impl StartOffsets {
             local: base_offset,
             confirmed: Offset::ZERO,
             expired_end: Offset::ZERO,
+            durable_base: base_offset,
+            checkpointed: Offset::ZERO,
             stored: StoredOffsets::NONE,
-            is_file_outdated: false,
             remote: None,
         }
     }
 
     /// Returns the first readable offset, which may be in the bucket.
     pub(crate) fn log_start(&self) -> Offset {
-        self.adjoining_remote().map_or(self.first_own_offset(), |range| range.start_offset)
+        self.adjoining_remote().map_or(self.local, |range| range.start_offset)
     }
 
     /// Returns the first offset that is read from the local files.
     pub(crate) fn local_log_start(&self) -> Offset {
         let read_from_bucket = |range| self.min_local_offset(&range).max(range.start_offset);
-        self.first_own_offset().max(self.adjoining_remote().map_or(Offset::ZERO, read_from_bucket))
+        self.local.max(self.adjoining_remote().map_or(Offset::ZERO, read_from_bucket))
     }
 
     /// Returns the offset below which all replicas may delete their records.
@@ -59,36 +62,30 @@ impl StartOffsets {
         self.confirmed.max(committed).min(self.log_start())
     }
 
+    /// Returns the lowest log start offset that this replica can have after a crash.
+    pub(crate) fn durable_start(&self) -> Offset {
+        let committed = self.remote.map_or(Offset::ZERO, |range| range.start_offset);
+        self.durable_base.max(self.checkpointed).max(committed).min(self.log_start())
+    }
+
+    /// Returns whether the names of the segments do not durably record `local`.
+    pub(crate) fn needs_checkpoint(&self) -> bool {
+        self.local > self.durable_base
+    }
+
     /// Returns the offset below which the local copies of the records in `range` must not be read.
     pub(crate) fn min_local_offset(&self, range: &RemoteRange) -> Offset {
-        let released_end = self.stored.released_end.unwrap_or(Offset::MAX);
-        range.min_local_offset.max(released_end).max(self.stored.removal).min(range.end_offset)
+        range.min_local_offset.max(self.stored.removal).min(range.end_offset)
     }
 
     /// Returns the remote range, unless there is a gap between it and the local records.
     fn adjoining_remote(&self) -> Option<RemoteRange> {
-        self.remote.filter(|range| range.end_offset >= self.first_own_offset())
-    }
-
-    /// Returns the first local record that is neither deleted nor released. Released records stay hidden even if the
-    /// remote range no longer covers them.
-    fn first_own_offset(&self) -> Offset {
-        if self.remote.is_some() { self.local.max(self.released_end()) } else { self.local }
+        self.remote.filter(|range| range.end_offset >= self.local)
     }
 
     /// Returns whether this replica's own retention explains the log start offset.
     pub(crate) fn is_expired(&self) -> bool {
         self.expired_end >= self.log_start()
-    }
-
-    /// Returns the end of the records that only the bucket may serve, or zero if there are none or it is unknown.
-    pub(crate) fn released_end(&self) -> Offset {
-        self.stored.released_end.unwrap_or_default()
-    }
-
-    /// Returns whether the file was corrupt, or a truncation or a power failure has removed released records.
-    pub(crate) fn must_store_released_end(&self) -> bool {
-        self.is_file_outdated || self.stored.released_end.is_none()
     }
 
     pub(crate) fn local(&self) -> Offset {
@@ -111,17 +108,6 @@ impl StartOffsets {
     pub(crate) fn load(&mut self, stored: StoredOffsets, log_end: Offset) {
         self.stored = stored;
         self.truncate_to(log_end);
-    }
-
-    /// Records that `stored` is durable.
-    pub(crate) fn on_stored(&mut self, stored: StoredOffsets) {
-        debug_assert!(
-            stored.released_end.unwrap_or_default() >= self.released_end(),
-            "only a truncation lowers the released end"
-        );
-        self.raise_removal(stored.removal);
-        self.stored.released_end = stored.released_end;
-        self.is_file_outdated = false;
     }
 
     /// Raises the removal offset to a value that the file already has.
@@ -148,6 +134,16 @@ impl StartOffsets {
         self.advance_local(offset);
     }
 
+    /// Records that the removal of the segments before `offset` is durable.
+    pub(crate) fn on_removal_synced(&mut self, offset: Offset) {
+        self.durable_base = self.durable_base.max(offset.min(self.local));
+    }
+
+    /// Records that the checkpoint hides the records before `offset`.
+    pub(crate) fn on_checkpointed(&mut self, offset: Offset) {
+        self.checkpointed = self.checkpointed.max(offset.min(self.local));
+    }
+
     /// Records that the retention limits have changed, so that they may keep a new copy of the deleted records.
     pub(crate) fn forget_expiry(&mut self) {
         self.expired_end = Offset::ZERO;
@@ -155,7 +151,7 @@ impl StartOffsets {
 
     /// Raises the confirmed start offset to `offset`, as far as this replica has deleted its records.
     pub(crate) fn confirm(&mut self, offset: Offset) {
-        let deleted_end = self.log_start().min(self.first_own_offset());
+        let deleted_end = self.log_start().min(self.local);
         self.confirmed = self.confirmed.max(offset.min(deleted_end));
     }
 
@@ -180,17 +176,16 @@ impl StartOffsets {
         self.local = self.local.min(log_end);
         self.confirmed = self.confirmed.min(log_end);
         self.expired_end = self.expired_end.min(log_end);
+        self.durable_base = self.durable_base.min(log_end);
+        self.checkpointed = self.checkpointed.min(log_end);
         self.stored.removal = self.stored.removal.min(log_end);
-        if self.released_end() > log_end {
-            self.stored.released_end = Some(log_end);
-            self.is_file_outdated = true;
-        }
     }
 
     /// Records that the log is empty, and starts and ends at `offset`.
     pub(crate) fn restart_at(&mut self, offset: Offset) {
         self.truncate_to(offset);
         self.local = offset;
+        self.durable_base = offset;
     }
 
     /// Panics in a debug build if an invariant is violated.
@@ -201,7 +196,7 @@ impl StartOffsets {
             "the start offsets must be in order: {self:?}"
         );
         debug_assert!(
-            self.confirmed <= self.local.max(self.released_end()) && self.expired_end <= self.local,
+            self.confirmed <= self.local && self.expired_end <= self.local,
             "only deleted records may be confirmed or expired: {self:?}"
         );
         debug_assert!(

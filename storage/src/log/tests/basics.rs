@@ -341,11 +341,10 @@ fn offsets_continue_after_retention_deletes_everything() {
         (Offset(5), Offset(5), 0)
     );
     assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
-    // The offset survives although nothing else was fsynced or checkpointed.
+    // Both offsets survive although nothing else was fsynced or checkpointed.
     disk.mem.crash();
     let log = disk.open();
-    assert_eq!(log.log_end_offset(), Offset(5));
-    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(5), Offset(5)));
     assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(5));
     let log = disk.restart(log);
     assert_eq!((log.log_start_offset(), batches(&log, 5)), (Offset(5), vec![5]));

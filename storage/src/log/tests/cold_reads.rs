@@ -52,7 +52,7 @@ fn restarted_log() -> (TestDisk, Arc<Log>) {
     log.close().unwrap();
     (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
     let mut context = disk.context();
-    context.fs = WatchedFs::wrap(&context.fs, context.dir.io());
+    context.fs = WatchedFs::wrap(&context.fs, context.dir.io(), context.dir.path()).unwrap();
     let (log, _) = Log::open(context, &disk.open_log()).unwrap();
     (disk, log.lead_alone(0))
 }

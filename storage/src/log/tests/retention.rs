@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 
 use super::*;
+use crate::fs::PowerFailure;
 use crate::log::locks::FreeLocks;
 
 /// Builds a log with one batch per segment.
@@ -163,4 +164,71 @@ fn the_retention_of_a_prefix_ignores_segment_boundaries() {
         let expected = expected.unwrap_or(Retained { bytes: log.size() / 2 });
         assert_eq!(log.retention_before(Offset(1), now_ms).unwrap(), expected, "{now_ms:?}");
     }
+}
+
+/// Returns a leader with 40 committed records of producer 7 and two uncommitted ones of producer 8, all expired.
+fn with_uncommitted_tail(disk: &TestDisk) -> Arc<Log> {
+    let log = disk.create();
+    (0..4).for_each(|number| _ = append(&log, &idempotent(7, number * 10, 10)));
+    log.flush().unwrap();
+    log.set_committed(CommitLimit::UpTo(Offset(40)));
+    for sequence in 0..2 {
+        let tail = idempotent(8, sequence, 1);
+        log.append_as_leader(&tail, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
+    }
+    log.flush().unwrap();
+    log
+}
+
+#[test]
+fn only_a_full_disk_deletes_the_expired_part_of_a_segment_with_uncommitted_records() {
+    let disk = disk(1_000, -1);
+    let log = with_uncommitted_tail(&disk);
+    assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
+    log.dir().set_full(true);
+    assert_eq!(log.delete_old_segments(0).unwrap(), 0, "the records have not expired");
+    assert_eq!(log.delete_old_segments(500_000).unwrap(), 1);
+    assert_eq!((log.durable_start_offset(), log.high_watermark()), (Offset(40), Offset(40)));
+    let offsets = |log: &Log| -> Vec<i64> {
+        let bytes = log.read(Offset(40), 10_000, Offset::MAX, true).unwrap().to_bytes().unwrap();
+        split_batches(bytes).map(|batch| batch.unwrap().header().base_offset).collect()
+    };
+    assert_eq!(offsets(&log), [40, 41]);
+    assert!(!disk.names().iter().any(|name| name.starts_with(&format!("{:020}", 0))));
+    assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
+
+    // A new leader lacks the last record.
+    log.dir().set_full(false);
+    log.become_follower(LeaderEpoch(1));
+    log.in_job().truncate_to(Offset(41), LeaderEpoch(1)).unwrap();
+    let sequence = |id| log.producer(ProducerId(id)).unwrap().last_sequence();
+    assert_eq!((offsets(&log), sequence(7), sequence(8)), (vec![40], 39, 0));
+}
+
+#[test]
+fn a_crash_during_the_deletion_of_a_part_of_a_segment_keeps_the_rest() {
+    let disk = disk(1_000, -1);
+    let log = with_uncommitted_tail(&disk);
+    let states = Arc::new(Mutex::new(Vec::new()));
+    let (captured, mem) = (Arc::clone(&states), disk.mem.clone());
+    disk.faulty.on_each_sync(move || {
+        let seeded =
+            PowerFailure::ALL.into_iter().flat_map(|kind| (0..6).map(move |seed| (kind, seed)));
+        captured.lock().extend(seeded.map(|(kind, seed)| mem.after_power_failure(kind, seed)));
+        captured.lock().push(mem.copy());
+    });
+    log.dir().set_full(true);
+    assert_eq!(log.delete_old_segments(500_000).unwrap(), 1);
+    let mut starts = std::collections::BTreeSet::new();
+    for mem in std::mem::take(&mut *states.lock()) {
+        let faulty = FaultyFs::new(Arc::new(mem.clone()));
+        let log = TestDisk { mem, faulty, ..TestDisk::new() }.open();
+        let start = log.log_start_offset().0;
+        let expected: Vec<_> =
+            [0, 10, 20, 30, 40, 41].into_iter().filter(|it| *it >= start).collect();
+        assert_eq!(batches(&log, start), expected);
+        assert_eq!(log.producer(ProducerId(7)).unwrap().last_sequence(), 39);
+        starts.insert(start);
+    }
+    assert_eq!(starts, [0, 40].into());
 }

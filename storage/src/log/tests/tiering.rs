@@ -28,6 +28,7 @@ fn range(start: i64, end: i64, last_epoch: i32) -> RemoteRange {
         last_epoch: LeaderEpoch::from_wire(last_epoch),
         min_local_offset: Offset::ZERO,
         commit_epoch: LeaderEpoch::from_wire(last_epoch),
+        markers_end: None,
     }
 }
 

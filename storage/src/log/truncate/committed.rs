@@ -12,6 +12,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::TruncateError;
 use crate::data_dirs::reserve::retry_with_reserve;
+use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
 use crate::log::deleted_files::remove_segment;
@@ -75,7 +76,7 @@ impl Log {
         synced.map_err(|error| self.truncate_error(error))
     }
 
-    /// Removes a segment's files. If there is a `loss`, its `.log` file is renamed instead.
+    /// Removes a segment's files. If there is a `loss` or the segment is damaged, its `.log` file is renamed instead.
     pub(super) fn remove_or_keep(
         &self,
         segment: &Segment,
@@ -86,6 +87,10 @@ impl Log {
             retry_with_reserve(self.fs(), self.dir(), || {
                 loss.kept.move_file(self.fs(), &segment.path(LOG_SUFFIX), segment.size())
             })?;
+        } else if segment.is_damaged() && segment.size() > 0 {
+            segment.retire();
+            let path = segment.path(LOG_SUFFIX);
+            retry_with_reserve(self.fs(), self.dir(), || damaged::set_aside(self.fs(), &path))?;
         }
         remove_segment(self.fs(), segment)
     }

@@ -93,6 +93,73 @@ fn ignores_corrupt_checkpoints() {
     assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(5));
 }
 
+/// A checkpoint runs at each fsync of the retention pass, and the power fails right after it.
+#[test]
+fn a_start_offset_survives_a_crash_once_it_is_reported_as_durable() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    append_durably(&log, 5);
+    log.roll().unwrap();
+    append_durably(&log, 5);
+    log.delete_records_before(Offset(5)).unwrap();
+    assert_eq!(log.durable_start_offset(), Offset::ZERO);
+    manager.checkpoint_log_start_offsets();
+    assert_eq!(log.durable_start_offset(), Offset(5));
+
+    let (states, mem) = (Arc::new(Mutex::new(Vec::new())), machine.mem.clone());
+    let (captured, weak) = (Arc::clone(&states), Arc::downgrade(&manager));
+    machine.faulty.on_each_sync(move || {
+        if let Some(manager) = weak.upgrade().filter(|manager| !manager.is_checkpointing()) {
+            manager.checkpoint_log_start_offsets();
+            captured.lock().push(mem.after_power_failure(PowerFailure::NothingUnsynced, 0));
+        }
+    });
+    assert_eq!(log.delete_old_segments(0).unwrap(), 1);
+    machine.faulty.on_each_sync(|| {});
+    let states = std::mem::take(&mut *states.lock());
+    assert!(!states.is_empty());
+    for mem in states {
+        let faulty = FaultyFs::new(Arc::new(mem.clone()));
+        let (restarted, _) = Machine { mem, faulty, ..Machine::new(&["/a"]) }.start();
+        assert_eq!(restarted.get(&partition(0)).unwrap().log_start_offset(), Offset(5));
+    }
+    manager.checkpoint_log_start_offsets();
+    assert!(read(&machine, LOG_START_CHECKPOINT).is_empty());
+}
+
+#[test]
+fn damage_to_one_start_checkpoint_neither_hides_nor_revives_records() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    append_durably(&log, 9);
+    log.delete_records_before(Offset(4)).unwrap();
+    manager.checkpoint_log_start_offsets();
+    machine.crash(manager);
+    for name in [LOG_START_CHECKPOINT, offsets::CONFIRMED_START_CHECKPOINT] {
+        let path = Path::new("/a").join(name);
+        let intact = crate::fs::read_file(&machine.mem, &path, u64::MAX).unwrap();
+        let flip = |bit: usize| {
+            let mut bytes = intact.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            Some(bytes)
+        };
+        let truncated = (0..intact.len()).map(|length| Some(intact[..length].to_vec()));
+        for damaged in (0..intact.len() * 8).map(flip).chain(truncated).chain([None]) {
+            let mem = machine.mem.copy();
+            match &damaged {
+                Some(bytes) => crate::fs::replace_file(&mem, &path, bytes).unwrap(),
+                None => mem.remove_file(&path).unwrap(),
+            }
+            let faulty = FaultyFs::new(Arc::new(mem.clone()));
+            let (manager, _) = Machine { mem, faulty, ..Machine::new(&["/a"]) }.start();
+            let start = manager.get(&partition(0)).unwrap().log_start_offset();
+            assert_eq!(start, Offset(4), "{name}: {damaged:?}");
+        }
+    }
+}
+
 #[test]
 fn failed_checkpoint_write_takes_directory_offline() {
     let machine = Machine::new(&["/a", "/b"]);

@@ -193,25 +193,15 @@ fn move_keeps_producers_transactions_waiters_and_open_regions() {
 }
 
 #[test]
-fn move_keeps_the_minimum_local_offset() {
+fn move_keeps_the_removal_offset() {
     let (machine, manager, log) = started_with_records();
-    put(&log, BatchBuilder::new().producer(1, 0, 0).transactional(true), 0, 100);
-    let range = crate::RemoteRange {
-        start_offset: Offset::ZERO,
-        end_offset: log.log_end_offset(),
-        last_epoch: Some(LeaderEpoch(0)),
-        min_local_offset: Offset::ZERO,
-        commit_epoch: Some(LeaderEpoch(0)),
-    };
-    log.set_remote(Some(range));
+    let removal_offset = log.log_end_offset();
     log.become_follower(LeaderEpoch(1));
-    log.in_job().release_uploaded_transactions(LeaderEpoch(1)).unwrap();
+    log.in_job().inherit_removal_offset(removal_offset, LeaderEpoch(1)).unwrap();
     move_now(&manager, A, B);
     machine.crash(manager);
     let (manager, _) = machine.start();
-    let log = open_log(&manager, B).unwrap();
-    log.set_remote(Some(range));
-    assert_eq!(log.local_log_start_offset(), range.end_offset);
+    assert_eq!(open_log(&manager, B).unwrap().removal_offset(), removal_offset);
 }
 
 #[test]

@@ -223,3 +223,42 @@ fn checkpoint_fsyncs_only_logs_that_are_slow_to_recover() {
     assert!(report.failed.is_empty());
     assert_eq!(manager.get(&partition(1)).unwrap().log_end_offset(), Offset(120_000));
 }
+
+#[test]
+fn slow_fsyncs_of_retention_overlap_and_one_pass_frees_the_space() {
+    let mut machine = Machine::new(&["/a"]);
+    machine.config.retention_check_interval_ms = 0;
+    let (manager, _) = machine.start();
+    for number in 0..2 {
+        let log = create(&manager, number);
+        append_durably(&log, 5);
+        log.roll().unwrap();
+        append_durably(&log, 5);
+        log.update_config(LogConfig {
+            retention_bytes: 1,
+            file_delete_delay_ms: 0,
+            ..LogConfig::default()
+        });
+    }
+    // The fsync after the renames of one log completes only when the other log has got that far.
+    let mem = machine.mem.clone();
+    let has_overlapped = Arc::new(AtomicBool::new(true));
+    let result = Arc::clone(&has_overlapped);
+    machine.faulty.on_each_sync(move || {
+        let deadline = std::time::Instant::now() + Duration::from_secs(20);
+        let exists =
+            |number| mem.exists(Path::new(&format!("/a/orders-{number}/{:020}.log", 0))).unwrap();
+        while exists(0) != exists(1) {
+            if std::time::Instant::now() > deadline {
+                return result.store(false, Ordering::SeqCst);
+            }
+            std::thread::yield_now();
+        }
+    });
+    manager.tick(0);
+    assert!(has_overlapped.load(Ordering::SeqCst));
+    for dir in ["/a/orders-0", "/a/orders-1"] {
+        let names = machine.names(dir);
+        assert!(!names.iter().any(|name| name.starts_with(&format!("{:020}", 0))), "{names:?}");
+    }
+}

@@ -43,7 +43,7 @@ pub(crate) struct DiskFaults {
     /// Until this time, another program occupies all space except `free_bytes`.
     pub(crate) full_until: Duration,
     pub(crate) free_bytes: u64,
-    /// The probability that a call fails with `EIO`.
+    /// The probability that a call fails with `EIO`. A failed fsync also fails the writeback of random files.
     pub(crate) error_probability: f64,
 }
 
@@ -133,7 +133,9 @@ impl Disk {
         };
         let half = longest.mul_f64(kernel::random(|rng| rng.f64()) / 2.0);
         sleep(half);
-        self.change()?;
+        self.change().inspect_err(|_| {
+            self.files().fail_writeback(&mut |_| kernel::random(|rng| rng.bool()));
+        })?;
         let result = persist();
         sleep(half);
         Ok(result)

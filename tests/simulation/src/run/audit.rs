@@ -170,6 +170,22 @@ fn check_keys(ledger: &Ledger, id: PartitionId, replica: &Replica) -> Result<(),
     Ok(())
 }
 
+/// Returns the producer state of a replica.
+pub(super) async fn producers(
+    client: &mut Client,
+    id: PartitionId,
+    broker: MachineId,
+) -> Result<Vec<describe_producers::ProducerState>, String> {
+    let topic = describe_producers::TopicRequest {
+        name: id.topic.name().into(),
+        partition_indexes: vec![id.index],
+    };
+    let mut response =
+        client.call(broker, 0, &describe_producers::Request { topics: vec![topic] }).await?;
+    let found = response.topics.remove(0).partitions.remove(0);
+    succeeded("DescribeProducers", found.error_code).map(|()| found.active_producers)
+}
+
 /// Checks that a replica would recognize a retry of each producer's last batch.
 async fn check_producers(
     world: &World,
@@ -177,20 +193,9 @@ async fn check_producers(
     id: PartitionId,
     broker: MachineId,
 ) -> Result<(), String> {
-    let topic = describe_producers::TopicRequest {
-        name: id.topic.name().into(),
-        partition_indexes: vec![id.index],
-    };
-    let response =
-        client.call(broker, 0, &describe_producers::Request { topics: vec![topic] }).await?;
-    let found = &response.topics[0].partitions[0];
-    succeeded("DescribeProducers", found.error_code)?;
+    let found = producers(client, id, broker).await?;
     for (producer, sequence) in &world.ledger.borrow_mut().partition(id).sequences {
-        if !found
-            .active_producers
-            .iter()
-            .any(|it| (it.producer_id, it.last_sequence) == (*producer, *sequence))
-        {
+        if !found.iter().any(|it| (it.producer_id, it.last_sequence) == (*producer, *sequence)) {
             return Err(format!(
                 "{id} on broker {broker} does not know sequence {sequence} of producer {producer}"
             ));

@@ -11,6 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use super::damage;
 use super::plan::BROKER_PORT;
 use super::random::millis;
 use super::world::World;
@@ -58,6 +59,9 @@ impl Client {
         };
         let (requests, mut responses) = (requests.iter().map(encode).collect(), Vec::new());
         _ = timeout(self.timeout, self.exchange(broker, requests, &mut responses)).await;
+        if let Some(corrupt) = responses.iter().position(|it| damage::has_flipped_batch(it)) {
+            responses.truncate(corrupt);
+        }
         let decode =
             |frame| broker_client::decode::<R>(version, frame).expect("the response is valid");
         responses.into_iter().map(decode).collect()

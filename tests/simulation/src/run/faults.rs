@@ -42,6 +42,9 @@ pub(super) const FAULTS: &[Feature] = &[
     BucketFaults,
     ReplaceNode,
     RestoreNode,
+    DamageFile,
+    DamageFile,
+    CorruptMetadata,
 ];
 
 /// Selects the faults of the network and the scheduler.
@@ -192,8 +195,9 @@ pub(super) fn inject(
             disk.faults.lock().error_probability = pick(&[0.02, 1.0]);
             after(world, duration, || {
                 if node.has_failed_disk.get() {
-                    tracing::info!("Rebooting node {} to repair its disk", node.id);
-                    node.power_off();
+                    let reboots = one_in(3);
+                    tracing::info!(reboots, "Repairing the disk of node {}", node.id);
+                    if reboots { node.power_off() } else { node.repair_disks() }
                 }
             });
         }
@@ -218,6 +222,11 @@ fn stop(world: &World, node: &Node, fault: Feature) {
     match fault {
         Shutdown => return node.shut_down(),
         Kill => node.kill(),
+        DamageFile => {
+            note_loss(world, node);
+            node.is_damage_pending.set(true);
+            return if one_in(2) { node.shut_down() } else { node.power_off() };
+        }
         _ => {
             note_loss(world, node);
             node.power_off();
@@ -231,6 +240,7 @@ fn stop(world: &World, node: &Node, fault: Feature) {
             tracing::info!("Replacing the disks {disks:?} of node {}", node.id);
             disks.into_iter().for_each(|index| node.machine.replace_disk(index));
         }
+        CorruptMetadata => node.machine.corrupt_metadata(),
         RestoreNode => node.machine.restore(node.backup.take().expect("the fault is tolerated")),
         _ => {}
     }
@@ -246,6 +256,13 @@ fn is_tolerated(world: &World, node: &Node, fault: Feature) -> bool {
         PowerFailure => is_only_loss || plan.has(FlushEveryMessage) || plan.has(DataLoss),
         FailingDisk => is_only_loss,
         ReplaceNode => is_only_loss && has_copies,
+        // A second damage could destroy the evidence of the first, and `DataLoss` could remove the intact copies.
+        DamageFile => {
+            world.degraded_node.get().is_none()
+                && plan.min_insync_replicas > 1
+                && !plan.has(DataLoss)
+        }
+        CorruptMetadata => is_only_loss && plan.voters.clone().count() > 1,
         RestoreNode => is_only_loss && has_copies && node.backup.borrow().is_some(),
         _ => true,
     }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol_codec::messages::{describe_quorum, elect_leaders, metadata};
+use protocol_codec::messages::{api_versions, describe_quorum, elect_leaders, metadata};
 use tokio::time::sleep;
 
 use super::client::{Client, succeeded};
+use super::damage;
 use super::plan::Feature;
 use super::random::millis;
 use super::report::fail;
@@ -110,6 +111,9 @@ pub(super) async fn check_node(
             }
         }
     }
+    if world.plan.brokers.contains(&id) && world.plan.has(Feature::DamageFile) {
+        check_repaired(world, client, id).await?;
+    }
     if world.plan.controllers.contains(&id) {
         let quorum = describe_quorum(world, client).await?;
         let mut voters = quorum.current_voters.iter();
@@ -125,6 +129,21 @@ pub(super) async fn check_node(
     }
     let is_stable = node.is_running() && node.starts.get() == starts && !node.has_failed_disk.get();
     if is_stable { Ok(()) } else { Err(format!("node {id} is not running")) }
+}
+
+async fn check_repaired(world: &World, client: &mut Client, id: MachineId) -> Result<(), String> {
+    let request = api_versions::Request {
+        client_software_name: "simulation".into(),
+        client_software_version: "1".into(),
+        barnabas_check_state: true,
+        ..Default::default()
+    };
+    let damaged = client.call(id, 3, &request).await?.barnabas_damaged_replicas;
+    if damaged != 0 {
+        return Err(format!("broker {id} has {damaged} damaged replicas"));
+    }
+    let flipped = damage::flipped_segment(world.node(id));
+    flipped.map_or(Ok(()), |path| Err(format!("broker {id} has not repaired {}", path.display())))
 }
 
 /// Waits until all nodes have recovered.

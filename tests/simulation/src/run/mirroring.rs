@@ -3,10 +3,10 @@
 //! Both clusters share one ledger, which has the history of the writable one. A cutover removes the records that it may
 //! lose, so the ordinary audit applies to both clusters afterwards.
 
-mod clients;
+pub(super) mod clients;
 mod cutover;
 mod divergence;
-mod injector;
+pub(super) mod injector;
 mod mirror;
 mod replicas;
 

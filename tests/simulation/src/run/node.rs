@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use broker_config::{BrokerConfig, Sources};
 use broker_server::run::{StartError, run_on};
+use storage::fs::MemFs;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use super::plan::{BROKER_PORT, Plan};
+use super::damage;
+use super::plan::{BROKER_PORT, Feature, Plan};
 use super::report::fail;
 use crate::kernel::{self, MachineId};
 use crate::machine::{Backup, Machine};
@@ -34,6 +36,11 @@ pub(super) struct Node {
     /// A disk has returned errors since the machine was started, so the process may exit.
     pub(super) has_failed_disk: Cell<bool>,
     pub(super) backup: RefCell<Option<Backup>>,
+    /// A file is damaged before the next start.
+    pub(super) is_damage_pending: Cell<bool>,
+    /// The disks at the last start, as the old versions of damaged files.
+    old_files: RefCell<Vec<MemFs>>,
+    plan: Plan,
     configs: Vec<String>,
     peer_addresses: Vec<String>,
     process: RefCell<Option<Process>>,
@@ -59,6 +66,9 @@ impl Node {
             starts,
             has_failed_disk,
             backup,
+            is_damage_pending: Cell::default(),
+            old_files: RefCell::default(),
+            plan: plan.clone(),
             configs,
             peer_addresses: plan.peer_brokers.iter().map(address).collect(),
             process,
@@ -85,13 +95,31 @@ impl Node {
     /// Cuts the power. This also ends the errors of a failing disk.
     pub(super) fn power_off(&self) {
         kernel::power_off(self.id);
-        self.kill();
+        self.repair_disks();
         self.machine.lose_page_cache();
-        self.machine.disks.iter().for_each(|disk| disk.faults.lock().error_probability = 0.0);
-        self.has_failed_disk.set(false);
+    }
+
+    /// Ends the errors of a failing disk, and kills the process without a reboot.
+    pub(super) fn repair_disks(&self) {
+        self.kill();
+        if self.has_failed_disk.take() {
+            self.machine.end_disk_errors();
+        }
+    }
+
+    fn damage_file(&self) {
+        if self.is_damage_pending.take() {
+            // The running marker would claim that the files are as the last process left them.
+            self.machine.remount();
+            damage::apply(&self.plan, self, &self.old_files.borrow());
+        }
+        self.old_files.replace(self.machine.disks.iter().map(|disk| disk.files().copy()).collect());
     }
 
     fn start(&self) {
+        if self.plan.has(Feature::DamageFile) {
+            self.damage_file();
+        }
         tracing::info!("Starting node {}", self.id);
         if !self.peer_addresses.is_empty() {
             let path = Path::new(MIRROR_CONFIG_DIR).join(format!("{MIRROR}.properties"));

@@ -46,6 +46,10 @@ pub(crate) enum Feature {
     BucketFaults,
     ReplaceNode,
     RestoreNode,
+    /// A node stops, and one file of a partition or of a log directory is damaged.
+    DamageFile,
+    /// A controller cannot read its Raft store.
+    CorruptMetadata,
 
     RecreateTopic,
     AddPartitions,
@@ -66,6 +70,8 @@ pub(crate) enum Feature {
 
     /// Two clusters mirror each other in turn. Only `--with` enables it.
     Mirroring,
+    /// The cluster is lost and restored from its bucket. Only `--with` enables it.
+    Restores,
 }
 
 #[derive(Clone, Debug)]
@@ -178,9 +184,10 @@ impl Plan {
         let rarity = pick(&[2, 2, 3]);
         let is_enabled = |feature: &Feature| match feature {
             Feature::FlushEveryMessage | Feature::DataLoss => one_in(8),
-            Feature::Mirroring => false,
+            Feature::Mirroring | Feature::Restores => false,
             // A random number would change the other features of the seeds in regressions.txt.
             Feature::Schemas => seed % 4 == 3,
+            Feature::DamageFile => seed % 5 < 2,
             _ => one_in(rarity),
         };
         Self {
@@ -212,6 +219,24 @@ impl Plan {
         [first, second]
     }
 
+    /// Returns the plan for [`Feature::Restores`], which deletes no records and has only ordinary topics.
+    pub(super) fn for_restores(mut self) -> Self {
+        use Feature::*;
+        let unused = [
+            DelayedDelivery,
+            IdlePartitions,
+            Schemas,
+            RecreateTopic,
+            DeleteRecords,
+            ChangeRetention,
+            Heal,
+            DataLoss,
+        ];
+        self.features.retain(|feature| !unused.contains(feature));
+        self.features.insert(Tiering);
+        self
+    }
+
     fn small_cluster(&self, id: MachineId) -> Self {
         use Feature::*;
         let (brokers, voters, (replication_factor, min_insync_replicas)) = match fastrand::u8(..4) {
@@ -228,6 +253,7 @@ impl Plan {
             RecreateTopic,
             ChangeRetention,
             Heal,
+            DamageFile,
             DataLoss,
         ] {
             features.remove(&unused);
@@ -268,6 +294,9 @@ impl Plan {
     /// Returns the configs of a node as `key=value`, except for its directories.
     pub(super) fn node_configs(&self, id: MachineId) -> Vec<String> {
         let mut configs = self.identity(id);
+        if self.has(Feature::DamageFile) {
+            configs.push("barnabas.scrub.interval.ms=3000".to_owned());
+        }
         for prefix in
             ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
         {

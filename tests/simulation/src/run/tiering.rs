@@ -3,6 +3,7 @@
 //! The bucket and the metadata never lose data, so these checks also apply with [`Feature::DataLoss`].
 
 mod archive;
+mod inherited;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -181,7 +182,7 @@ impl Checker {
         }
     }
 
-    /// Checks that each replica returns exactly the uploaded records at their offsets.
+    /// Checks that each replica returns exactly the uploaded records at their offsets, and knows their producers.
     async fn check_replicas(&mut self) -> Result<(), String> {
         self.poll().await?;
         let image = &self.log.image;
@@ -197,7 +198,23 @@ impl Checker {
                         replica.records
                     ));
                 }
+                if replica.last_stable_offset < offsets.end {
+                    return Err(format!(
+                        "{id} has an open uploaded transaction on broker {broker}"
+                    ));
+                }
                 count("replicas compared with the bucket");
+            }
+            // A deletion can make a replica start without the state of the earlier records.
+            if id.topic == Topic::Tiered
+                && !self.world.ledger.borrow().deletions.contains_key(&id.topic)
+            {
+                let leader = self.world.leader(id).ok_or(format!("{id} has no leader"))?;
+                let uploaded = self.archive.headers(id, &pointer);
+                inherited::check_epochs(&mut self.client, id, leader, &uploaded).await?;
+                for broker in &registration(image, id).expect("the partition exists").replicas {
+                    inherited::check_producers(&mut self.client, id, broker.0, &uploaded).await?;
+                }
             }
         }
         Ok(())
@@ -210,7 +227,7 @@ impl Checker {
             let leader = self.world.leader(id).ok_or(format!("{id} has no leader"))?;
             let end = list_offset(&mut self.client, leader, id, LATEST).await?;
             let uploaded = pointer(image, id).end_offset.0;
-            // A transaction that has lost its marker holds back the uploads.
+            // A transaction that has lost its marker before its upload holds back the uploads.
             if uploaded < end
                 && plan.has(Feature::DataLoss)
                 && audit::read(self.world, &mut self.client, id, leader).await?.last_stable_offset

@@ -17,6 +17,9 @@ const MIRRORING: &[Defect] = &[
     "SharesProducerIds",
 ];
 
+/// The defects that need `--with restores`.
+const RESTORES: &[Defect] = &["RestoresOnlyBackedUpUploads", "ReusesLeaderEpochs"];
+
 pub(super) fn parse(name: &str) -> Result<Defect, String> {
     let all = all()?;
     let found = all.iter().find(|defect| **defect == name);
@@ -34,7 +37,8 @@ pub(super) fn find_all(selected: &[Defect], range: Range) -> Result<(), String> 
 }
 
 fn find(defect: Defect, range: Range) -> bool {
-    let with = if MIRRORING.contains(&defect) { vec![Feature::Mirroring] } else { Vec::new() };
+    let scenarios = [(MIRRORING, Feature::Mirroring), (RESTORES, Feature::Restores)];
+    let with = scenarios.iter().filter(|it| it.0.contains(&defect)).map(|it| it.1).collect();
     let changes = Changes { with, defect: Some(defect), ..Changes::default() };
     let totals =
         Search { range, changes, time: None, failures_max: 1 }.run(|plan| can_show(defect, plan));
@@ -68,6 +72,9 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         "ForgetsProducers" | "IdlePartitionSleeps" => (replicas > 1, &[IdlePartitions]),
         "SnapshotKeepsLastBatch" => (replicas == 1, &[Shutdown]),
         "IgnoresRemovalOffset" => (min_insync > 1, &[Compaction, RestoreNode]),
+        "AcceptsShortSegment" => {
+            ((replicas, min_insync) == (3, 2) && !plan.has(Reassign), &[DamageFile])
+        }
         "UnfencedMarkers" => (is_cluster, &[Transactions, UnreliableNetwork]),
         "SkipsVerification" | "EndsAnyTransaction" => (true, &[Transactions, UnreliableNetwork]),
         "SendsMarkersOnce" | "CompletesEarly" | "RespondsBeforeCommit" => {
@@ -83,6 +90,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
             is_cluster && replicas == 1 && plan.local_retention_ms < 0,
             &[Tiering, DataLoss, RestoreNode],
         ),
+        "LeaderKeepsLostMarkers" => (true, &[Tiering, Transactions, DataLoss, RestoreNode]),
         "BootstrapForgetsProducers" => {
             (min_insync > 1 && !plan.mixes_tiering, &[Tiering, ReplaceNode])
         }
@@ -101,6 +109,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         "MirrorsWithoutComparing" => (true, &[DataLoss]),
         "FailoverKeepsTransactions" => (true, &[Transactions]),
         "MirrorsUncappedOffsets" | "SharesProducerIds" => (true, &[]),
+        _ if RESTORES.contains(&defect) => (true, &[]),
         "ExpiresBySystemClock" => (true, &[ClockJump]),
         "ReassignsBeforeFsync" => (is_cluster && replicas == 1, &[Reassign, PowerFailure]),
         "SlowDiskCountsAsHung" => (replicas > 1, &[SlowDisk]),

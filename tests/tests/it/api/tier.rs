@@ -42,6 +42,8 @@ fn checks_permissions_and_validates_requests() {
         r#"{"restore":{"url":"file:///bucket","dry_run":true,"mode":"read_only"}}"#,
         r#"{"restore":{"url":"file:///bucket","dry_run":true,"mode":"check_owner"}}"#,
         r#"{"store_backup":{"key":"","contents":"","is_empty":true}}"#,
+        r#"{"begin_schedule_backup":{"topic_id":"q6urq6urq6urq6urq6urqw","partition":0,"leader_epoch":0}}"#,
+        r#"{"abort_restore":{"url":"file:///bucket","dry_run":true}}"#,
         r#"{"restore_offsets":[]}"#,
         r#"{"is_schedule_restored":{"topic":"orders","partition":0}}"#,
     ] {

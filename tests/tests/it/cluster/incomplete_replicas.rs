@@ -9,12 +9,12 @@ use tests::configs;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::replica::{start_offset, wait_for_start};
-use tests::runbook::{assign, check_on_every_replica, read_all, start_reassignment};
+use tests::runbook::{assign, check_on_every_replica, partitions, read_all, start_reassignment};
 use tests::schedule::{PartitionClient, Record};
 use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic_on;
 
-use super::runbooks::run_offline;
+use crate::commands::run_cli;
 
 /// Creates a topic with three records, each in its own segment.
 fn fill(cluster: &Cluster, topic: &str, replicas: &[i32]) {
@@ -102,6 +102,27 @@ fn only_deletions_that_hold_for_all_replicas_spread() {
     }
 }
 
+#[test]
+fn deleted_records_stay_deleted_when_all_replicas_crash() {
+    let mut cluster = Cluster::start(&[]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "trimmed", &NODES);
+    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+    let topics = vec![delete_records::DeleteRecordsTopic { name: "trimmed".into(), partitions }];
+    let request = delete_records::Request { topics, timeout_ms: 30_000 };
+    let response = Client::connect(&cluster.bootstrap_of(1)).call(2, &request);
+    assert_eq!(response.topics[0].partitions[0].low_watermark, 2, "{response:?}");
+    NODES.into_iter().for_each(|id| cluster.kill(id));
+
+    // The former leader stays offline.
+    [2, 3].into_iter().for_each(|id| cluster.launch(id));
+    for id in [2, 3] {
+        cluster.wait_until_serving(id);
+        let start = wait_until("the replica responds", || start_offset(&cluster, id, "trimmed"));
+        assert_eq!(start, 2, "node {id}");
+    }
+}
+
 /// Starts a cluster in which node 1 leads the topic `pair`, and the follower on node 2 lacks offset 0.
 fn start_with_incomplete_follower() -> Cluster {
     let mut cluster = Cluster::start(&[
@@ -122,9 +143,41 @@ fn start_with_incomplete_follower() -> Cluster {
 fn a_reassignment_does_not_remove_the_only_complete_replica() {
     let mut cluster = start_with_incomplete_follower();
     start_reassignment(&cluster.bootstrap(), "pair", &[vec![2]]);
-    let _ = cluster.broker(1).process().wait_for_line("Requesting the leadership");
+    let _ = cluster.broker(1).process().wait_for_line("broker 2 lacks the records below offset 1");
     assert_eq!(cluster.leader("pair", 0, 2), 1);
     assert_eq!(read_all(&cluster.bootstrap(), "pair").len(), 3);
+    let report = run_cli(&cluster.bootstrap(), "doctor").failed();
+    assert!(report.contains("broker 1 has records that another replica lacks"), "{report}");
+}
+
+#[test]
+fn a_reassignment_waits_until_one_of_two_remaining_replicas_is_repaired() {
+    let mut cluster = Cluster::start(&[SMALL_SEGMENTS]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "shrunk", &NODES);
+    let expected = read_all(&cluster.bootstrap(), "shrunk");
+    // This config keeps the leader from repairing its followers before the reassignment.
+    let set_min_isr = |cluster: &Cluster, count| {
+        let mut client = Client::connect(&cluster.bootstrap_of(1));
+        configs::set(&mut client, (configs::TOPIC, "shrunk"), &[("min.insync.replicas", count)]);
+    };
+    set_min_isr(&cluster, "3");
+    for id in [2, 3] {
+        cluster.stop(id);
+        fs::remove_file(cluster.data_of(id).join(format!("shrunk-0/{:020}.log", 0))).unwrap();
+        cluster.start_all();
+        cluster.wait_until_healthy();
+    }
+    start_reassignment(&cluster.bootstrap(), "shrunk", &[vec![2, 3]]);
+    set_min_isr(&cluster, "2");
+    wait_until("node 1 is removed", || {
+        partitions(&cluster.bootstrap(), "shrunk").filter(|it| it[0].replica_nodes == [2, 3])
+    });
+    wait_until("the complete replica leads", || {
+        let leader = cluster.leader("shrunk", 0, 1);
+        start_offset(&cluster, leader, "shrunk").filter(|start| *start == 0)
+    });
+    assert!(read_all(&cluster.bootstrap(), "shrunk") == expected);
 }
 
 #[test]
@@ -156,7 +209,7 @@ fn a_share_group_skips_no_record_while_an_incomplete_replica_leads() {
 }
 
 #[test]
-fn a_replica_without_a_middle_segment_fails_to_load_and_is_repaired() {
+fn a_replica_without_a_middle_segment_is_repaired() {
     let mut cluster = Cluster::start(&[SMALL_SEGMENTS]);
     cluster.wait_until_healthy();
     fill(&cluster, "gap", &NODES);
@@ -167,11 +220,8 @@ fn a_replica_without_a_middle_segment_fails_to_load_and_is_repaired() {
     });
     cluster.stop(2);
     fs::remove_file(dir.join(&name)).unwrap();
-    cluster.launch(2);
-    let _ = cluster.broker(2).process().wait_for_line(&format!("{name}, is missing"));
-    cluster.kill(2);
-    run_offline(["storage", "repair"], &cluster.data_of(2));
     cluster.start_all();
+    let _ = cluster.broker(2).process().wait_for_line("Repaired a damaged segment");
     cluster.wait_until_healthy();
     check_on_every_replica(&cluster.bootstrap(), "gap", &expected);
 }

@@ -158,6 +158,30 @@ fn a_controller_is_elected_although_a_vote_takes_longer_than_the_election_timeou
     let _ = slow.cluster.active_controller(old);
 }
 
+mod ecosystem {
+    use super::*;
+
+    /// The 48 partitions retain at most 96 MiB, and the producer sends more than the disk holds.
+    #[test]
+    #[ignore = "run ./test ecosystem"]
+    fn retention_keeps_up_on_a_saturated_volume() {
+        let mut disk = SlowDisk::new(256);
+        let node = Node::new().on(&disk.path()).with("log.retention.check.interval.ms", "1000");
+        let mut broker = node.start();
+        let configs = [
+            ("segment.bytes", "1048576"),
+            ("retention.bytes", "1048576"),
+            ("file.delete.delay.ms", "0"),
+        ];
+        let _ = create_topic(&mut Client::connect(&node.bootstrap()), "busy", 48, &configs);
+        let flush_latency = Duration::from_millis(2);
+        disk.limit(DiskLimits { bytes_per_second: 16_000_000, iops: 1_000, flush_latency });
+        let producer = send(&node.bootstrap(), "busy", 4_000, 100_000);
+        producer.flush(5 * TEST_TIMEOUT).expect("the acknowledgements");
+        assert!(!broker.process().output().contains("out of space"));
+    }
+}
+
 /// This executes "A disk hangs" in docs/operate/recovery.md.
 #[test]
 #[ignore = "needs root; run ./test full"]

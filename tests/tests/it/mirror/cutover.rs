@@ -45,7 +45,7 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
     (0..50).for_each(|offset| source.write("orders", offset..offset + 1));
     source.write("empty", 0..1_000);
     source.run("topic trim empty --before end --yes");
-    // The destination already has a block of producer IDs.
+    // The destination has already issued a producer ID.
     destination.run("topic create local");
     destination.write("local", 0..1);
     mirror.run("create");

@@ -93,6 +93,41 @@ fn a_cluster_started_from_an_old_copy_of_its_disks_leaves_the_bucket_unchanged()
 }
 
 #[test]
+fn a_copy_of_a_quiet_node_neither_suspends_the_original_nor_deletes_its_records() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let _original = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    produce(client, ORDERS, 0..100);
+    wait_until_only_remote(client, ORDERS, 100);
+    restore::contents::wait_for_backups(client, &bucket);
+    let other = tiered_node(&bucket);
+    copy(&node.data(), &other.data());
+
+    // The second process finds a copy that was shut down cleanly.
+    for topic in ["first", "second"] {
+        let broker = other.start();
+        if topic == "first" {
+            let _ = run_cli(&other.bootstrap(), "topic delete orders --yes").ok();
+        }
+        run_cli_until(
+            &other.bootstrap(),
+            "doctor",
+            "This cluster does not upload or delete objects",
+        );
+        // Both have the same intervals, so the copy has had time to delete once this is done.
+        let id = create_tiered_topic(client, topic, 1, &[]);
+        produce(client, (topic, 0), 0..10);
+        wait_until_uploaded(client, (topic, 0), 10);
+        let _ = run_cli(&node.bootstrap(), &format!("topic delete {topic} --yes")).ok();
+        bucket.wait_until_empty(&storage::remote::topic_prefix(id));
+        broker.stop();
+    }
+    assert_records(client, ORDERS, 0..100);
+}
+
+#[test]
 fn a_replica_with_another_bucket_keeps_its_local_records() {
     let (bucket, other) = (TestBucket::directory(), TestBucket::directory());
     let mut cluster = tiered_cluster(&bucket, &[("min.insync.replicas", "1")]);

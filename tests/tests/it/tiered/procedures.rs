@@ -8,12 +8,14 @@ use tests::cluster::NODES;
 use tests::runbook::{Record, check_on_every_replica};
 use tests::tool::{ToolOutput, output_of};
 
+use super::restore::contents::wait_for_backups;
 use super::*;
 use crate::commands::{run_cli, run_cli_until};
 
 mod changed_url;
 mod full_bucket;
 mod lagging_copy;
+mod reclaim;
 mod rehearsal;
 mod remedies;
 mod takeover;

@@ -8,6 +8,9 @@ use protocol_codec::messages::alter_partition_reassignments::{
 use protocol_codec::messages::alter_replica_log_dirs::{
     self, AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use protocol_codec::messages::offset_for_leader_epoch::{
+    self, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
 use protocol_codec::records::BatchBuilder;
 use tests::bucket::TestBucket;
 use tests::client::Client;
@@ -26,7 +29,12 @@ use super::{
 };
 
 /// Creates a tiered topic with one partition on `brokers`, and connects to its leader.
-fn create_on(cluster: &Cluster, topic: &str, brokers: &[i32], extra: &[(&str, &str)]) -> Client {
+pub(super) fn create_on(
+    cluster: &Cluster,
+    topic: &str,
+    brokers: &[i32],
+    extra: &[(&str, &str)],
+) -> Client {
     let mut client = Client::connect(&cluster.bootstrap_of(brokers[0]));
     create_topic_on(&mut client, topic, brokers);
     let defaults = TIERED_TOPIC.iter().filter(|(key, _)| extra.iter().all(|it| it.0 != *key));
@@ -55,7 +63,7 @@ fn assert_intact(client: &mut Client, partition: Partition<'_>, end: i64) {
 }
 
 /// Waits until every running node shows exactly these replicas in the ISR of partition 0.
-fn wait_for_isr(cluster: &Cluster, topic: &str, replicas: &[i32]) {
+pub(super) fn wait_for_isr(cluster: &Cluster, topic: &str, replicas: &[i32]) {
     for id in cluster.running() {
         wait_until(&format!("node {id} sees the ISR {replicas:?} for {topic}"), || {
             let isr = cluster.metadata(id, Some(topic))?.topics.pop()?.partitions.pop()?.isr_nodes;
@@ -123,40 +131,60 @@ fn new_replicas_copy_only_the_local_tail_and_keep_the_producer_state() {
     cluster.stop_together(&NODES);
 }
 
+/// Elects node 2 after node 1 has stopped.
+pub(super) fn elect_uncleanly(cluster: &Cluster, topic: &str) {
+    cluster.wait_until_fenced(1);
+    let mut elect = Command::new(barnabas_binary());
+    elect.args(["cluster", "elect", topic, "--unclean", "--yes", "--bootstrap"]);
+    let _ = output_of(elect.arg(cluster.bootstrap_of(2)), "").ok();
+}
+
+/// Returns the largest leader epoch up to `leader_epoch`, and its end offset.
+fn end_of_epoch(client: &mut Client, topic: &str, leader_epoch: i32) -> (i32, i64) {
+    let partitions = vec![OffsetForLeaderPartition { leader_epoch, ..Default::default() }];
+    let topics = vec![OffsetForLeaderTopic { topic: topic.into(), partitions }];
+    let request = offset_for_leader_epoch::Request { replica_id: -1, topics };
+    let found = client.call(4, &request).topics.remove(0).partitions.remove(0);
+    (found.leader_epoch, found.end_offset)
+}
+
 #[test]
-fn an_unclean_leader_continues_at_the_end_of_the_bucket_without_the_store() {
+fn an_unclean_leader_continues_with_the_producers_and_epochs_of_the_bucket() {
     let bucket = TestBucket::directory();
     let mut cluster = tiered_cluster(&bucket, &[("min.insync.replicas", "1")]);
     let partition = ("unclean", 0);
     let mut leader = create_on(&cluster, partition.0, &[1, 2], &[]);
-    produce(&mut leader, partition, 0..50);
+    assert_eq!(send_first_batch(&mut leader, partition), 0);
+    produce(&mut leader, partition, 1..50);
     cluster.stop(2);
+    cluster.stop(1);
+    cluster.launch(1);
+    cluster.wait_until_serving(1);
     let mut leader = connect_to_leader(&cluster, partition);
     produce(&mut leader, partition, 50..200);
     wait_until_only_remote(&mut leader, partition, 200);
+    assert_eq!(end_of_epoch(&mut leader, partition.0, 0), (0, 50));
 
     // Node 2 can neither fetch nor download the records that it lacks.
     bucket.suspend();
     produce(&mut leader, partition, 200..230);
     cluster.start_all();
     cluster.stop(1);
-    cluster.wait_until_fenced(1);
-    let mut elect = Command::new(barnabas_binary());
-    elect.args(["cluster", "elect", partition.0, "--unclean", "--yes", "--bootstrap"]);
-    let _ = output_of(elect.arg(cluster.bootstrap_of(2)), "").ok();
+    elect_uncleanly(&cluster, partition.0);
+    let _ = cluster.broker(2).process().wait_for_line("the new leader cannot start at the end");
+    bucket.resume();
     let mut leader = connect_to_leader(&cluster, partition);
     assert_eq!(list_offset(&mut leader, partition, EARLIEST_LOCAL), Ok(200));
-    assert_eq!(list_offset(&mut leader, partition, EARLIEST), Ok(0));
-    produce(&mut leader, partition, 200..210);
+    assert_eq!(end_of_epoch(&mut leader, partition.0, 0), (0, 50));
+    assert_intact(&mut leader, partition, 200);
 
     // The old leader truncates its longer log, and needs no store for that.
+    bucket.suspend();
+    produce(&mut leader, partition, 200..210);
     cluster.start_all();
     wait_for_isr(&cluster, partition.0, &[1, 2]);
     bucket.resume();
-    assert_records(&mut connect_to_leader(&cluster, partition), partition, 0..210);
-    let mut leader = reassign(&cluster, partition.0, &[1]);
-    assert_eq!(list_offset(&mut leader, partition, LATEST), Ok(210));
-    assert_records(&mut leader, partition, 0..210);
+    assert_intact(&mut reassign(&cluster, partition.0, &[1]), partition, 210);
     cluster.stop_together(&NODES);
 }
 

@@ -2,7 +2,9 @@
 //!
 //! A test waits for a backup by repeating a dry run on the new cluster while the previous one is still running.
 
-mod contents;
+mod backups;
+pub(super) mod contents;
+mod identifiers;
 mod runbook;
 mod schemas;
 
@@ -204,7 +206,7 @@ fn a_destroyed_cluster_is_restored_on_fewer_brokers() {
 
     let (id, leader_epoch) = topic_id(&second, "orders");
     assert!(id == orders_id && leader_epoch >= 1_000_000, "{id} {leader_epoch}");
-    assert!(start_producer(&second, &secured).1.id > producer_id + (1 << 31));
+    assert!(start_producer(&second, &secured).1.id.abs_diff(producer_id) > 1_000);
     let recent = admin.run("config get --topic recent").ok();
     assert!(
         recent.lines().any(|it| it.starts_with("retention.ms") && it.contains("-1")),
@@ -345,4 +347,43 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     bucket.wait_until_empty("offsets/1/");
     new.stop();
     old.stop();
+}
+
+#[test]
+fn a_failed_restore_is_aborted_without_the_bucket() {
+    let bucket = TestBucket::directory();
+    let node = || tiered_node(&bucket).with("offsets.topic.num.partitions", "1");
+    let lost = node();
+    let broker = lost.start();
+    let client = &mut Client::connect(&lost.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    produce(client, ORDERS, 0..10);
+    wait_until_uploaded(client, ORDERS, 10);
+    let _ = Cli::anonymous(lost.bootstrap()).run("group seek g --topic orders --to 4 --yes").ok();
+    wait_until("the offsets have a backup", || bucket.keys("offsets/1/groups-0/").pop());
+    contents::wait_for_backups(client, &bucket);
+    broker.kill();
+
+    let in_use = with_existing_topic(node(), "own");
+    let broker = in_use.start();
+    let cli = Cli::anonymous(in_use.bootstrap());
+    assert_contains(&cli.restore(&bucket, "--abort --yes").failed(), &["nothing to abort"]);
+    let blocking_file = bucket.path().join("offsets/2");
+    fs::write(&blocking_file, "").unwrap();
+    assert_contains(&cli.restore(&bucket, "--yes --force").failed(), &["restore is incomplete"]);
+    broker.stop();
+    bucket.suspend();
+    let _broker = in_use.start();
+    assert_contains(&cli.restore(&bucket, "--abort --yes").ok(), &["this cluster: orders\n"]);
+    bucket.resume();
+    let client = &mut Client::connect(&in_use.bootstrap());
+    produce(client, ("own", 0), 0..10);
+    assert!(!cli.run("topic list").ok().contains("orders"));
+    assert_contains(&cli.restore(&bucket, "--yes --force").failed(), &["cannot use its ID"]);
+
+    fs::remove_file(blocking_file).unwrap();
+    let empty = node();
+    let _broker = empty.start();
+    let _ = Cli::anonymous(empty.bootstrap()).restore(&bucket, "--yes --force").ok();
+    assert_records(&mut Client::connect(&empty.bootstrap()), ORDERS, 0..10);
 }

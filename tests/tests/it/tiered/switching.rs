@@ -10,10 +10,10 @@ use tests::topics::create_topic_on;
 use super::*;
 use crate::commands::run_cli;
 
-const ENABLE: &str = "remote.storage.enable=true retention.ms=-1";
-const DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
+pub(super) const ENABLE: &str = "remote.storage.enable=true retention.ms=-1";
+pub(super) const DISABLE: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 
-fn set(cluster: &Cluster, topic: &str, configs: &str) {
+pub(super) fn set(cluster: &Cluster, topic: &str, configs: &str) {
     let _ =
         run_cli(&cluster.bootstrap(), &format!("config set --topic {topic} {configs} --yes")).ok();
 }

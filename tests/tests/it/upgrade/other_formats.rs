@@ -95,7 +95,10 @@ fn directory_of_a_newer_release_is_rejected_and_unchanged() {
 fn newer_metadata_folder_is_rejected() {
     let fixture = FixtureNode::unpack(&current_fixture());
     let folder = fixture.node.data().join(METADATA_DIR);
-    edit(&folder.join("origin"), |bytes| bytes[0] = 2);
+    edit(&folder.join("origin"), |bytes| {
+        *bytes = vec![2];
+        bytes.extend(crc32c(bytes).to_le_bytes());
+    });
     let expected = "origin has format 2, written by a newer release";
     assert_rejected(&fixture.node, expected, |path| path.starts_with(&folder));
 }

@@ -291,6 +291,7 @@ impl ShareStateMachine {
         let mut snapshot = snapshot.next(now.wall_ms);
         snapshot.state_epoch = state_epoch;
         snapshot.leader_epoch = leader_epoch;
+        snapshot.written_epoch = leader_epoch;
         snapshot.leader_stamp = stamp;
         snapshot.merge(state);
         self.change(out, key, StateChange::Snapshot(snapshot));
@@ -301,6 +302,7 @@ impl ShareStateMachine {
         let unknown = || StateSummary {
             state_epoch: 0,
             leader_epoch: 0,
+            written_epoch: -1,
             start_offset: NO_OFFSET,
             complete_count: -1,
         };
@@ -327,6 +329,7 @@ impl From<&ShareSnapshot> for StateSummary {
         Self {
             state_epoch: snapshot.state_epoch,
             leader_epoch: snapshot.leader_epoch.max(0),
+            written_epoch: snapshot.written_epoch,
             start_offset: snapshot.start_offset,
             complete_count: snapshot.complete_count,
         }

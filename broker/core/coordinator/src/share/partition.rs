@@ -190,7 +190,7 @@ impl SharePartition {
 
     fn restore_batch(&mut self, batch: &StateBatch) {
         let (first, last) = (batch.first.max(self.start), batch.last);
-        if first > last {
+        if first > last || batch.is_undelivered() {
             return;
         }
         // Offsets between persisted batches have never been acknowledged.

@@ -49,6 +49,13 @@ pub struct StateBatch {
     pub deliveries: i16,
 }
 
+impl StateBatch {
+    /// Returns whether these records have the same state as those outside all batches.
+    pub(super) fn is_undelivered(&self) -> bool {
+        self.state == RecordState::Available && self.deliveries == 0
+    }
+}
+
 /// A share partition's state from its start offset on. Offsets outside the batches have no recorded state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PersistedState {
@@ -56,6 +63,31 @@ pub struct PersistedState {
     /// The number of completed records after the start offset, or -1 if unknown.
     pub complete_count: i32,
     pub batches: Vec<StateBatch>,
+}
+
+impl PersistedState {
+    /// Returns the state in which the offsets from `end` on are undelivered, or `None` if they already are.
+    ///
+    /// The result lists these offsets as available, so that a write of it replaces their stored state.
+    pub fn truncated(&self, end: i64) -> Option<Self> {
+        let is_affected = |batch: &StateBatch| batch.last >= end && !batch.is_undelivered();
+        if self.start_offset <= end && !self.batches.iter().any(is_affected) {
+            return None;
+        }
+        let kept = self.batches.iter().filter(|batch| batch.first < end);
+        let mut batches: Vec<_> =
+            kept.map(|batch| StateBatch { last: batch.last.min(end - 1), ..*batch }).collect();
+        if let Some(last) = self.batches.last().map(|batch| batch.last).filter(|last| *last >= end)
+        {
+            batches.push(StateBatch {
+                first: end,
+                last,
+                state: RecordState::Available,
+                deliveries: 0,
+            });
+        }
+        Some(Self { start_offset: self.start_offset.min(end), complete_count: -1, batches })
+    }
 }
 
 /// The start offset before one has been chosen.
@@ -106,4 +138,31 @@ pub fn persisted_state(
         StateBatch { first: range.first, last: range.last, state, deliveries }
     });
     PersistedState { start_offset, complete_count, batches: batches.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(start_offset: i64, batches: &[(i64, i64, RecordState, i16)]) -> PersistedState {
+        let batch =
+            |&(first, last, state, deliveries)| StateBatch { first, last, state, deliveries };
+        PersistedState {
+            start_offset,
+            complete_count: -1,
+            batches: batches.iter().map(batch).collect(),
+        }
+    }
+
+    #[test]
+    fn truncation_makes_the_lost_offsets_available_once() {
+        use RecordState::{Acknowledged, Available};
+        let stored = state(5, &[(7, 12, Acknowledged, 1), (15, 20, Available, 2)]);
+        assert_eq!(stored.truncated(21), None);
+        let within = state(5, &[(7, 9, Acknowledged, 1), (10, 20, Available, 0)]);
+        assert_eq!(stored.truncated(10).as_ref(), Some(&within));
+        assert_eq!(within.truncated(10), None);
+        assert_eq!(stored.truncated(2), Some(state(2, &[(2, 20, Available, 0)])));
+        assert_eq!(state(5, &[]).truncated(2), Some(state(2, &[])));
+    }
 }

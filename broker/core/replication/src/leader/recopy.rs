@@ -1,4 +1,4 @@
-//! The steps with which a leader makes an incomplete follower copy the log again.
+//! The steps with which a leader makes an incomplete or damaged follower copy the log again.
 //!
 //! Invariant: a follower is instructed to discard its log only after the metadata has shown it outside the ISR and the
 //! ELR, with two other replicas in sync. It cannot rejoin until a fetch shows that it has done so.
@@ -6,6 +6,7 @@
 use protocol_codec::{BrokerId, Offset};
 
 use super::{FollowerState, LeaderState, PendingIsr};
+use crate::repair::Health;
 
 /// The progress of a follower's new copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub(crate) struct FollowerStart {
     pub offset: Offset,
     /// The follower's own retention has deleted the earlier records.
     pub is_expired: bool,
+    /// The follower has a damage that only a new copy can repair.
+    pub needs_copy: bool,
 }
 
 impl Recopy {
@@ -52,13 +55,15 @@ impl LeaderState {
         self.followers.iter().all(|follower| follower.end.is_some() || !is_electable(follower.id))
     }
 
-    /// Returns the in-sync followers whose logs start after `offset`.
-    pub(crate) fn followers_starting_after(&self, offset: Offset) -> Vec<FollowerStart> {
+    /// Returns the in-sync followers whose logs start after `offset`, or need a new copy.
+    pub(crate) fn incomplete_followers(&self, offset: Offset) -> Vec<FollowerStart> {
         let start = |follower: &FollowerState| {
+            let needs_copy = follower.health == Health::NeedsCopy;
             Some(FollowerStart {
                 broker_id: follower.id,
                 broker_epoch: follower.broker_epoch,
-                offset: follower.log_start.filter(|start| *start > offset)?,
+                offset: follower.log_start.filter(|start| *start > offset || needs_copy)?,
+                needs_copy,
                 is_expired: follower.is_start_expired,
             })
         };
@@ -81,11 +86,18 @@ impl LeaderState {
         let can_spare = self.change == PendingIsr::None
             && self.is_in_sync(id)
             && self.isr.len() > min_isr.max(2)
+            && self.intact_followers().any(|follower| follower.id != id)
             && self.followers.iter().all(|follower| follower.recopy != Recopy::LeavingIsr);
         let follower = self.followers.iter_mut().find(|follower| can_spare && follower.id == id);
         let Some(follower) = follower else { return false };
         follower.recopy = Recopy::LeavingIsr;
         true
+    }
+
+    /// Returns the in-sync followers that have fetched and have reported no damage.
+    pub(super) fn intact_followers(&self) -> impl Iterator<Item = &FollowerState> {
+        let in_sync = self.followers.iter().filter(|follower| self.is_in_sync(follower.id));
+        in_sync.filter(|follower| follower.end.is_some() && follower.health == Health::Intact)
     }
 
     /// Returns whether a follower has yet to discard its log.

@@ -1,4 +1,4 @@
-//! Moves the leadership away from a failed log.
+//! Moves the leadership away from a failed or damaged log.
 //!
 //! The same bug can fail every replica. A failed replica does not fetch, so it cannot rejoin the ISR and the leadership
 //! cannot move in a circle. A leader without enough working followers stays, because it still serves reads.
@@ -8,8 +8,15 @@ use controller::command::InSyncReplica;
 use super::{IsrProposal, LeaderOffsets, LeaderState, PendingIsr};
 
 impl LeaderState {
+    /// Returns whether a damaged leader should resign. It stays unless every possible successor is intact, so that
+    /// damaged replicas do not take turns.
+    pub(crate) fn has_intact_successors(&self, log: LeaderOffsets) -> bool {
+        let successors = self.intact_followers().filter(|it| it.end >= Some(log.high_watermark));
+        successors.count() + 1 == self.isr.len()
+    }
+
     /// Proposes the ISR without this broker, once `min_isr` in-sync followers have fetched after the first call. A lost
-    /// proposal is repeated first. Call it periodically after the log has failed.
+    /// proposal is repeated first. Call it periodically while the log is unfit to lead.
     #[cold]
     pub(crate) fn resign(
         &mut self,
@@ -29,6 +36,7 @@ impl LeaderState {
         let isr: Vec<_> = in_sync
             .map(|it| InSyncReplica { broker_id: it.id, broker_epoch: it.broker_epoch })
             .collect();
+        self.incomplete.proposed = self.incomplete_replicas();
         self.change = PendingIsr::InFlight(isr.clone());
         Some(self.proposal(isr))
     }

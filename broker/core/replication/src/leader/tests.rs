@@ -76,6 +76,7 @@ fn registered<'a>(
         isr,
         has_elr,
         last_remaining: None,
+        incomplete: &[],
     }
 }
 
@@ -382,6 +383,8 @@ fn a_follower_discards_its_log_only_while_two_other_replicas_are_in_sync() {
         [(2, &[][..], true), (2, &[follower][..], false), (1, &[][..], false)]
     {
         let mut scenario = Scenario::with_isr(&[0, 1, 2]);
+        assert!(!scenario.leader.start_recopy(follower, 2), "broker 1 is not known to be intact");
+        scenario.fetch(1, 10, 0);
         assert!(scenario.leader.start_recopy(follower, 2));
         assert!(!scenario.leader.start_recopy(BrokerId(1), 2));
         assert_eq!(scenario.proposed(1), Some(vec![0, 1]));
@@ -473,4 +476,21 @@ fn a_resignation_reports_no_fsync_and_is_repeated_after_a_backoff() {
         assert_eq!(scenario.leader.resign(scenario.log, 1, 3), None);
         assert_eq!(scenario.leader.resign(scenario.log, 1, 2 + RETRY_BACKOFF_MS), Some(proposal));
     }
+}
+
+#[test]
+fn a_later_start_offset_changes_the_metadata_only_once_a_check_has_confirmed_it() {
+    let mut scenario = Scenario::with_isr(&[0, 1, 2]);
+    scenario.fetch(1, 10, 0);
+    scenario.fetch(2, 10, 0);
+    scenario.leader.followers[1].log_start = Some(Offset(4));
+    assert_eq!(scenario.proposed(1), None, "retention may just have run");
+    scenario.leader.set_has_incomplete_follower(true);
+    assert_eq!(scenario.leader.propose(scenario.log, 1).unwrap().incomplete, [BrokerId(2)]);
+
+    let listed = RegisteredState { incomplete: &[BrokerId(2)], ..registered(2, &REPLICAS, &[]) };
+    scenario.leader.apply_metadata(listed, 2);
+    assert_eq!(scenario.proposed(2), None);
+    scenario.fetch(2, 10, 3);
+    assert!(scenario.leader.propose(scenario.log, 3).unwrap().incomplete.is_empty());
 }

@@ -40,6 +40,8 @@ impl LeaderState {
         self.change == PendingIsr::None
             && !self.has_elr
             && !self.is_last_remaining
+            && self.incomplete.registered.is_empty()
+            && !self.must_report_incomplete()
             && log.high_watermark == log.end
             && self.followers.iter().all(is_follower_stable)
     }

@@ -4,6 +4,7 @@
 //! the disk.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::Log;
@@ -11,7 +12,8 @@ use storage::Log;
 use super::Partition;
 use crate::completeness::{OwnLog, Remedy};
 use crate::fetch_tags::LeaderTags;
-use crate::leader::{FollowerFetch, FollowerStart, LeaderState};
+use crate::leader::{FollowerFetch, FollowerStart, LeaderState, OwnStart};
+use crate::repair::{Health, RepairKind};
 
 /// The result of comparing this replica's log start offset with those of the others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +32,23 @@ pub(crate) enum StartComparison {
 }
 
 impl Partition {
+    /// Returns the damage of this replica's open log.
+    #[inline]
+    pub(crate) fn health(&self) -> Health {
+        Health::from_wire(self.health.load(Ordering::Acquire))
+    }
+
+    /// Sets the result of [`Partition::health`], and returns the previous one.
+    pub(crate) fn set_health(&self, health: Health) -> Health {
+        Health::from_wire(self.health.swap(health as i8, Ordering::AcqRel))
+    }
+
+    /// Records that this follower has discarded its log in order to repair it.
+    pub(crate) fn note_recopy(&self) {
+        self.set_health(Health::Intact);
+        self.shared.repairs.record(RepairKind::Log);
+    }
+
     /// Schedules a call of [`Partition::compare_starts`], if there are other replicas.
     pub(crate) fn schedule_start_check(&self) {
         if self.has_followers() && self.completeness.lock().schedule_check() {
@@ -68,6 +87,16 @@ impl Partition {
             && self.completeness.lock().expects_takeover(self.shared.clock.monotonic_ms())
     }
 
+    /// Returns the state of this leader's log for its report of the incomplete replicas.
+    #[inline]
+    pub(super) fn own_start(&self, log: &Log, is_damaged: bool) -> OwnStart {
+        let log_start = log.log_start_offset();
+        let confirmed_start = log.confirmed_start_offset();
+        let is_unexplained = confirmed_start < log_start && !log.is_start_expired();
+        let awaits_takeover = is_unexplained && self.may_be_incomplete(log);
+        OwnStart { log_start, confirmed_start, is_unexplained, awaits_takeover, is_damaged }
+    }
+
     /// Records the leader's log start offset and confirmed start offset.
     pub(crate) fn note_leader_start(&self, start: Offset, confirmed: Offset) {
         if self.completeness.lock().on_leader_start(start, confirmed) {
@@ -93,8 +122,10 @@ impl Partition {
         log_start: Offset,
     ) -> LeaderTags {
         let Some(log) = self.log() else { return LeaderTags::default() };
+        let confirmed_start = Some(log.confirmed_start_offset()).filter(|start| *start < log_start);
         LeaderTags {
-            confirmed_start: Some(log.confirmed_start_offset()).filter(|start| *start < log_start),
+            confirmed_start,
+            log_bytes: confirmed_start.map_or(0, |_| log.size()),
             removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
             is_tiered: log.config().remote_storage_enable,
             // Only a follower outside the ISR discards its log, so a healthy partition needs no lock here.
@@ -121,7 +152,7 @@ impl Partition {
             self.shared.start_checks.record_recopy(self, id, fetch.broker_epoch);
         }
         let (start, confirmed) = (log.log_start_offset(), log.confirmed_start_offset());
-        if fetch.log_start > Some(start) {
+        if fetch.log_start > Some(start) || fetch.tags.health == Health::NeedsCopy {
             self.schedule_start_check();
         }
         if confirmed >= start {
@@ -167,11 +198,15 @@ impl Partition {
             Some(state) if state.has_active_recopy(self.shared.clock.monotonic_ms()) => {
                 return StartComparison::Recopying;
             }
-            state => state.map(|state| state.followers_starting_after(start)).unwrap_or_default(),
+            state => state.map(|state| state.incomplete_followers(start)).unwrap_or_default(),
         };
         let mut result = StartComparison::Complete;
         later.retain(|follower| {
-            let remedy = self.apply_remedy(log, follower.offset);
+            let remedy = if follower.needs_copy {
+                Remedy::Repair
+            } else {
+                self.apply_remedy(log, follower.offset)
+            };
             match remedy {
                 Remedy::Wait => result = StartComparison::Undecided,
                 Remedy::Tolerate => result = StartComparison::Tolerated,
@@ -179,6 +214,10 @@ impl Partition {
             }
             remedy == Remedy::Repair
         });
+        if let Some(state) = self.followers.lock().as_mut() {
+            state.set_has_incomplete_follower(!later.is_empty());
+        }
+        self.schedule_isr_check();
         if later.is_empty() { result } else { StartComparison::FollowersIncomplete(later) }
     }
 
@@ -201,7 +240,7 @@ impl Partition {
 
     /// Makes an in-sync follower copy the log again. Returns `false` if the ISR cannot spare the follower now.
     pub(crate) fn start_recopy(self: &Arc<Self>, follower: BrokerId) -> bool {
-        let Some(log) = self.log() else { return false };
+        let Some(log) = self.log().filter(|log| !log.is_under_repair()) else { return false };
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let has_started = self
             .followers

@@ -82,7 +82,7 @@ pub enum CopyError {
     Start(#[from] DeleteRecordsError),
     /// A retry cannot succeed.
     #[error(
-        "cannot truncate to offset {offset}, because tiered storage has the offsets below \
+        "cannot truncate to offset {offset}, because tiered storage needs the offsets below \
          {remote_end}: delete the topic to copy it again"
     )]
     Uploaded { offset: Offset, remote_end: Offset },
@@ -187,6 +187,7 @@ impl Partition {
         }
         log.delete_records_before(start_offset)?;
         self.wake_waiters();
+        self.request_start_checkpoint();
         Ok(None)
     }
 
@@ -291,8 +292,10 @@ impl Partition {
     }
 }
 
+/// Returns the end of the uploaded records and of the markers of their transactions. The source of a failback may have
+/// ended those transactions differently.
 fn remote_end(log: &Log) -> Offset {
-    log.remote().map_or(Offset::ZERO, |range| range.end_offset)
+    log.remote().map_or(Offset::ZERO, |range| range.markers_end.map_or(range.end_offset, |it| it.0))
 }
 
 /// Returns the first offset of `log` that the source does not share, if there is one. It is below `point` if this
@@ -313,7 +316,8 @@ pub(super) fn truncate_to_common_end(
         return Ok(());
     };
     let restarts = offset < log.log_start_offset() || log.may_be_compacted_past(offset);
-    let to = if restarts { remote_end(&log) } else { offset };
+    let to =
+        if restarts { log.remote().map_or(Offset::ZERO, |range| range.end_offset) } else { offset };
     tracing::warn!(
         partition = %log.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
         "Truncating to offset {to}, because the source cluster lacks the records from offset {offset} on"

@@ -13,6 +13,7 @@ use crate::leader::{
     self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
     LeaderState, ProposalResult, ReadableReplica, RegisteredState,
 };
+use crate::repair::Health;
 
 impl Partition {
     /// Replaces the log's view of the replicas. Followers need it too, because any of them may become the leader and
@@ -199,7 +200,9 @@ impl Partition {
             self.state.set_depends_on_full_disks(depends_on_full_disks);
         }
         let before = offsets(log);
-        if log.has_failed()
+        let is_damaged = self.health() != Health::Intact;
+        state.set_own_start(self.own_start(log, is_damaged));
+        if (log.has_failed() || is_damaged && state.has_intact_successors(before))
             && let Some(proposal) = state.resign(before, min_isr, now_ms)
         {
             drop(followers);
@@ -216,6 +219,29 @@ impl Partition {
             leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
             leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
         });
+        self.flush_if_awaited(log, state, min_isr);
+        if self.is_hung() {
+            // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
+            return false;
+        }
+        // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
+        let proposal = match state.propose_checked(&self.topic_partition, offsets(log), now_ms) {
+            Ok(Some(proposal)) => proposal,
+            Ok(None) => {
+                return state.is_stable(offsets(log), now_ms) && !log.has_failed() && !is_damaged;
+            }
+            Err(violation) => {
+                log.stop(&violation);
+                return false;
+            }
+        };
+        drop(followers);
+        self.shared.isr_changes.push(self.clone(), proposal);
+        false
+    }
+
+    /// Requests the fsync that the controller waits for, if any, and records its completion.
+    fn flush_if_awaited(self: &Arc<Self>, log: &Arc<Log>, state: &mut LeaderState, min_isr: usize) {
         // The fsync completes a reassignment, which must not remove a follower that is about to take over.
         if let Some(target) = state.flush_target(offsets(log), min_isr)
             && !(self.may_be_incomplete(log)
@@ -231,22 +257,6 @@ impl Partition {
                 state.flushed();
             }
         }
-        if self.is_hung() {
-            // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
-            return false;
-        }
-        // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
-        let proposal = match state.propose_checked(&self.topic_partition, offsets(log), now_ms) {
-            Ok(Some(proposal)) => proposal,
-            Ok(None) => return state.is_stable(offsets(log), now_ms) && !log.has_failed(),
-            Err(violation) => {
-                log.stop(&violation);
-                return false;
-            }
-        };
-        drop(followers);
-        self.shared.isr_changes.push(self.clone(), proposal);
-        false
     }
 
     /// Returns whether this leader cannot determine the latest committed offset yet (KIP-207).
@@ -286,6 +296,7 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
         isr: &registration.isr,
         has_elr: registration.has_elr(),
         last_remaining: registration.last_remaining_replica(),
+        incomplete: &registration.incomplete_replicas,
     }
 }
 

@@ -21,6 +21,8 @@ pub struct StartChecks {
     /// lasting cause cannot start a loop.
     pub(crate) recopies: Mutex<HashMap<(PartitionId, BrokerId), i64>>,
     pub(crate) incomplete: AtomicUsize,
+    /// Starts a checkpoint of the log start offsets.
+    pub(crate) checkpoint: Notify,
 }
 
 impl StartChecks {
@@ -41,6 +43,19 @@ impl StartChecks {
     /// Returns the number of local replicas with unexpired records that another replica lacks.
     pub fn incomplete_count(&self) -> usize {
         self.incomplete.load(Ordering::Relaxed)
+    }
+}
+
+impl Partition {
+    /// Makes the deletion of the records below the confirmed start offset durable soon. On a full disk, the log manager
+    /// tries that every second anyway.
+    pub(crate) fn request_start_checkpoint(&self) {
+        if let Some(log) = self.log()
+            && log.durable_start_offset() < log.confirmed_start_offset()
+            && !log.dir().is_full()
+        {
+            self.shared.start_checks.checkpoint.notify_one();
+        }
     }
 }
 

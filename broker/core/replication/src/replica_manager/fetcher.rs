@@ -15,6 +15,7 @@
 
 pub(crate) mod follow;
 pub mod session;
+mod start_reports;
 pub mod suspected_leaders;
 mod task;
 

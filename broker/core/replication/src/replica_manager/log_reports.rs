@@ -1,6 +1,9 @@
 //! Reports the logs of leaderless partitions to the active controller, which compares them and elects the most
 //! complete replica (unclean recovery, KIP-966).
 //!
+//! A replica without a log also reports while it is in the ELR of a partition that another broker leads. The controller
+//! then removes it from the ELR, which allows its repair.
+//!
 //! The controller keeps the reports in memory only. The broker therefore repeats them, after every metadata change
 //! and at a fixed interval, until the partitions have leaders. The task sleeps while all partitions have one.
 
@@ -74,16 +77,26 @@ impl ReplicaManager {
     /// Returns a report for each replica on this broker whose partition has no working leader.
     pub fn log_reports(&self) -> Vec<LogReport> {
         let all_dirs_online = self.logs().all_online();
-        self.topics()
-            .partitions()
-            .filter_map(|replica| replica.log_report(all_dirs_online))
-            .collect()
+        let report = |replica: &Arc<Partition>| {
+            let mut report = replica.log_report(all_dirs_online)?;
+            if replica.log().is_none()
+                && let Some(high_watermark) =
+                    self.logs().damaged_high_watermark(replica.topic_partition())
+            {
+                report.state = LogState::Damaged { high_watermark };
+            }
+            Some(report)
+        };
+        self.topics().partitions().filter_map(report).collect()
     }
 }
 
 impl Partition {
     fn needs_log_report(&self) -> bool {
-        self.leadership().leader.is_none() || self.is_leader() && self.log().is_none()
+        let replication = self.replication();
+        let is_in_elr = replication.is_electable_here && !replication.is_in_sync_here;
+        self.leadership().leader.is_none()
+            || (self.is_leader() || is_in_elr) && self.log().is_none()
     }
 
     /// Returns the state of this replica's log, or `None` if the partition has a working leader.

@@ -13,12 +13,15 @@ use storage::{RemoteRange, catch_panic};
 use super::ReplicaManager;
 use crate::Partition;
 use crate::node::NodeContext;
+use crate::partition::LeaderBootstrap;
+use crate::remote_log::RemoteLog;
 
 /// The interval between attempts to reset a log on a hung or full disk.
 const RESET_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The leaders that await a reset, with their current metadata.
-pub(super) type PendingResets = BTreeMap<PartitionId, (Arc<Partition>, Arc<PartitionRegistration>)>;
+pub(super) type PendingResets =
+    BTreeMap<PartitionId, (Arc<Partition>, Arc<PartitionRegistration>, LeaderBootstrap)>;
 
 /// Returns the range of a partition that is in the bucket, or `None` if it has never been tiered.
 pub(super) fn remote_range(image: &MetadataImage, id: PartitionId) -> Option<RemoteRange> {
@@ -28,6 +31,7 @@ pub(super) fn remote_range(image: &MetadataImage, id: PartitionId) -> Option<Rem
         last_epoch: pointer.last_epoch,
         min_local_offset: pointer.min_local_offset,
         commit_epoch: pointer.manifest.map(|id| id.leader_epoch),
+        markers_end: pointer.markers_end,
     })
 }
 
@@ -52,23 +56,32 @@ impl ReplicaManager {
         }
     }
 
-    /// Resets the logs of the leaders that await a reset, including those among the `changed` partitions.
-    pub(super) fn reset_leaders(&self, changed: &[Arc<Partition>], image: &MetadataImage) {
+    /// Resets the logs of the leaders that await a reset, including those among the `changed` partitions. A
+    /// download starts only with `remote_log`. Returns the time until the next attempt is due.
+    pub(super) fn reset_leaders(
+        &self,
+        changed: &[Arc<Partition>],
+        image: &MetadataImage,
+        remote_log: Option<&Arc<dyn RemoteLog>>,
+    ) -> Duration {
         let mut pending = self.pending_resets.lock();
         for partition in changed.iter().filter(|partition| partition.awaits_reset()) {
             let id = (partition.topic_id(), partition.topic_partition().partition);
             let registration = image.topics.by_id(&id.0).and_then(|topic| topic.partition(id.1));
-            pending.extend(registration.map(|found| (id, (partition.clone(), found.clone()))));
+            pending
+                .extend(registration.map(|found| (id, (partition.clone(), found.clone(), None))));
         }
         // Earlier metadata may name this broker as the leader that its previous process was. If a power failure has
-        // shortened the log, the broker is about to become a follower, and a reset would lose its producer state.
+        // shortened the log, the broker is about to become a follower, and a reset would discard its local records.
         let own = image.brokers.get(self.shared.node_id);
         let is_registered = own.is_some_and(|own| own.epoch == self.shared.epoch.get());
-        pending.retain(|_, (partition, registration)| {
+        let mut delay = RESET_RETRY_INTERVAL;
+        pending.retain(|_, (partition, registration, bootstrap)| {
             let is_pending = || partition.awaits_reset() && self.contains(partition);
             if is_registered && is_pending() {
                 let activity = format_args!("resetting the log of {}", partition.topic_partition());
-                catch_panic(activity, || partition.reset_to_remote(registration));
+                let reset = || partition.reset_to_remote(registration, remote_log, bootstrap);
+                delay = catch_panic(activity, reset).flatten().map_or(delay, |it| it.min(delay));
             }
             is_pending()
         });
@@ -77,6 +90,7 @@ impl ReplicaManager {
         if is_postponed {
             self.reset_postponed.notify_one();
         }
+        if is_postponed { delay } else { Duration::ZERO }
     }
 
     /// Waits until [`Self::retry_resets`] has work, which requires tiered storage or a mirror.
@@ -85,17 +99,17 @@ impl ReplicaManager {
         self.reset_postponed.notify_one();
     }
 
-    /// Retries the resets that a hung or full disk has prevented, until the process ends.
+    /// Retries the resets that need a download, or that a hung or full disk has prevented, until the process ends.
     pub async fn retry_resets(&self, node: &NodeContext) {
         loop {
             self.reset_postponed.notified().await;
-            tokio::time::sleep(RESET_RETRY_INTERVAL).await;
             // If another thread holds the lock, it notifies this task again or leaves nothing to do.
             if self.pending_resets.try_lock().is_some_and(|pending| !pending.is_empty()) {
-                blocking::allow(|| {
+                let delay = blocking::allow(|| {
                     let _roles = node.connectivity.lock_roles();
-                    self.reset_leaders(&[], &node.image());
+                    self.reset_leaders(&[], &node.image(), node.remote_log.as_ref())
                 });
+                tokio::time::sleep(delay).await;
             }
         }
     }

@@ -137,8 +137,7 @@ impl StartChecks {
 
     fn start_recopy(&self, partition: &Arc<Partition>, follower: &FollowerStart) -> bool {
         let last = self.recopies.lock().get(&(id_of(partition), follower.broker_id)).copied();
-        !follower.is_expired
-            && last != Some(follower.broker_epoch)
+        (follower.needs_copy || !follower.is_expired && last != Some(follower.broker_epoch))
             && partition.start_recopy(follower.broker_id)
     }
 }
@@ -162,7 +161,9 @@ impl Check {
                 %partition, "Requesting the leadership: the leader lacks the records below offset {offset}"
             ),
             StartComparison::FollowersIncomplete(followers) => {
-                for FollowerStart { broker_id, offset, .. } in followers {
+                for FollowerStart { broker_id, offset, .. } in
+                    followers.iter().filter(|it| !it.needs_copy)
+                {
                     tracing::warn!(%partition, "The replica on broker {broker_id} lacks the records below offset {offset}");
                 }
             }

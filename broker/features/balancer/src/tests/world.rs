@@ -287,6 +287,7 @@ impl World {
             flushed: true,
             take_over: false,
             resign: false,
+            incomplete: Vec::new(),
         };
         let broker_id = state.leader.unwrap();
         let broker_epoch = self.epoch(broker_id);

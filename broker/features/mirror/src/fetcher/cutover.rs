@@ -6,13 +6,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_replication::deletion::{DelayedDeleteRecords, await_deletions};
 use broker_replication::partition::copying::{CopyEnd, CopyError};
 use controller::command::MirrorReport;
 use controller::features::mirror::image::{AbortedTransaction, Cutover, CutoverPoint};
 use node_common::backoff::Backoff;
 use node_common::task::spawn;
-use protocol_codec::LeaderEpoch;
-use tokio::time::timeout;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
+use tokio::time::{Instant, timeout};
 
 use super::leader::{Assignment, Leader, Phase};
 
@@ -20,6 +21,9 @@ const RETRY_BACKOFF: Backoff = Backoff::from_millis(10, 500);
 
 /// The time after which a wait for the followers is shown as an error.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// The longest wait for the replicas to store the log start offset. It exceeds their pause between two checkpoints.
+const DURABLE_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the task of a leader that has entered `phase`, if that phase ends with a report.
 pub(super) fn start(leader: &Arc<Leader>, phase: Phase) {
@@ -66,12 +70,30 @@ async fn stop(
             ),
         }
     }
+    wait_for_durable_start(leader).await;
     let aborted = end.aborted.iter().map(|txn| AbortedTransaction {
         producer_id: txn.producer_id,
         first_offset: txn.first_offset,
     });
     let point = CutoverPoint { end_offset: end.offset, last_epoch: end.last_epoch };
     Ok(Some(MirrorReport::Stopped(Cutover { point, aborted: aborted.collect() })))
+}
+
+/// Waits until the in-sync replicas have durably deleted the records that the source has, because nothing repeats that
+/// after the cutover. A failover must not depend on free disk space, so the wait is limited.
+async fn wait_for_durable_start(leader: &Leader) {
+    let start = leader.log.confirmed_start_offset();
+    if start > Offset::ZERO && !leader.log.is_tiered() {
+        let mut deletion = DelayedDeleteRecords::new(leader.partition.clone(), start);
+        await_deletions(&[&mut deletion], Instant::now() + DURABLE_START_TIMEOUT).await;
+        if deletion.outcome().1 == ErrorCode::RequestTimedOut {
+            tracing::warn!(
+                partition = %leader.log.topic_partition(),
+                "Not all in-sync replicas have stored the log start offset {start}, so the earlier records can reappear \
+                 after a crash. Check their disks, and delete these records again"
+            );
+        }
+    }
 }
 
 fn finish_copy(leader: &Leader, first_local_epoch: LeaderEpoch) -> Result<CopyEnd, CopyError> {

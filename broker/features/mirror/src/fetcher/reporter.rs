@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use controller::command::{AdvanceStartOffsets, StartAdvance};
 use node_common::blocking;
-use node_common::task::spawn;
-use storage::LogManager;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::leader::{Leader, Leaders, Phase, Shared};
@@ -23,21 +21,14 @@ const LINGER: Duration = Duration::from_millis(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs until the task is aborted.
-pub(super) async fn run(
-    shared: Arc<Shared>,
-    logs: Arc<LogManager>,
-    leaders: watch::Receiver<Leaders>,
-) {
-    let (checkpoint, requests) = mpsc::channel(1);
-    spawn(checkpoint_starts(logs, requests));
+pub(super) async fn run(shared: Arc<Shared>, leaders: watch::Receiver<Leaders>) {
     let mut warned_at = Instant::now();
     loop {
         let _timed_out = timeout(INTERVAL, shared.needs_report.notified()).await;
         sleep(LINGER).await;
         let current = leaders.borrow().clone();
         submit_changes(&shared, &current).await;
-        let advances: Vec<_> =
-            current.values().filter_map(|it| advance_start(it, &checkpoint)).collect();
+        let advances: Vec<_> = current.values().filter_map(|it| advance_start(it)).collect();
         if !advances.is_empty() {
             // The next round repeats those that have failed.
             let results = shared.node.controller.submit(AdvanceStartOffsets(advances)).await;
@@ -47,14 +38,6 @@ pub(super) async fn run(
             warned_at = Instant::now();
             progress::warn(&shared.name, &current);
         }
-    }
-}
-
-/// Makes log start offsets durable, because no source restores them after a cutover. It has its own task, so that a hung
-/// disk delays no report.
-async fn checkpoint_starts(logs: Arc<LogManager>, mut requests: mpsc::Receiver<()>) {
-    while requests.recv().await.is_some() {
-        blocking::allow(|| logs.checkpoint_log_start_offsets());
     }
 }
 
@@ -86,7 +69,7 @@ async fn submit_changes(shared: &Shared, leaders: &Leaders) {
 }
 
 /// Follows the source's log start offset. Returns the change that a tiered log needs from the controller.
-fn advance_start(leader: &Leader, checkpoint: &mpsc::Sender<()>) -> Option<StartAdvance> {
+fn advance_start(leader: &Leader) -> Option<StartAdvance> {
     let status = leader.status.lock();
     let start = status.source.as_ref().filter(|_| status.phase == Phase::Fetch)?.start;
     drop(status);
@@ -94,9 +77,6 @@ fn advance_start(leader: &Leader, checkpoint: &mpsc::Sender<()>) -> Option<Start
         return None;
     }
     let result = blocking::allow(|| leader.partition.advance_start(leader.epoch, start));
-    if matches!(result, Ok(None)) {
-        let _already_requested = checkpoint.try_send(());
-    }
     result.unwrap_or_else(|error| {
         leader.status.lock().error = Some(error.to_string());
         None

@@ -48,7 +48,7 @@ impl Chunk {
         let start = from.map_or(log_start, |from| Offset(from.offset));
         let (mut batches, mut length, mut offset) = (Bytes::new(), 0, end.0);
         if start < end {
-            batches = log.read(start, CHUNK_BYTES, end, true)?.to_bytes()?;
+            batches = log.read_checked(start, CHUNK_BYTES, end, true)?.to_bytes()?;
         }
         for batch in split_batches(batches.clone()) {
             match batch {

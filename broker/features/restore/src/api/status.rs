@@ -2,6 +2,7 @@
 
 use broker_client::json_api::tier::{BrokerStatus, LastError, Usage, VerifiedSegment};
 use broker_tier::Tier;
+use broker_tier::owner::OwnerState;
 use controller::ApiError;
 use protocol_codec::{ErrorCode, Offset};
 
@@ -13,10 +14,12 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
         url: tier.bucket().url().to_owned(),
         suspended: tier.check_owner().err().map(|error| error.to_string()),
         is_read_only: tier.bucket().is_read_only(),
+        is_starting: tier.owner_state() == OwnerState::Starting,
         overdue_backup: tier.backup_age().and_then(|age| {
             let seconds = age.metadata.max(age.offsets).as_secs();
             Some(format!("the last confirmed backup is {seconds} s behind, and {}", age.error?))
         }),
+        missing_upload: tier.missing_upload(None),
         failed_reads: tier.reader().stats().fetch_errors,
         last_error: status
             .last_error
@@ -30,7 +33,14 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
             lag_bytes: partition.lag_bytes,
             lag_segments: partition.lag_segments,
             failing_partitions: partition.last_error.is_some().into(),
+            waiting_partitions: partition.waiting.is_some().into(),
         };
+        if let Some(cause) = partition.waiting {
+            let name = &partition.topic_partition;
+            broker
+                .waiting
+                .get_or_insert_with(|| format!("the upload of {name} waits, because {cause}"));
+        }
         broker.usage.add(&usage);
         broker.topics.entry(partition.topic_partition.topic.to_string()).or_default().add(&usage);
     }

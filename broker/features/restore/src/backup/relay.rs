@@ -1,6 +1,7 @@
-//! Uploads the offsets of a broker that cannot reach the bucket through another broker.
+//! Uploads the backups of a broker that cannot reach the bucket through another broker.
 //!
-//! Only the coordinator has the committed offsets in memory, so no other broker can take over their backup by itself.
+//! Only the coordinator has the committed offsets in memory, and only the leader backs up a schedule partition, so no other
+//! broker can take over by itself.
 
 use std::sync::Arc;
 
@@ -10,9 +11,11 @@ use broker_client::Client;
 use broker_client::json_api::tier::{RelayedBackup, TierRequest};
 use broker_client::json_api::{decode_response, encode_request};
 use broker_tier::backup::OffsetsKey;
+use broker_tier::backup::schedule::ScheduleKey;
 use broker_tier::{Tier, brokers_with_bucket};
 use controller::features::tier::image::BucketOwner;
 use protocol_codec::BrokerId;
+use serde::de::DeserializeOwned;
 
 use super::{Snapshot, Uploaded, upload_all};
 use crate::error::RestoreError;
@@ -31,11 +34,7 @@ pub(super) async fn send_all(
     mut snapshots: Vec<Snapshot>,
     uploaded: &mut Uploaded,
 ) -> bool {
-    let mut ids: Vec<BrokerId> =
-        brokers_with_bucket(&tier.image()).filter(|id| *id != tier.node_id()).collect();
-    ids.sort_by_cached_key(|_| tier.random());
-    for id in ids.into_iter().take(PEERS_MAX) {
-        let Some(client) = peers(id) else { continue };
+    for (id, client) in choose(tier, peers) {
         while let Some(new) = snapshots.last() {
             // A failed request may have been applied.
             uploaded.offsets.remove(&new.series);
@@ -50,19 +49,47 @@ pub(super) async fn send_all(
     snapshots.is_empty()
 }
 
+/// Sends a request to other brokers until one succeeds, and returns its response.
+pub(crate) async fn call_any<T: DeserializeOwned>(
+    tier: &Tier,
+    peers: &Peers,
+    request: &TierRequest,
+) -> Option<T> {
+    for (id, client) in choose(tier, peers) {
+        match call(&client, request).await {
+            Ok(response) => return Some(response),
+            Err(error) => tracing::debug!(broker = id.0, %error, "Failed to relay a backup"),
+        }
+    }
+    None
+}
+
+/// Returns the request that uploads an object.
+pub(crate) fn store_request(key: String, bytes: &[u8], is_empty: bool) -> TierRequest {
+    TierRequest::StoreBackup(RelayedBackup { key, contents: STANDARD.encode(bytes), is_empty })
+}
+
+fn choose(tier: &Tier, peers: &Peers) -> Vec<(BrokerId, Client)> {
+    let mut ids: Vec<BrokerId> =
+        brokers_with_bucket(&tier.image()).filter(|id| *id != tier.node_id()).collect();
+    ids.sort_by_cached_key(|_| tier.random());
+    ids.into_iter().take(PEERS_MAX).filter_map(|id| Some((id, peers(id)?))).collect()
+}
+
 async fn send(client: &Client, owner: BucketOwner, new: &Snapshot) -> Result<(), String> {
     let Snapshot { epoch, is_empty, .. } = *new;
     let series = new.series.clone();
     let key = OffsetsKey { generation: owner.generation, series, epoch, sequence: 0, time_ms: 0 };
-    let backup =
-        RelayedBackup { key: key.to_string(), contents: STANDARD.encode(&new.bytes), is_empty };
-    let request =
-        encode_request(&TierRequest::StoreBackup(backup)).map_err(|error| error.to_string())?;
+    call(client, &store_request(key.to_string(), &new.bytes, is_empty)).await
+}
+
+async fn call<T: DeserializeOwned>(client: &Client, request: &TierRequest) -> Result<T, String> {
+    let request = encode_request(request).map_err(|error| error.to_string())?;
     let response = client.call(0, &request).await.map_err(|error| error.to_string())?;
     decode_response(&response).map_err(|error| error.to_string())
 }
 
-/// Uploads the backup of another broker as the newest one of its series, unless that has a higher epoch.
+/// Uploads the backup of another broker under the key of a schedule partition, or as the newest one of its series.
 ///
 /// # Errors
 /// The backup is malformed, this cluster does not own the bucket with its generation, or a request failed.
@@ -70,11 +97,13 @@ pub(crate) async fn store_backup(
     tier: &Arc<Tier>,
     backup: RelayedBackup,
 ) -> Result<(), RestoreError> {
-    let (Some(key), Ok(bytes)) =
-        (OffsetsKey::parse(&backup.key), STANDARD.decode(&backup.contents))
-    else {
-        return Err(RestoreError::Internal("the backup has an invalid key or encoding".to_owned()));
-    };
+    let invalid = || RestoreError::Internal("the backup has an invalid key or encoding".to_owned());
+    let bytes = STANDARD.decode(&backup.contents).map_err(|_| invalid())?;
+    if ScheduleKey::parse(&backup.key).is_some() {
+        tier.check_owner()?;
+        return Ok(tier.bucket().put(&backup.key, bytes.into()).await?);
+    }
+    let key = OffsetsKey::parse(&backup.key).ok_or_else(invalid)?;
     let OffsetsKey { generation, series, epoch, .. } = key;
     let owner = BucketOwner { generation, ..tier.check_owner()? };
     let new = Snapshot { series, epoch, bytes: bytes.into(), hash: 0, is_empty: backup.is_empty };

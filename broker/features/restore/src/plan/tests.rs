@@ -107,15 +107,11 @@ fn a_mirror_topic_stays_read_only_but_does_not_resume() {
 }
 
 #[test]
-fn two_restores_of_one_backup_share_no_epoch_or_producer_id() {
+fn two_restores_of_one_backup_share_no_epoch() {
     let backup = backup(Vec::new());
     let epoch =
         |generation| plan(&backup, &image(&[]), generation).topics[0].partitions[0].leader_epoch;
     assert_eq!([epoch(2).0, epoch(3).0], [1_000_007, 2_000_007]);
-    assert_eq!(
-        [next_producer_id(&backup, 2).0, next_producer_id(&backup, 3).0],
-        [1 << 32, 2 << 32]
-    );
 }
 
 #[test]

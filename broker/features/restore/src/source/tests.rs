@@ -67,6 +67,34 @@ fn segment(id: ObjectId, offsets: Range<i64>) -> RemoteSegment {
     }
 }
 
+const WRITABLE: Rules = Rules { new_manifest: Some(9), keeps_end_offsets: false };
+
+/// Returns a bucket for partition 0. Each manifest has the ID of its newest segment.
+fn store_of(manifests: &[&[RemoteSegment]], parts: &[RemoteSegment]) -> Arc<FaultyBackend> {
+    let store = FaultyBackend::new();
+    for segments in manifests {
+        let id = segments.iter().map(|segment| segment.id).max().unwrap();
+        let manifest = Manifest { segments: segments.to_vec(), epochs: Vec::new() };
+        store.insert(&id.manifest_key(TOPIC, 0), manifest.encode());
+    }
+    for segment in parts {
+        store.insert(&segment.id.part_key(TOPIC, 0, 0), vec![0; 1110].into());
+    }
+    store
+}
+
+/// Returns the restored offsets of partition 0, or `None` if the restore fails because of unusable segments.
+async fn offsets(
+    store: &Arc<FaultyBackend>,
+    image: &MetadataImage,
+    rules: Rules,
+) -> Option<(i64, i64)> {
+    let found = read_manifests(&store.bucket(), image, rules).await.unwrap();
+    let found = found.check_usable(false).ok()?;
+    let pointer = found.newer.get(&(TOPIC, 0)).copied().unwrap_or(image.tier.pointer((TOPIC, 0)));
+    Some((pointer.start_offset.0, pointer.end_offset.0))
+}
+
 fn put_manifest(store: &FaultyBackend, partition: i32, id: ObjectId, end_offset: i64) {
     let manifest = Manifest { segments: vec![segment(id, 0..end_offset)], epochs: Vec::new() };
     store.insert(&id.manifest_key(TOPIC, partition), manifest.encode());
@@ -89,6 +117,9 @@ async fn missing_objects_select_the_newest_complete_state() {
         ("3", "", Some("no records")),
         ("", "", Some("no records")),
         ("", "123", None),
+        ("12", "123", None),
+        ("3", "45", None),
+        ("3", "12345", None),
     ] {
         let store = FaultyBackend::new();
         for (index, segment) in segments.iter().enumerate() {
@@ -102,29 +133,69 @@ async fn missing_objects_select_the_newest_complete_state() {
                 store.insert(&segment.id.part_key(TOPIC, 0, 0), vec![0; 1110].into());
             }
         }
-        match (read_manifests(&store.bucket(), &image(1)).await, expected) {
+        let found = read_manifests(&store.bucket(), &image(1), WRITABLE).await.unwrap();
+        match (found.check_usable(false), expected) {
             (Ok(found), Some(text)) if found.incomplete[0].contains(text) => {}
-            (Err(RestoreError::NoManifest { .. }), None) => {}
+            (Err(RestoreError::UnusableSegments(_)), None) => {}
             (other, _) => panic!("manifests {manifests}, segments {parts}: {other:?}"),
         }
     }
 }
 
 #[tokio::test]
-async fn a_missing_compaction_output_never_discards_newer_records() {
-    for (end, expected) in [(110, (100, 110)), (100, (10, 100))] {
-        let (store, newest) = (FaultyBackend::new(), id(5, EPOCH));
-        put_manifest(&store, 0, id(VERSION, EPOCH), 100);
-        let segments = vec![segment(id(4, EPOCH), 0..end - 10), segment(newest, end - 10..end)];
-        let manifest = Manifest { segments, epochs: Vec::new() };
-        store.insert(&newest.manifest_key(TOPIC, 0), manifest.encode());
-        store.insert(&newest.part_key(TOPIC, 0, 0), vec![0; 1110].into());
+async fn the_inputs_of_a_compaction_replace_its_missing_output() {
+    let [input, upload, output, last] = [(3, 0..100), (4, 100..110), (5, 0..110), (6, 110..120)]
+        .map(|(version, offsets)| segment(id(version, EPOCH), offsets));
+    let manifests: [&[_]; 4] = [&[input], &[input, upload], &[output], &[output, last]];
+    let store = store_of(&manifests, &[input, upload, last]);
+    let found = read_manifests(&store.bucket(), &image(1), WRITABLE).await.unwrap();
+    let found = found.check_usable(false).unwrap();
+    found.store(&store.bucket()).await.unwrap();
+    let pointer = found.newer[&(TOPIC, 0)];
+    let stored = store.object(&pointer.manifest.unwrap().manifest_key(TOPIC, 0)).unwrap();
+    assert_eq!(Manifest::decode(&stored).unwrap().segments, [input, upload, last]);
+    assert_eq!((pointer.version, pointer.start_offset.0, pointer.end_offset.0), (6, 10, 120));
 
-        let found = read_manifests(&store.bucket(), &image(1)).await.unwrap();
-        let old = image(1).tier.pointer((TOPIC, 0));
-        let pointer = found.newer.get(&(TOPIC, 0)).unwrap_or(&old);
-        assert_eq!((pointer.start_offset.0, pointer.end_offset.0), expected);
-        assert_eq!(found.incomplete[0].contains("instead of offsets 10 to 99"), end > 100);
+    // A read-only restore cannot store that manifest, and inputs without a manifest are unusable.
+    assert_eq!(offsets(&store, &image(1), Rules::default()).await, None);
+    let store = store_of(&manifests[2..], &[input, upload, last]);
+    assert_eq!(offsets(&store, &image(1), WRITABLE).await, None);
+    let store = store_of(&manifests[2..], &[last]);
+    assert_eq!(offsets(&store, &image(1), WRITABLE).await, Some((110, 120)));
+
+    // An earlier manifest that reaches the same offset needs no new one.
+    let store = store_of(&manifests[..3], &[input, upload]);
+    assert_eq!(offsets(&store, &image(1), Rules::default()).await, Some((10, 110)));
+}
+
+#[tokio::test]
+async fn segments_without_a_manifest_are_rejected_unless_they_are_garbage_or_in_progress() {
+    let current = segment(id(VERSION, EPOCH), 0..100);
+    let pointer = ManifestPointer::empty(VERSION, Offset(100));
+    let record = MetadataRecord::Tier(TierRecord::Pointer { partition: (TOPIC, 0), pointer });
+    let empty = controller::apply(&image(1), LogPosition::default(), &[record]).unwrap();
+    for (version, epoch, without_records, with_records) in [
+        (2, EPOCH, true, true),
+        (4, EPOCH, false, true),
+        (5, EPOCH, false, false),
+        (5, EPOCH - 1, true, true),
+    ] {
+        let other = segment(id(version, epoch), 100..200);
+        let found = offsets(&store_of(&[], &[other]), &empty, WRITABLE).await;
+        assert_eq!(found, without_records.then_some((100, 100)), "{version}-{epoch}");
+        let found = offsets(&store_of(&[&[current]], &[current, other]), &image(1), WRITABLE).await;
+        assert_eq!(found, with_records.then_some((10, 100)), "{version}-{epoch}");
+    }
+}
+
+#[tokio::test]
+async fn the_manifests_of_a_history_that_was_rolled_back_are_ignored() {
+    let current = segment(id(VERSION, EPOCH), 0..100);
+    let abandoned = segment(ObjectId { random: 2, ..current.id }, 0..100);
+    let later = segment(id(5, EPOCH), 100..200);
+    for (first, end) in [(abandoned, 100), (current, 200)] {
+        let store = store_of(&[&[current], &[first, later]], &[current, first, later]);
+        assert_eq!(offsets(&store, &image(1), WRITABLE).await, Some((10, end)));
     }
 }
 
@@ -143,7 +214,7 @@ async fn the_newest_readable_manifest_of_a_current_leader_is_used() {
     let corrupt = id(5, EPOCH).manifest_key(TOPIC, 2);
     store.insert(&corrupt, Bytes::from_static(b"corrupt"));
 
-    let found = read_manifests(&store.bucket(), &image(4)).await.unwrap();
+    let found = read_manifests(&store.bucket(), &image(4), WRITABLE).await.unwrap();
     let range = |it: &ManifestPointer| (it.version, it.start_offset.0, it.end_offset.0);
     let newer: Vec<_> = found.newer.iter().map(|(key, it)| (key.1, range(it))).collect();
     assert_eq!(newer, [(0, (5, 10, 300)), (2, (4, 10, 200)), (3, (3, 10, 10))]);
@@ -152,7 +223,7 @@ async fn the_newest_readable_manifest_of_a_current_leader_is_used() {
     assert_eq!(*second, format!("{} (it is missing)", id(VERSION, EPOCH).manifest_key(TOPIC, 3)));
 
     store.set_hook(|_| Fault::Fail);
-    let outage = read_manifests(&store.bucket(), &image(4)).await;
+    let outage = read_manifests(&store.bucket(), &image(4), WRITABLE).await;
     assert!(matches!(outage, Err(RestoreError::Bucket(_))), "an outage is not a missing manifest");
 }
 
@@ -163,9 +234,9 @@ async fn a_thousand_partitions_need_sixteen_round_trips() {
     (0..1000).for_each(|partition| put_manifest(&store, partition, id(4, EPOCH), 200));
     store.set_hook(move |_| Fault::Slow(latency));
     let (bucket, start) = (store.bucket(), Instant::now());
-    assert_eq!(read_manifests(&bucket, &image(1000)).await.unwrap().newer.len(), 1000);
+    assert_eq!(read_manifests(&bucket, &image(1000), WRITABLE).await.unwrap().newer.len(), 1000);
     assert_eq!(start.elapsed().as_millis() / latency.as_millis(), 16);
-    assert_eq!((bucket.stats().list.requests, bucket.stats().get.requests), (1000, 1000));
+    assert_eq!((bucket.stats().list.requests, bucket.stats().get.requests), (1000, 2000));
 }
 
 #[tokio::test]
@@ -237,6 +308,7 @@ fn a_newer_manifest_keeps_the_start_offset_of_the_backup() {
             start_offset: Offset(start),
             end_offset: Offset(200),
             last_epoch: Some(LeaderEpoch(EPOCH)),
+            markers_end: None,
             size_bytes: 1000 * segments,
             max_timestamp_ms: 7,
             first_dirty_offset: Offset(start),

@@ -57,8 +57,8 @@ impl Host for Arc<TestBroker> {
         Ok(())
     }
 
-    async fn new_producer_id(&self) -> Result<ProducerId, ErrorCode> {
-        Ok(ProducerId(1))
+    fn new_producer_id(&self) -> ProducerId {
+        ProducerId(1)
     }
 }
 

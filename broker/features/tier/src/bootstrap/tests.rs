@@ -5,7 +5,6 @@ use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{BrokerId, ProducerId};
 use storage::{EndTransaction, RequiredAcks, TransactionVersion};
-use tokio::time::sleep;
 
 use super::*;
 use crate::testing::TestBroker;
@@ -41,8 +40,8 @@ fn an_optional_bootstrap_stops_waiting_for_a_slow_or_failed_store() {
     assert_eq!(pending_step(true, true, long), BootstrapStep::Wait(POLL_INTERVAL_MAX));
 }
 
-/// Uploads one transactional batch at offset 0. Its commit marker is only in the leader's active segment.
-async fn upload_part_of_a_transaction(broker: &TestBroker) {
+/// Uploads one transactional batch at offset 0. Its marker is only in the leader's active segment.
+async fn upload_part_of_a_transaction(broker: &TestBroker, committed: bool) {
     let (log, now_ms) = (broker.log(0), broker.tier.wall_ms());
     let mut builder = BatchBuilder::new().producer(PRODUCER.0, 0, 0).transactional(true);
     builder.append(now_ms, None, Some(b"value"), &[]).unwrap();
@@ -52,7 +51,7 @@ async fn upload_part_of_a_transaction(broker: &TestBroker) {
     let end = EndTransaction {
         producer_id: PRODUCER,
         producer_epoch: 0,
-        marker: EndTransactionMarker { committed: true, coordinator_epoch: 0 },
+        marker: EndTransactionMarker { committed, coordinator_epoch: 0 },
         version: TransactionVersion(1),
         fence: None,
     };
@@ -62,9 +61,9 @@ async fn upload_part_of_a_transaction(broker: &TestBroker) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_but_no_open_transaction() {
+async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_and_open_transactions() {
     let broker = TestBroker::start(1, &[]).await;
-    upload_part_of_a_transaction(&broker).await;
+    upload_part_of_a_transaction(&broker, true).await;
     broker.store.set_hook(|_| Fault::Fail);
     let tier = broker.add_node(BrokerId(2));
     let log = tier.logs().get(broker.log(0).topic_partition()).unwrap();
@@ -80,7 +79,7 @@ async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_but_no_open_transact
     assert_eq!((step, log.log_end_offset()), (BootstrapStep::Fetch, Offset::ZERO));
 
     broker.store.clear_hook();
-    bootstrap.require();
+    bootstrap.require(BootstrapRole::Follower);
     while let BootstrapStep::Wait(time) = bootstrap.advance(&log, EPOCH) {
         sleep(time).await;
     }
@@ -88,5 +87,47 @@ async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_but_no_open_transact
     assert_eq!(log.epoch_for_offset(Offset::ZERO), Some(EPOCH));
     let producer = log.producer(PRODUCER).unwrap();
     assert_eq!(producer.last_data_offset(), Some(Offset::ZERO));
-    assert_eq!((producer.current_txn_first_offset(), log.last_stable_offset()), (None, Offset(1)));
+    assert_eq!(
+        (producer.current_txn_first_offset(), log.last_stable_offset()),
+        (Some(Offset::ZERO), Offset::ZERO)
+    );
+}
+
+/// Bootstraps the empty log of a new leader, and returns that log.
+async fn elect_empty_replica(broker: &TestBroker) -> Arc<Log> {
+    let tier = broker.add_node(BrokerId(2));
+    let log = tier.logs().get(broker.log(0).topic_partition()).unwrap();
+    log.become_follower(EPOCH.next());
+    let mut bootstrap = tier.bootstrap(broker.key(0));
+    bootstrap.require(BootstrapRole::Leader);
+    while let BootstrapStep::Wait(time) = bootstrap.advance(&log, EPOCH.next()) {
+        sleep(time).await;
+    }
+    log
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_ends_an_uploaded_transaction_with_its_outcome() {
+    for committed in [true, false] {
+        let broker = TestBroker::start(1, &[]).await;
+        upload_part_of_a_transaction(&broker, committed).await;
+        assert_eq!(broker.pointer(0).markers_end, Some((Offset(2), EPOCH)));
+        let log = elect_empty_replica(&broker).await;
+        let aborted = log.aborted_transactions(Offset::ZERO, Offset(2)).unwrap();
+        assert_eq!((log.log_end_offset(), aborted.is_empty()), (Offset(2), committed));
+        assert!(log.has_uploaded_markers(EPOCH.next()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_does_not_wait_for_an_object_that_is_lost() {
+    let broker = TestBroker::start(1, &[]).await;
+    upload_part_of_a_transaction(&broker, true).await;
+    let part = broker.manifest(0).segments[0].id.part_key(broker.key(0).0, 0, 0);
+    broker.tier.bucket().delete(&[part]).await.unwrap();
+    let log = elect_empty_replica(&broker).await;
+    assert_eq!(
+        (log.log_end_offset(), log.epoch_for_offset(Offset::ZERO)),
+        (Offset(1), Some(EPOCH))
+    );
 }

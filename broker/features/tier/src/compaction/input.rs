@@ -12,9 +12,7 @@ use tokio::time::sleep;
 use super::state::CompactionError;
 use crate::Tier;
 use crate::leadership::LedPartition;
-use crate::read::{
-    RemoteReadError, SegmentLocation, SegmentStream, read_open_transactions, read_range,
-};
+use crate::read::{RemoteReadError, SegmentLocation, SegmentStream, read_producers, read_range};
 
 /// How often a download is tried before the run fails.
 const ATTEMPTS_MAX: u32 = 3;
@@ -94,24 +92,18 @@ impl Target {
         Ok(bytes.slice_ref(snapshot))
     }
 
-    /// Returns the first offset of the transactions that a restore would abort if `last` were the last upload.
+    /// Returns the first offset of the transactions that are open at the end of `last`.
     pub(super) async fn first_open_offset(
         &self,
         last: &RemoteSegment,
     ) -> Result<Option<Offset>, CompactionError> {
         let (location, mut failures) = (self.locate(last), 0);
-        let mut open = loop {
-            match read_open_transactions(self.tier.bucket(), &location).await {
-                Ok(open) => break open,
+        loop {
+            match read_producers(self.tier.bucket(), &location).await {
+                Ok((_, open)) => return Ok(open.iter().map(|txn| txn.first_offset).min()),
                 Err(error) => self.back_off(error, &mut failures).await?,
             }
-        };
-        if let Some(aborted) =
-            self.tier.image().tier.incomplete_transactions.get(&self.partition.key)
-        {
-            open.retain(|txn| !aborted.contains(txn));
         }
-        Ok(open.iter().map(|txn| txn.first_offset).min())
     }
 
     fn locate(&self, segment: &RemoteSegment) -> SegmentLocation {

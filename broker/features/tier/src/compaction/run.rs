@@ -84,7 +84,8 @@ impl Plan {
     }
 
     /// Ends the dirty range before the transactions whose markers are not uploaded yet. A restore would abort them, so
-    /// the values that they replace must stay. Returns `None` if the rest is not due.
+    /// the values that they replace must stay, and a new leader may need their outcomes, which a compacted footer omits.
+    /// Returns `None` if the rest is not due.
     async fn without_open_transactions(mut self) -> Result<Option<Self>, CompactionError> {
         let segments = self.manifest.segments_from(self.start_offset);
         if let Some(last) = segments.last()

@@ -151,6 +151,18 @@ async fn a_transaction_replaces_no_value_until_its_marker_is_uploaded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_aborted_transaction_stays_in_its_footer_until_its_marker_is_uploaded() {
+    let mut replicas = Replicas::start(&[], &[EAGER]).await;
+    upload_keys(&mut replicas, &["a"], 1).await;
+    replicas.put(Some(1), "a", Some("aborted"));
+    replicas.roll(0);
+    replicas.end_transaction(1, false);
+    replicas.advance(2 * CHECKS_MS).await;
+    let pointer = replicas.broker.pointer(0);
+    assert_eq!((pointer.first_dirty_offset, pointer.end_offset), (Offset(1), Offset(2)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_batch_that_may_be_retried_keeps_its_header() {
     let mut replicas = Replicas::start(&[], &[EAGER]).await;
     replicas.put_idempotent(7, "a");

@@ -35,7 +35,6 @@ pub(super) fn check_garbage(
         name,
         "expected a pointer with at least version {version} and start offset {start_offset}, but it is {current:?}"
     );
-    // After a restore, the manifest can end later than its pointer.
     let end = manifest.end_offset().unwrap_or_default();
     ensure_invariant!(
         end.max(start_offset) >= end_offset,

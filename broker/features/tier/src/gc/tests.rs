@@ -80,9 +80,35 @@ async fn only_objects_that_can_never_be_committed_are_garbage() {
         (part(id(9, 6)), false, "an upload after the observation"),
         (format!("{}notes.txt", partition_prefix(Uuid::ONE, 0)), false, "not our key"),
     ] {
-        let found = garbage(vec![ObjectInfo { key, size: 1 }], observed, &manifest);
+        let listed = manifest.segments.iter().map(|it| it.id.part_key(Uuid::ONE, 0, 0));
+        let objects = listed.chain([key]).map(|key| ObjectInfo { key, size: 1 }).collect();
+        let found = garbage(objects, observed, &manifest);
         assert_eq!(found.len(), usize::from(is_garbage), "{reason}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_objects_before_a_missing_segment_are_kept() {
+    let broker = TestBroker::start(1, &CONFIGS).await;
+    upload_twice(&broker).await;
+    broker.store.remove(&broker.manifest(0).segments[1].id.part_key(broker.key(0).0, 0, 0));
+    back_up(&broker, 1);
+    let before = objects(&broker);
+    sleep(GRACE * 5).await;
+    assert_eq!(objects(&broker), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_restarts_with_a_full_bucket_frees_space() {
+    let broker = TestBroker::start(1, &CONFIGS).await;
+    upload_twice(&broker).await;
+    broker.tier.stop();
+    broker.store.set_hook(|request: &Request| match request.operation {
+        Operation::Put => Fault::Fail,
+        _ => Fault::None,
+    });
+    let broker = broker.copy();
+    broker.wait_until("the garbage is deleted", || objects(&broker) == referenced(&broker)).await;
 }
 
 #[tokio::test(start_paused = true)]

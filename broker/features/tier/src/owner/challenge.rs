@@ -19,6 +19,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time for the owner's requests, in addition to two of its intervals.
 const RESPONSE_TIME: Duration = Duration::from_secs(2);
 
+/// Returns the time within which an owner that checks the bucket at this interval responds to a challenge.
+pub(super) fn response_timeout(check_interval: Duration) -> Duration {
+    check_interval * 2 + RESPONSE_TIME
+}
+
 /// Returns whether the owner responds to a challenge. `check_interval` is the time between its ownership checks.
 ///
 /// # Errors
@@ -28,7 +33,8 @@ pub async fn is_owner_running(
     id: Uuid,
     check_interval: Duration,
 ) -> Result<bool, BucketError> {
-    let (key, timeout) = (format!("{PREFIX}{id}"), check_interval * 2 + RESPONSE_TIME);
+    let key = format!("{PREFIX}{id}");
+    let timeout = response_timeout(check_interval);
     let text = b"A restore is checking whether the owner of this prefix is running.\n";
     bucket.put(&key, Bytes::from_static(text)).await?;
     tracing::info!("Waiting {timeout:?} to confirm that the owner of the bucket has stopped");
@@ -47,10 +53,10 @@ pub async fn is_owner_running(
 
 impl Tier {
     /// Deletes the challenges in a listing of `owner/`. A failure does not affect the ownership.
-    pub(super) async fn respond_to_challenges(&self, objects: Vec<ObjectInfo>) {
+    pub(super) async fn respond_to_challenges(&self, objects: &[ObjectInfo]) {
         let keys: Vec<String> = objects
-            .into_iter()
-            .map(|object| object.key)
+            .iter()
+            .map(|object| object.key.clone())
             .filter(|key| key.starts_with(PREFIX))
             .collect();
         if keys.is_empty() {

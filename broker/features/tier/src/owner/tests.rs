@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use controller::command::AnnounceBackup;
-use controller::features::tier::image::TierRecord;
+use controller::features::tier::image::{LEADER_EPOCH_GAP, TierRecord};
 use controller::image::brokers::BrokerRegistration;
 use controller::{LogPosition, MetadataRecord, apply};
 
@@ -144,6 +144,48 @@ async fn a_broker_that_lags_behind_the_announcement_of_a_backup_is_not_suspended
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_of_a_running_cluster_is_suspended_but_another_broker_is_not() {
+    let original = TestBroker::start(1, &[]).await;
+    let copy = original.copy();
+    let is_suspended = || matches!(copy.tier.owner_state(), OwnerState::RolledBack(_));
+    copy.wait_until("the copy is suspended", is_suspended).await;
+    original.add_node(BrokerId(2)).wait_for_owner().await;
+    original.tier.verify_owner().await.unwrap();
+    original.tier.stop();
+    original.tier.record_shutdown().await;
+    assert_no_writes(&copy).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_waits_only_after_a_crash() {
+    for is_clean in [true, false] {
+        let broker = TestBroker::start(1, &[]).await;
+        broker.tier.stop();
+        if is_clean {
+            broker.tier.record_shutdown().await;
+        }
+        let restarted = broker.copy();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(restarted.tier.owner_state() == OwnerState::Starting, !is_clean);
+        let owner = restarted.tier.wait_for_owner().await;
+        assert_eq!(restarted.store.keys(), [marker_key(owner)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_that_cannot_become_the_newest_or_never_complete_are_reported() {
+    // This broker has no task that writes backups.
+    let broker = TestBroker::start(1, &[]).await;
+    assert_eq!(broker.tier.backup_age().unwrap().error, None);
+    sleep(6 * MINUTE).await;
+    assert!(broker.tier.backup_age().unwrap().error.is_some());
+
+    broker.store.insert("metadata/2-1-1-1", Bytes::new());
+    assert!(broker.tier.verify_owner().await.is_err());
+    assert_eq!(broker.tier.owner_state(), OwnerState::Fenced { generation: 2 });
+}
+
+#[tokio::test(start_paused = true)]
 async fn simultaneous_takeovers_fail() {
     let store = FaultyBackend::new();
     store.set_hook(|request: &Request| match request.operation {
@@ -187,13 +229,14 @@ async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
     broker.store.insert(&key, manifest.encode());
     let is_outdated_at_startup = async || {
         *broker.tier.upload_check.lock().await = Default::default();
-        broker.tier.find_missing_upload().await.unwrap().is_some()
+        assert_eq!(broker.tier.check_uploads().await.unwrap(), None);
+        broker.tier.missing_upload(None).is_some()
     };
     assert!(is_outdated_at_startup().await);
 
     let image = broker.tier.image();
     let mut registration = (**image.topics.by_id(&topic_id).unwrap().partition(0).unwrap()).clone();
-    registration.leader_epoch.0 += crate::backup::LEADER_EPOCH_GAP as i32;
+    registration.leader_epoch.0 += LEADER_EPOCH_GAP as i32;
     broker.controller.append(&[MetadataRecord::Partition {
         topic_id,
         partition_id: 0,
@@ -202,6 +245,29 @@ async fn a_hole_that_a_restore_accepted_is_not_an_outdated_copy() {
     assert!(!is_outdated_at_startup().await);
     broker.store.remove(&manifest.segments[2].id.part_key(topic_id, 0, 0));
     assert!(is_outdated_at_startup().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_last_upload_stops_only_its_partition_until_it_returns() {
+    let broker = TestBroker::start(2, &[]).await;
+    broker.append_segment(0, 3, b"value");
+    broker.wait_until_uploaded(0).await;
+    let key = broker.manifest(0).segments[0].id.part_key(broker.key(0).0, 0, 0);
+    let part = broker.store.object(&key).unwrap();
+    broker.store.remove(&key);
+    *broker.tier.upload_check.lock().await = Default::default();
+    broker.tier.verify_owner().await.unwrap();
+
+    let before = broker.pointer(0);
+    for partition in 0..2 {
+        broker.append_segment(partition, 3, b"value");
+    }
+    broker.wait_until_uploaded(1).await;
+    sleep(MINUTE).await;
+    assert_eq!(broker.pointer(0), before);
+    assert!(broker.tier.status().partitions[0].last_error.as_ref().unwrap().message.contains(&key));
+    broker.store.insert(&key, part);
+    broker.wait_until_uploaded(0).await;
 }
 
 #[test]

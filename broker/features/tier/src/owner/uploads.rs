@@ -1,18 +1,18 @@
-//! Detects an outdated copy of the bucket, which has the cluster's marker but lacks its last uploads.
+//! Detects that the bucket lacks the last upload of a partition, because it is an outdated copy or has lost an object.
 //!
-//! After its startup, a broker looks for the manifest and the last object of every partition. Each later check looks for
-//! one upload of another broker, which reveals brokers that write to different copies. An idle cluster costs no request.
-//! Older segments are not checked, because the loss of one of them must not stop the uploads of all partitions.
+//! After its startup, a broker looks for the manifest and the last object of every partition. A partition that lacks one
+//! stops its uploads and keeps its local records. Each later check looks for one new upload of another broker. If that is
+//! missing, the brokers write to different copies, so this broker suspends all partitions. An idle cluster costs no request.
 
 use std::sync::Arc;
 
 use broker_bucket::{BucketError, ErrorKind};
 use controller::MetadataImage;
-use controller::features::tier::image::BackupPosition;
+use controller::features::tier::image::{BackupPosition, LEADER_EPOCH_GAP};
 use futures_util::future::join_all;
+use storage::TopicPartition;
 use storage::remote::{Manifest, part_ranges};
 
-use crate::backup::LEADER_EPOCH_GAP;
 use crate::error::TierError;
 use crate::{PartitionKey, Tier};
 
@@ -26,54 +26,86 @@ pub(crate) struct UploadCheck {
     previous: Option<Arc<MetadataImage>>,
     /// The partitions to check, from the last to the first.
     pending: Vec<PartitionKey>,
-    is_outdated: bool,
+    /// The partition with a new upload of another broker, until that upload is found.
+    sample: Option<PartitionKey>,
 }
 
 impl Tier {
-    /// Returns the cause and the fix if the bucket lacks the last upload of a partition.
-    pub(super) async fn find_missing_upload(&self) -> Result<Option<String>, TierError> {
+    /// Returns the cause and the fix if the bucket lacks the last upload of `partition`, or of any partition for `None`.
+    pub fn missing_upload(&self, partition: Option<PartitionKey>) -> Option<String> {
+        let missing = self.missing_uploads.lock();
+        partition.map_or(missing.values().next(), |key| missing.get(&key)).cloned()
+    }
+
+    /// Updates the missing uploads. Returns the cause and the fix if another broker writes to a different bucket.
+    pub(super) async fn check_uploads(&self) -> Result<Option<String>, TierError> {
         let mut check = self.upload_check.lock().await;
         let image = self.image();
+        let was_suspended = check.sample.is_some();
         match check.previous.replace(image.clone()) {
-            None => check.pending.extend(image.tier.pointers.keys()),
-            Some(previous) if check.pending.is_empty() => {
-                check.pending.extend(self.sample_upload(&previous, &image));
+            Some(previous) if check.pending.is_empty() && !was_suspended => {
+                check.sample = self.sample_upload(&previous, &image);
+                check.pending =
+                    self.missing_uploads.lock().keys().copied().chain(check.sample).collect();
             }
-            Some(_) => {}
+            Some(_) if !check.pending.is_empty() => {}
+            Some(_) => {
+                // The sample comes first. Once it has arrived, any other upload may still be missing.
+                let missing = self.missing_uploads.lock();
+                let all = missing.keys().chain(image.tier.pointers.keys()).copied();
+                check.pending = all.chain(check.sample).collect();
+            }
+            None => check.pending.extend(image.tier.pointers.keys()),
         }
         while !check.pending.is_empty() {
             let image = self.image();
             let keys = check.pending.iter().rev().take(CONCURRENT_PARTITIONS_MAX);
             let lookups: Vec<_> = keys.map(|key| self.missing_object(*key, &image)).collect();
+            let mut is_current = false;
             for result in join_all(lookups).await {
-                let Some((key, object)) = result? else {
-                    check.pending.pop();
-                    continue;
-                };
-                if !check.is_outdated {
+                let (object, Some(&key)) = (result?, check.pending.last()) else { break };
+                if object.is_some() && !is_current && self.missing_upload(Some(key)).is_none() {
                     // Lagging metadata can refer to garbage. The command waits for all earlier entries.
                     self.announce_backup(BackupPosition::default()).await?;
+                    is_current = true;
                 }
-                if self.image().tier.pointer(key) != image.tier.pointer(key) {
+                if object.is_some() && self.image().tier.pointer(key) != image.tier.pointer(key) {
                     break;
                 }
-                check.pending = image.tier.pointers.keys().copied().chain([key]).collect();
-                check.is_outdated = true;
-                let topic = image.topics.by_id(&key.0).map_or("", |topic| &*topic.name);
-                return Ok(Some(format!(
-                    "{} lacks {object}, the last upload of {topic}-{}, so it is probably an outdated copy of \
-                     the cluster's bucket: copy the missing objects to it, or set barnabas.tier.url to the \
-                     bucket that has them",
-                    self.bucket().url(),
-                    key.1
-                )));
+                check.pending.pop();
+                self.set_missing(&image, key, object);
+                if check.sample == Some(key) && self.missing_upload(Some(key)).is_some() {
+                    check.pending.clear();
+                    return Ok(self.missing_upload(Some(key)));
+                }
             }
         }
-        check.is_outdated = false;
+        check.sample = None;
         Ok(None)
     }
 
-    /// Returns a random partition of another leader that has a new manifest.
+    fn set_missing(&self, image: &MetadataImage, key: PartitionKey, object: Option<String>) {
+        let topic = image.topics.by_id(&key.0);
+        let name = topic.map(|topic| TopicPartition::new(topic.name.clone(), key.1));
+        if let Some(log) = name.as_ref().and_then(|name| self.logs().get(name)) {
+            log.set_upload_missing(object.is_some());
+        }
+        let Some((name, object)) = name.zip(object) else {
+            self.missing_uploads.lock().remove(&key);
+            return;
+        };
+        let message = format!(
+            "{} lacks {object}, the last upload of {name}, so it has lost an object or is probably an outdated copy \
+             of the cluster's bucket: copy the missing objects to it, or set barnabas.tier.url to the bucket that has them",
+            self.bucket().url()
+        );
+        let is_new = self.missing_uploads.lock().insert(key, message.clone()).is_none();
+        if is_new {
+            self.record_error(None, &message);
+        }
+    }
+
+    /// Returns a random partition of another leader that has a new upload.
     fn sample_upload(
         &self,
         previous: &MetadataImage,
@@ -83,23 +115,25 @@ impl Tier {
             return None;
         }
         let changed = image.tier.pointers.iter().filter(|(key, pointer)| {
-            pointer.manifest != previous.tier.pointer(**key).manifest
+            let old = previous.tier.pointer(**key);
+            pointer.manifest != old.manifest
+                && pointer.end_offset > old.end_offset
                 && self.led_partition(image, **key).is_none()
         });
         changed.map(|(key, _)| *key).min_by_key(|_| self.random())
     }
 
-    /// Returns the partition and the key of its manifest or its last part, if that object is absent or partly copied.
+    /// Returns the key of the manifest or the last part of a partition, if that object is absent or partly copied.
     async fn missing_object(
         &self,
         key: PartitionKey,
         image: &MetadataImage,
-    ) -> Result<Option<(PartitionKey, String)>, BucketError> {
+    ) -> Result<Option<String>, BucketError> {
         let pointer = image.tier.pointer(key);
         let Some(id) = pointer.manifest.filter(|_| pointer.has_records()) else { return Ok(None) };
         let object = id.manifest_key(key.0, key.1);
         let bytes = match self.bucket().get(&object).await {
-            Err(error) if error.is_not_found() => return Ok(Some((key, object))),
+            Err(error) if error.is_not_found() => return Ok(Some(object)),
             result => result?,
         };
         // Corruption affects only this partition, whose uploads and reads report it.
@@ -120,7 +154,7 @@ impl Tier {
         let object = newest.id.part_key(key.0, key.1, last.part);
         match self.bucket().get_range(&object, last.range).await {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::TooShort) => {
-                Ok(Some((key, object)))
+                Ok(Some(object))
             }
             result => result.map(|_| None),
         }

@@ -1,6 +1,6 @@
 //! Reads remote segments directly from the bucket, without the cache and the quota.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::Range;
 
@@ -10,6 +10,7 @@ use controller::features::tier::image::IncompleteTransaction;
 use futures_util::future::try_join_all;
 use node_common::blocking;
 use protocol_codec::Uuid;
+use storage::UploadedTransaction;
 use storage::log::producer_state::snapshot;
 use storage::remote::{Block, Footer, RemoteSegment, part_ranges};
 
@@ -93,6 +94,37 @@ pub async fn read_footer(
     Footer::decode(&location.segment, &bytes).map_err(|error| location.corrupt(range, error))
 }
 
+/// Returns the producer snapshot at the end of a segment, and the transactions that are open there.
+///
+/// # Errors
+/// As for [`read_footer`].
+pub(crate) async fn read_producers(
+    bucket: &Bucket,
+    location: &SegmentLocation,
+) -> Result<(Bytes, Vec<UploadedTransaction>), RemoteReadError> {
+    let (segment, end_offset) = (&location.segment, location.segment.end_offset);
+    let corrupt = |cause: String| location.corrupt(segment.snapshot_range(), cause);
+    let bytes = read_range(bucket, location, segment.snapshot_range()).await?;
+    let file = segment.decode_snapshot(&bytes).map_err(|error| corrupt(error.to_string()))?;
+    let entries = snapshot::decode(file).map_err(|error| corrupt(error.to_string()))?;
+    // A snapshot has an entry for each retained batch of a producer.
+    let open: BTreeMap<_, _> = entries
+        .iter()
+        .filter_map(|entry| Some((entry.producer_id(), entry.current_txn_first_offset()?)))
+        .collect();
+    let mut aborted = BTreeSet::new();
+    if !open.is_empty() {
+        let listed = read_footer(bucket, location).await?.aborted_between(end_offset, end_offset);
+        aborted.extend(listed.iter().map(|txn| txn.producer_id));
+    }
+    let transactions = open.into_iter().map(|(producer_id, first_offset)| UploadedTransaction {
+        producer_id,
+        first_offset,
+        is_committed: !aborted.contains(&producer_id),
+    });
+    Ok((bytes.slice_ref(file), transactions.collect()))
+}
+
 /// Returns the committed transactions that begin before the end of a segment, and have their marker after it.
 ///
 /// # Errors
@@ -101,22 +133,13 @@ pub async fn read_open_transactions(
     bucket: &Bucket,
     location: &SegmentLocation,
 ) -> Result<BTreeSet<IncompleteTransaction>, RemoteReadError> {
-    let (segment, end_offset) = (&location.segment, location.segment.end_offset);
-    let corrupt = |cause: String| location.corrupt(segment.snapshot_range(), cause);
-    let bytes = read_range(bucket, location, segment.snapshot_range()).await?;
-    let file = segment.decode_snapshot(&bytes).map_err(|error| corrupt(error.to_string()))?;
-    let mut open = BTreeSet::new();
-    for entry in snapshot::decode(file).map_err(|error| corrupt(error.to_string()))? {
-        if let Some(first_offset) = entry.current_txn_first_offset() {
-            let producer_id = entry.producer_id();
-            open.insert(IncompleteTransaction { producer_id, first_offset, end_offset });
-        }
-    }
-    if !open.is_empty() {
-        let aborted = read_footer(bucket, location).await?.aborted_between(end_offset, end_offset);
-        open.retain(|open| aborted.iter().all(|txn| txn.producer_id != open.producer_id));
-    }
-    Ok(open)
+    let (_, open) = read_producers(bucket, location).await?;
+    let incomplete = open.iter().filter(|txn| txn.is_committed).map(|txn| IncompleteTransaction {
+        producer_id: txn.producer_id,
+        first_offset: txn.first_offset,
+        end_offset: location.segment.end_offset,
+    });
+    Ok(incomplete.collect())
 }
 
 /// Reads all batches of a remote segment in verified chunks.

@@ -27,12 +27,12 @@ pub(super) struct JobState {
 }
 
 /// Returns the offset at which the next upload begins.
-fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
+pub(super) fn next_offset(log: &Log, pointer: &ManifestPointer) -> Offset {
     pointer.end_offset.max(log.local_log_start_offset())
 }
 
 /// Returns whether an upload that begins at `from` depends on the state of other replicas.
-fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
+pub(super) fn must_await_followers(log: &Log, pointer: &ManifestPointer, from: Offset) -> bool {
     // All replicas delete the offsets that a commit skips. A follower that has them takes over and uploads them.
     from > pointer.end_offset && log.may_others_retain_before(from)
         || pointer.manifest.is_none() && log.view().awaits_followers
@@ -194,7 +194,13 @@ impl Draft {
         let Some(export) = export else { return Ok(false) };
         tier.count(Some(key), |counters| counters.copy_requests += 1);
         let (epochs, last_epoch) = (export.epochs.clone(), export.last_epoch);
-        let segment = writer.write_segment(export).await?;
+        self.pointer.markers_end = export.markers_end;
+        let (start, end) = (export.base_offset, export.end_offset);
+        let segment = writer.write_segment(export).await.inspect_err(|error| {
+            if matches!(error, TierError::Log(_)) {
+                writer.partition().log.suspect(start, end);
+            }
+        })?;
         self.manifest.push(segment, &epochs).map_err(TierError::log)?;
         (self.pointer.end_offset, self.pointer.last_epoch) = (segment.end_offset, last_epoch);
         Ok(true)

@@ -20,11 +20,17 @@ pub enum TierRequest {
     Probe,
     /// Uploads a backup for a broker that cannot reach the bucket, and returns null. Needs ClusterAction.
     StoreBackup(RelayedBackup),
+    /// Deletes the old copies of a schedule partition for a leader that cannot reach the bucket, and returns the sequence
+    /// number of the next copy. Needs ClusterAction.
+    BeginScheduleBackup { topic_id: Uuid, partition: i32, leader_epoch: i32 },
     /// Verifies the first remote segment that ends after `offset`, and returns a [`VerifiedSegment`], or null if there
     /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
     Verify { topic: String, partition: i32, offset: i64 },
-    /// Restores the cluster from the bucket at `url`, and returns a [`RestoreReport`]. Needs Alter on the cluster.
-    Restore { url: String, dry_run: bool, mode: RestoreMode },
+    /// Restores the cluster from its bucket, and returns a [`RestoreReport`]. Needs Alter on the cluster.
+    Restore(RestoreRequest),
+    /// Ends an incomplete restore without a request to the bucket, and returns the names of the restored topics that it
+    /// deletes. Needs Alter on the cluster.
+    AbortRestore { url: String, dry_run: bool },
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
@@ -38,6 +44,21 @@ impl JsonRequest for TierRequest {
     fn message(body: Bytes) -> Self::Message {
         tier::Request { body }
     }
+}
+
+/// The options of a restore.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRequest {
+    /// Must equal `barnabas.tier.url`.
+    pub url: String,
+    pub dry_run: bool,
+    pub mode: RestoreMode,
+    /// Accepts the loss of the segments that the restore cannot use. Otherwise they make it fail.
+    #[serde(default)]
+    pub discard_segments: bool,
+    /// Gives the bucket back to a cluster that was fenced or rolled back, and restores only its tiered topics.
+    #[serde(default)]
+    pub reclaim: bool,
 }
 
 /// The effect of a restore on the bucket and its owner.
@@ -54,10 +75,10 @@ pub enum RestoreMode {
     ReadOnly,
 }
 
-/// A backup of offsets that one broker uploads for another.
+/// A backup that one broker uploads for another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayedBackup {
-    /// The key of the object. The receiver replaces its sequence and its time.
+    /// The key of the object. For offsets, the receiver replaces its sequence and its time.
     pub key: String,
     /// The object in Base64.
     pub contents: String,
@@ -159,6 +180,8 @@ pub struct Usage {
     pub lag_segments: u64,
     /// The partitions whose last upload or compaction failed.
     pub failing_partitions: u64,
+    /// The partitions whose sealed segments have been held back for some time, without an error.
+    pub waiting_partitions: u64,
 }
 
 /// The most recent failure of an upload, a read or another task.
@@ -178,8 +201,14 @@ pub struct BrokerStatus {
     pub suspended: Option<String>,
     /// Whether the cluster was restored with `--read-only`, so that the suspension is intended.
     pub is_read_only: bool,
-    /// The age and the cause if a backup is overdue and the broker cannot upload it.
+    /// Whether the suspension is only the check for a copy of the cluster that follows a crash.
+    pub is_starting: bool,
+    /// The age and the cause if a backup is overdue.
     pub overdue_backup: Option<String>,
+    /// The cause and the fix if the bucket lacks the last upload of any partition.
+    pub missing_upload: Option<String>,
+    /// The name of one waiting partition and the cause.
+    pub waiting: Option<String>,
     /// The totals of the partitions that the broker leads.
     #[serde(flatten)]
     pub usage: Usage,
@@ -199,5 +228,6 @@ impl Usage {
         self.lag_bytes += other.lag_bytes;
         self.lag_segments += other.lag_segments;
         self.failing_partitions += other.failing_partitions;
+        self.waiting_partitions += other.waiting_partitions;
     }
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use broker_replication::Leadership;
 use broker_replication::error_mapping::ToErrorCode;
 use broker_replication::fetch_session::{
     CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
@@ -10,6 +9,7 @@ use broker_replication::fetch_session::{
 use broker_replication::fetch_tags::LeaderTags;
 use broker_replication::partition::{PartitionData, PartitionError};
 use broker_replication::purgatory::OffsetKind;
+use broker_replication::{Leadership, Partition};
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
@@ -183,7 +183,10 @@ pub(super) fn read_all(
 
 /// Adds the tagged fields for a follower, and keeps a consumer from skipping records that only other replicas have.
 fn compare_replicas(entry: &CachedPartition, reader: FetchReader, read: &mut PartitionRead) {
-    let Ok(partition) = &entry.partition else { return };
+    let Some(partition) = entry.partition.as_ref().ok().filter(|_| !entry.position.tags.is_repair)
+    else {
+        return;
+    };
     let offset = entry.position.fetch_offset;
     if let Some((follower, start)) = reader.follower().zip(read.log_start_offset) {
         read.tags = partition.leader_tags(follower.broker_id(), offset, start);
@@ -221,6 +224,10 @@ fn read_partition(
             return PartitionRead { was_found, ..PartitionRead::error(*code) };
         }
     };
+    let capped = |limit: i32| remaining.min(usize::try_from(limit).unwrap_or(0));
+    if wanted.tags.is_repair && params.reader.follower().is_some() {
+        return read_for_repair(partition, wanted.fetch_offset, capped(wanted.max_bytes));
+    }
     let (log, leadership) = match params.reader.log_of(partition, wanted.current_leader_epoch) {
         Ok(found) => found,
         Err(error) => return PartitionRead::not_usable(error),
@@ -250,12 +257,12 @@ fn read_partition(
     if read.diverging.is_some() || read.preferred.is_some() || is_ahead || must_wait {
         return read;
     }
-    let capped = |limit: i32| remaining.min(usize::try_from(limit).unwrap_or(0));
     let (offset, follower) = (wanted.fetch_offset, params.reader.follower());
     let found = if let Some(follower) = follower {
         let limit = follower.max_bytes(params.broker, partition, log, wanted);
         let (max_bytes, min_one_batch) = limit.map_or((0, false), |n| (capped(n), min_one_batch));
-        let data = partition.read_as_follower(log, offset, max_bytes, min_one_batch);
+        let data =
+            partition.read_as_follower(log, follower.broker_id(), offset, max_bytes, min_one_batch);
         data.map(|data| (data, Source::Local)).map_err(ConsumerReadError::Local)
     } else {
         let (max_bytes, read_committed) = (capped(wanted.max_bytes), params.read_committed);
@@ -265,21 +272,47 @@ fn read_partition(
     match found {
         Ok(found) => (read.data, read.source) = found,
         Err(error) => {
-            let code = error.error_code();
-            if code == ErrorCode::KafkaStorageError
-                && !matches!(error, ConsumerReadError::Remote(_))
-            {
-                tracing::error!(
-                    partition = %partition.topic_partition(), epoch = leadership.epoch.0,
-                    "Fetch from offset {} failed: {error}", wanted.fetch_offset
-                );
-            }
+            let code = report_failure(&error, partition, leadership.epoch, offset);
             // A follower restarts its log at this log start offset.
             let log_start_offset = follower.map(|_| log.log_start_offset());
             return PartitionRead { log_start_offset, ..PartitionRead::error(code) };
         }
     }
     read
+}
+
+/// Logs a storage error, and returns the error code of any failed read.
+fn report_failure(
+    error: &ConsumerReadError,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    offset: Offset,
+) -> ErrorCode {
+    let code = error.error_code();
+    if code == ErrorCode::KafkaStorageError && !matches!(error, ConsumerReadError::Remote(_)) {
+        tracing::error!(
+            partition = %partition.topic_partition(), epoch = epoch.0,
+            "Fetch from offset {offset} failed: {error}"
+        );
+    }
+    code
+}
+
+/// Returns verified batches for the damaged segment of another replica, regardless of the role of this one.
+#[cold]
+fn read_for_repair(partition: &Partition, offset: Offset, max_bytes: usize) -> PartitionRead {
+    let log = match partition.any_log(None) {
+        Ok((log, _)) if !log.is_blocked() => log,
+        _ => return PartitionRead::error(ErrorCode::KafkaStorageError),
+    };
+    match log.read_checked(offset, max_bytes, Offset::MAX, true) {
+        Ok(slices) => PartitionRead {
+            data: PartitionData { slices, ..PartitionData::without_records(log) },
+            log_start_offset: Some(log.log_start_offset()),
+            ..PartitionRead::error(ErrorCode::None)
+        },
+        Err(error) => PartitionRead::error(error.error_code()),
+    }
 }
 
 /// Returns the diverging epoch and its end offset if the reader's log has diverged from this one.

@@ -195,7 +195,7 @@ impl Follower {
         let offset = wanted.fetch_offset;
         let is_prefix = diverging_epoch(log, wanted) == Ok(None)
             && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);
-        if !is_prefix {
+        if !is_prefix || wanted.tags.is_repair {
             return None;
         }
         let log_start = wanted.log_start_offset;

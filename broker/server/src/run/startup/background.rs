@@ -14,6 +14,7 @@ use broker_replication::partition::isr_changes::IsrChangeQueue;
 use broker_replication::partition::isr_checks::IsrChecks;
 use broker_replication::partition::start_checks::StartChecks;
 use broker_replication::partition::{IsrCounters, ReplicaContext};
+use broker_replication::repair::{RepairKind, Repairs};
 use broker_security::tls::NodeTls;
 use controller::command::{RemoveExpiredTokens, ReplicaDirectory};
 use node_common::broker_epoch::BrokerEpoch;
@@ -27,7 +28,7 @@ use storage::{CleanerClock, ClockReading, LogManager, RecoveryReport, TickReport
 use tokio::sync::{Notify, watch};
 
 use super::super::settings;
-use super::StartError;
+use super::{Host, StartError};
 use crate::broker::Broker;
 use crate::coordinator_log::ReplicaLog;
 use crate::share::ShareManager;
@@ -48,8 +49,10 @@ pub(super) fn replica_manager(
         isr_changes: IsrChangeQueue::default(),
         isr_checks: IsrChecks::default(),
         start_checks: StartChecks::default(),
+        repairs: Repairs::default(),
         isr_counters: IsrCounters::default(),
     };
+    (0..recovery.damaged_journals).for_each(|_| shared.repairs.record(RepairKind::Journal));
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
 }
 
@@ -94,13 +97,7 @@ pub(super) fn report_logs(broker: &Arc<Broker>, epoch: BrokerEpoch) {
     });
 }
 
-/// Starts the task that prefetches blocks of producer IDs.
-pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
-    let broker = broker.clone();
-    spawn(async move { broker.producer_ids().keep_reserve().await });
-}
-
-/// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
+/// Starts the replication tasks: ISR changes, repairs, follower lag checks and replica fetchers.
 pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     let (isr_broker, controller, own) =
         (broker.clone(), broker.controller().clone(), broker.node().epoch.clone());
@@ -109,6 +106,10 @@ pub(in crate::run) fn start_replication(broker: &Arc<Broker>) {
     });
     let (replicas, controller) = (broker.replicas().clone(), broker.controller().clone());
     spawn(async move { replicas.context().start_checks.run(&replicas, &controller).await });
+    let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
+    spawn(async move { replicas.context().repairs.run(&node, &replicas).await });
+    let replicas = broker.replicas().clone();
+    spawn(async move { replicas.checkpoint_starts().await });
     let lag_broker = broker.clone();
     spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
@@ -263,15 +264,26 @@ pub(super) fn start_log_moves(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
 /// Starts retention and checkpoints. `all_offline` becomes true once no log directory is left.
 pub(super) fn start_ticking(
     logs: &Arc<LogManager>,
+    host: Arc<dyn Host>,
     clock: Clock,
     all_offline: watch::Sender<bool>,
 ) -> Result<(), StartError> {
+    let runtime = tokio::runtime::Handle::current();
     let on_report = move |report: TickReport| {
         for (dir, reason) in &report.newly_offline {
             tracing::error!(dir = %dir.display(), "Log directory is offline: {reason}");
         }
         if report.all_offline {
             all_offline.send_replace(true);
+        }
+        for (dir, _) in report.newly_offline {
+            let host = host.clone();
+            // The directory may have lost writes. Its disk may also hang, so this thread must not wait for it.
+            runtime.spawn_blocking(move || {
+                if let Err(error) = host.remove_running_marker(&dir) {
+                    tracing::warn!(dir = %dir.display(), %error, "Failed to remove the running marker");
+                }
+            });
         }
     };
     logs.start_ticking(move || clock.read(), on_report).map_err(StartError::Thread)

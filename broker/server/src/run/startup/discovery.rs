@@ -13,13 +13,14 @@ use broker_quorum::discovery::{Discovery, has_several_hosts};
 use broker_quorum::handshake::UNKNOWN_NODE;
 use broker_quorum::peers::QuorumPeers;
 use broker_security::Authorizer;
-use controller::Voter;
 use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
+use controller::raft::node::RaftNodeError;
+use controller::{MetadataImage, Voter};
 use node_common::address::Address;
 use protocol_codec::BrokerId;
 use storage::LockedDirs;
 
-use super::quorum::{QuorumRole, StartupQuorum, endpoint, open_store};
+use super::quorum::{QuorumRole, StartupQuorum, endpoint, store_error};
 use super::{Host, StartError};
 use crate::net::listener::Listener;
 use crate::quorum_bootstrap::respond_during;
@@ -31,6 +32,16 @@ pub(super) struct ClusterSearch<'a> {
     pub(super) listeners: &'a [Listener],
     pub(super) to_peers: &'a PeerSecurity,
     pub(super) authorizer: &'a Arc<dyn Authorizer>,
+}
+
+/// The contents of a controller's Raft store.
+#[derive(Default)]
+struct StoredMetadata {
+    /// `None` if there is no store, or if it is corrupt.
+    image: Option<MetadataImage>,
+    is_restored: bool,
+    is_repaired: bool,
+    is_corrupt: bool,
 }
 
 impl ClusterSearch<'_> {
@@ -52,14 +63,17 @@ impl ClusterSearch<'_> {
             directory_id: locked.metadata_directory_id(&*host.fs())?,
         };
         let identity = QuorumIdentity::new(local, locked.cluster_id().map(Into::into));
-        let identity = Arc::new(identity.with_logs(locked.has_logs()));
-        let (mut known, mut is_restored) = (None, false);
-        if is_controller && locked.has_metadata() {
-            let store = open_store(host, &config.controller.metadata_log_dir)?;
-            let image = bootstrap::stored_image(&*store).map_err(controller::StartError::Node)?;
+        let stored = if is_controller && locked.has_metadata() {
+            self.read_metadata(host)?
+        } else {
+            StoredMetadata::default()
+        };
+        // Like a partition, corrupt metadata shows other nodes that a cluster has existed.
+        let identity = Arc::new(identity.with_logs(locked.has_logs() || stored.is_corrupt));
+        let known = stored.image.and_then(|image| {
             identity.apply_image(&image);
-            (known, is_restored) = (bootstrap::membership(&image, local), store.is_restored());
-        }
+            bootstrap::membership(&image, local)
+        });
         let initial = self.format.controllers().iter();
         let initial = initial.filter_map(|(node, _)| Some((node.node_id?, node.address.clone())));
         let own = endpoint(config).map(|at| (local.node_id, Address::new(at.host, at.port)));
@@ -74,11 +88,42 @@ impl ClusterSearch<'_> {
         }
         let search = async {
             match &known {
-                Some(cluster) => Ok(self.resume(&identity, cluster, is_restored).await),
-                None => self.bootstrap(&identity, locked).await,
+                Some(cluster) => Ok(self.resume(&identity, cluster, stored.is_restored).await),
+                None => self.bootstrap(&identity, locked, stored.is_corrupt).await,
             }
         };
-        respond_during(self.listeners, &identity, self.authorizer, search).await.map(Some)
+        let mut quorum = respond_during(self.listeners, &identity, self.authorizer, search).await?;
+        if stored.is_corrupt {
+            tracing::warn!(
+                "Repairing the metadata from the other controllers. The corrupt files are set aside"
+            );
+            host.set_raft_store_aside(&config.controller.metadata_log_dir).map_err(store_error)?;
+        }
+        quorum.has_repaired_metadata = stored.is_corrupt || stored.is_repaired;
+        Ok(Some(quorum))
+    }
+
+    /// Reads the Raft store. Corruption is an error only if no other controller could have a copy.
+    fn read_metadata(&self, host: &dyn Host) -> Result<StoredMetadata, StartError> {
+        let config = self.config;
+        let read = || -> Result<_, RaftNodeError> {
+            let store = host.open_raft_store(&config.controller.metadata_log_dir)?;
+            Ok(StoredMetadata {
+                image: Some(bootstrap::stored_image(&*store)?),
+                is_restored: store.is_restored(),
+                is_repaired: store.repaired_damage().is_some(),
+                is_corrupt: false,
+            })
+        };
+        let has_peers =
+            config.controller.quorum.iter().any(|it| it.node_id != Some(config.node_id));
+        match read() {
+            Err(error) if error.is_corruption() && has_peers => {
+                tracing::error!("This node cannot read its metadata: {}", error.with_remedy());
+                Ok(StoredMetadata { is_corrupt: true, ..StoredMetadata::default() })
+            }
+            read => Ok(read.map_err(controller::StartError::Node)?),
+        }
     }
 
     async fn resume(
@@ -99,6 +144,7 @@ impl ClusterSearch<'_> {
             role: QuorumRole::Member,
             peers: Some(peers),
             known_voters,
+            has_repaired_metadata: false,
         }
     }
 
@@ -106,6 +152,7 @@ impl ClusterSearch<'_> {
         &self,
         identity: &Arc<QuorumIdentity>,
         locked: &LockedDirs,
+        is_corrupt: bool,
     ) -> Result<StartupQuorum, StartError> {
         let (config, local) = (self.config, identity.local_voter());
         self.verify_sole_voter(identity).await?;
@@ -122,6 +169,7 @@ impl ClusterSearch<'_> {
             cluster_id: locked.cluster_id().map(Into::into),
             new_cluster_id: random.to_string().into(),
             has_logs: locked.has_logs(),
+            is_corrupt,
         };
         let expects_unlisted =
             config.controller.quorum_kind == QuorumKind::Dynamic || !config.roles.is_broker();
@@ -157,7 +205,13 @@ impl ClusterSearch<'_> {
             }
             BootstrapAction::Wait { .. } | BootstrapAction::WaitForCreator { .. } => {}
         }
-        Ok(StartupQuorum { identity: identity.clone(), role, peers: Some(peers), known_voters })
+        Ok(StartupQuorum {
+            identity: identity.clone(),
+            role,
+            peers: Some(peers),
+            known_voters,
+            has_repaired_metadata: false,
+        })
     }
 
     /// Fails if another node runs at this node's address in `controller.quorum.voters`, as with a copied config file.

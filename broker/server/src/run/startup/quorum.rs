@@ -36,6 +36,8 @@ pub(super) struct StartupQuorum {
     pub(super) peers: Option<Arc<QuorumPeers>>,
     /// The node IDs of the voters according to the local metadata or to other nodes.
     pub(super) known_voters: Vec<BrokerId>,
+    /// Whether this startup has replaced damaged metadata.
+    pub(super) has_repaired_metadata: bool,
 }
 
 /// The role in which a node starts.
@@ -67,6 +69,7 @@ impl StartupQuorum {
             role: QuorumRole::Creator(vec![local]),
             peers: None,
             known_voters: Vec::new(),
+            has_repaired_metadata: false,
         }
     }
 
@@ -83,7 +86,7 @@ impl StartupQuorum {
     }
 
     pub(super) fn start_controller(
-        &self,
+        &mut self,
         host: &dyn Host,
         metadata_dir: &Path,
         config: &Arc<LiveConfig>,
@@ -127,6 +130,7 @@ impl StartupQuorum {
             return Ok(ControllerNode::observe(controller_config, listener, peers)?);
         }
         let mut store = open_store(host, metadata_dir)?;
+        self.has_repaired_metadata |= store.repaired_damage().is_some();
         if let QuorumRole::EmptyVoter = self.role {
             store.set_restored(true).map_err(store_error)?;
         }
@@ -194,13 +198,10 @@ pub(super) fn endpoint(config: &BrokerConfig) -> Option<ControllerEndpoint> {
     Some(ControllerEndpoint { host: advertised.host.as_str().into(), port: advertised.port })
 }
 
-pub(super) fn open_store(
-    host: &dyn Host,
-    metadata_dir: &Path,
-) -> Result<Box<dyn RaftStore>, StartError> {
+fn open_store(host: &dyn Host, metadata_dir: &Path) -> Result<Box<dyn RaftStore>, StartError> {
     host.open_raft_store(metadata_dir).map_err(store_error)
 }
 
-fn store_error(error: StoreError) -> StartError {
+pub(super) fn store_error(error: StoreError) -> StartError {
     controller::StartError::Node(RaftNodeError::from(error)).into()
 }

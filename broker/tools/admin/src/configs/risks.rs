@@ -57,8 +57,8 @@ pub fn warning(key: &str, old: Option<&str>, new: Option<&str>) -> Option<String
             "can let compaction delete tombstones before consumers have read them"
         }
         "remote.storage.enable" if adds("false") => {
-            "deletes all remote records. Records without a local copy are lost. With \
-             transactions, compaction or replaced replicas, that includes records within local retention"
+            "deletes all remote records. Records without a local copy are lost. That includes compacted \
+             records, and those that were uploaded before all current replicas were created"
         }
         "unclean.leader.election.enable" if adds("true") => {
             "can elect an out-of-sync replica, which loses the acknowledged records that it lacks"

@@ -39,6 +39,7 @@ pub enum Check {
     Mirror,
     Registry,
     Invariants,
+    Repairs,
 }
 
 /// The findings of a set of checks, and the checks that could not run.
@@ -126,6 +127,7 @@ impl From<Check> for &'static str {
             Check::Mirror => "mirror",
             Check::Registry => "registry",
             Check::Invariants => "invariants",
+            Check::Repairs => "repairs",
         }
     }
 }

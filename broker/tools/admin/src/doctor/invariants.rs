@@ -1,9 +1,11 @@
-//! Checks for violated invariants, which Barnabas brokers report in a tagged field of ApiVersions.
+//! Checks for violated invariants, which Barnabas brokers report in a tagged field of ApiVersions. The same responses
+//! serve the checks in [`repairs`].
 
 use broker_client::cluster::{Cluster, ClusterError};
 use protocol_codec::messages::api_versions;
 
 use super::finding::{Check, Finding, Report};
+use super::repairs;
 
 pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let request = || api_versions::Request {
@@ -16,6 +18,10 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     let mut report = Report::default();
     for (id, response) in cluster.send_to_each(requests).await {
         let response = response.map_err(|error| format!("cannot query broker {id}: {error}"));
+        match &response {
+            Ok(state) => report.findings.extend(repairs::evaluate(id, state)),
+            Err(reason) => report.skip(Check::Repairs, reason.clone()),
+        }
         report.add(Check::Invariants, response.map(|it| evaluate(id, it.barnabas_violations)));
     }
     Ok(report)

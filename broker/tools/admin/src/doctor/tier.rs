@@ -61,9 +61,16 @@ fn evaluate(status: &TierStatus) -> Vec<Finding> {
                 "a restore may lack recent changes: on broker {id}, {reason}"
             )));
         }
+        if let Some(reason) = broker.missing_upload.as_ref().filter(|_| broker.suspended.is_none())
+        {
+            findings.push(problem(format!("on broker {id}, {reason}")));
+        }
+        if let Some(reason) = &broker.waiting {
+            findings.push(Finding::advice(Check::Tier, format!("on broker {id}, {reason}")));
+        }
         if let Some(reason) = &broker.suspended {
             let message = format!("broker {id} does not upload: {reason}");
-            findings.push(if broker.is_read_only {
+            findings.push(if broker.is_read_only || broker.is_starting {
                 Finding::advice(Check::Tier, message)
             } else {
                 problem(message)

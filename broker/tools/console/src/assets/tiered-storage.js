@@ -10,10 +10,14 @@ import { dataTable } from "./table.js";
 
 const REFRESH_INTERVAL_MS = 3000;
 
-/** @param {Api.TierUsage & {suspended?: string | null}} usage */
-function uploadState({ suspended, failing_partitions: failing }) {
-  if (suspended) return badge("suspended", "critical");
-  return failing > 0 ? badge(`${formatNumber(failing)} failing`, "critical") : badge("ok", "ok");
+/** @param {Api.TierUsage & Partial<Api.TierBroker>} row */
+function uploadState(row) {
+  if (row.suspended) return badge("suspended", "critical");
+  if (row.failing_partitions > 0) return badge(`${formatNumber(row.failing_partitions)} failing`, "critical");
+  if (row.missing_upload) return badge("object missing", "critical");
+  if (row.overdue_backup) return badge("backup overdue", "critical");
+  if (row.waiting_partitions > 0) return badge(`${formatNumber(row.waiting_partitions)} waiting`, "warning");
+  return badge("ok", "ok");
 }
 
 /** @type {Column<Api.TierUsage>[]} */
@@ -34,9 +38,12 @@ const TOPIC_COLUMNS = [
 ];
 
 /** @param {Api.TierBroker} broker */
-function brokerNotice({ id, suspended, overdue_backup: overdue, failing_partitions: failing, last_error: error }) {
+function brokerNotice(broker) {
+  const { id, suspended, overdue_backup: overdue, failing_partitions: failing, last_error: error } = broker;
   if (suspended) return notice("critical", `Broker ${id} does not upload: ${suspended}`);
   if (overdue) return notice("critical", `A restore may lack recent changes: on broker ${id}, ${overdue}`);
+  if (broker.missing_upload) return notice("critical", `On broker ${id}, ${broker.missing_upload}`);
+  if (broker.waiting && failing === 0) return notice("warning", `On broker ${id}, ${broker.waiting}`);
   return (
     error &&
     notice(

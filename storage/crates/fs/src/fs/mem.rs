@@ -5,6 +5,9 @@
 //! state and any part of the rest that a disk might have written: any sectors, any length, and a prefix of the
 //! directory changes. Handles opened before the failure keep working on detached copies.
 //!
+//! [`MemFs::fail_writeback`] models a write error as Linux handles it: the bytes stay readable, one fsync fails, and
+//! no later one writes them. They vanish in a power failure, or with [`MemFs::evict_clean_pages`].
+//!
 //! | file | contents |
 //! |---|---|
 //! | `file.rs` | file contents |
@@ -61,7 +64,7 @@ impl MemFs {
         Self::default()
     }
 
-    /// Returns an independent, fully synced copy of the visible state.
+    /// Returns an independent, fully synced copy of the visible state, without the bytes of failed writebacks.
     pub fn copy(&self) -> Self {
         let root =
             self.root.lock().after_power_failure(Path::new("/"), &mut |_, times| times.len());
@@ -77,6 +80,28 @@ impl MemFs {
     pub fn cut_power_keeping(&self, survivors: &mut Survivors<'_>) {
         let mut root = self.root.lock();
         *root = root.after_power_failure(Path::new("/"), survivors);
+    }
+
+    /// Fails the writeback of the unsynced bytes in each file that `select` accepts. The next fsync of such a file
+    /// returns the error.
+    pub fn fail_writeback(&self, select: &mut dyn FnMut(&Path) -> bool) {
+        self.root.lock().visit_files(Path::new("/"), &mut |path, file| {
+            if select(path) {
+                file.fail_writeback();
+            }
+        });
+    }
+
+    /// Discards the write errors that no fsync has returned yet, as if another process had received them.
+    pub fn discard_write_errors(&self) {
+        self.root.lock().visit_files(Path::new("/"), &mut |_, file| file.discard_write_error());
+    }
+
+    /// Makes reads return the contents of the disk instead of the bytes of failed writebacks.
+    pub fn evict_clean_pages(&self) {
+        self.root
+            .lock()
+            .visit_files(Path::new("/"), &mut |path, file| file.evict_clean_pages(path));
     }
 
     fn dir(&self, path: &Path) -> io::Result<Arc<Mutex<MemDir>>> {

@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,17 +100,18 @@ impl Fs for RealFs {
         fsync_if_enabled(|| fs::File::open(path)?.sync_all())
     }
 
-    fn sync_ahead(&self, path: &Path) -> io::Result<()> {
-        if platform::is_portable() { Ok(()) } else { self.sync_all(path) }
-    }
-
     fn can_sync_all(&self) -> bool {
         static CAN: OnceLock<bool> = OnceLock::new();
         *CAN.get_or_init(platform::sync_file_system_reports_errors)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        fsync_if_enabled(|| platform::sync_file_system(path))
+        fsync_if_enabled(|| platform::sync_file_system(fs::File::open(path)?.as_fd()))
+    }
+
+    fn open_for_sync_all(&self, path: &Path) -> io::Result<Option<OwnedFd>> {
+        let is_used = self.can_sync_all() && !IS_FSYNC_DISABLED.load(Ordering::Relaxed);
+        is_used.then(|| fs::File::open(path).map(OwnedFd::from)).transpose()
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {

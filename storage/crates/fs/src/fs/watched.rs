@@ -3,7 +3,7 @@
 //! A read tries the page cache first, and becomes a long call if it has to wait for the disk. A large fsync is paced.
 
 use std::io::{self, IoSlice};
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,16 @@ use super::pacing::UnwrittenRange;
 use super::watch::IoWatch;
 use super::watch::Latency::{Long, Short};
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, WritebackMode};
+use crate::platform;
 
 #[derive(Debug)]
 pub struct WatchedFs {
     inner: Arc<dyn Fs>,
     watch: Arc<IoWatch>,
     dir_syncs: DirSyncs,
+    /// See [`Fs::open_for_sync_all`]. Several log directories can share a file system.
+    root: Option<OwnedFd>,
+    root_syncs: DirSyncs,
 }
 
 #[derive(Debug)]
@@ -29,9 +33,18 @@ struct WatchedFile {
 }
 
 impl WatchedFs {
-    pub fn wrap(inner: &Arc<dyn Fs>, watch: &Arc<IoWatch>) -> Arc<dyn Fs> {
-        let dir_syncs = DirSyncs::default();
-        Arc::new(Self { inner: Arc::clone(inner), watch: Arc::clone(watch), dir_syncs })
+    /// Wraps the file system of the log directory `dir`. Call it before writing to the logs.
+    ///
+    /// # Errors
+    /// The directory cannot be opened.
+    pub fn wrap(inner: &Arc<dyn Fs>, watch: &Arc<IoWatch>, dir: &Path) -> io::Result<Arc<dyn Fs>> {
+        Ok(Arc::new(Self {
+            root: watch.call(Short, || inner.open_for_sync_all(dir))?,
+            inner: Arc::clone(inner),
+            watch: Arc::clone(watch),
+            dir_syncs: DirSyncs::default(),
+            root_syncs: DirSyncs::default(),
+        }))
     }
 }
 
@@ -78,16 +91,16 @@ impl Fs for WatchedFs {
         self.watch.call(Long, || self.dir_syncs.run(path, || self.inner.sync_dir(path)))
     }
 
-    fn sync_ahead(&self, path: &Path) -> io::Result<()> {
-        self.watch.call(Long, || self.inner.sync_ahead(path))
-    }
-
     fn can_sync_all(&self) -> bool {
         self.inner.can_sync_all()
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        self.watch.call(Long, || self.inner.sync_all(path))
+        let sync = || match &self.root {
+            Some(root) => platform::sync_file_system(root.as_fd()),
+            None => self.inner.sync_all(path),
+        };
+        self.watch.call(Long, || self.root_syncs.run(path, sync))
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {

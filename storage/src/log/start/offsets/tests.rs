@@ -9,12 +9,8 @@ fn range(start: i64, end: i64) -> Option<RemoteRange> {
         last_epoch: None,
         min_local_offset: Offset::ZERO,
         commit_epoch: None,
+        markers_end: None,
     })
-}
-
-fn release(offsets: &mut StartOffsets, end: i64) {
-    let released_end = Some(Offset(end).max(offsets.released_end()));
-    offsets.on_stored(StoredOffsets { released_end, ..offsets.stored() });
 }
 
 /// Returns the confirmed start offset, the log start offset and the local log start offset.
@@ -57,22 +53,8 @@ fn the_bucket_extends_a_log_only_without_a_gap() {
 }
 
 #[test]
-fn a_power_failure_that_removes_released_records_outdates_the_file() {
-    let stored = StoredOffsets { removal: Offset(9), released_end: Some(Offset(8)) };
-    for (log_end, must_store) in [(Offset(8), false), (Offset(7), true)] {
-        let mut offsets = StartOffsets::new(Offset::ZERO);
-        offsets.load(stored, log_end);
-        assert_eq!(
-            offsets.stored(),
-            StoredOffsets { removal: log_end, released_end: Some(log_end) }
-        );
-        assert_eq!(offsets.must_store_released_end(), must_store);
-    }
-}
-
-#[test]
 fn every_reachable_state_keeps_the_invariants() {
-    let transitions: [fn(&mut StartOffsets, i64); 12] = [
+    let transitions: [fn(&mut StartOffsets, i64); 11] = [
         |offsets, at| offsets.delete_before(Offset(at)),
         |offsets, at| offsets.remove_segments_before(Offset(at), false),
         |offsets, at| offsets.confirm(Offset(at)),
@@ -84,7 +66,6 @@ fn every_reachable_state_keeps_the_invariants() {
         |offsets, at| offsets.raise_removal(Offset(at)),
         |offsets, at| offsets.truncate_to(Offset(at)),
         |offsets, at| offsets.restart_at(Offset(at)),
-        release,
     ];
     let unknown = StartOffsets { stored: StoredOffsets::UNKNOWN, ..StartOffsets::new(Offset(1)) };
     let mut states = vec![StartOffsets::new(Offset::ZERO), unknown];

@@ -20,14 +20,14 @@ use crate::run::workloads::transactions::TransactionalProducer;
 use crate::run::world::{LIVENESS_TIMEOUT, World, eventually};
 
 /// Dropping it kills the clients, which leaves their transactions open.
-pub(super) struct Writers {
+pub(in crate::run) struct Writers {
     world: &'static World,
     tasks: JoinSet<()>,
     is_running: Rc<Cell<bool>>,
 }
 
 impl Writers {
-    pub(super) async fn start(world: &'static World, group: &Rc<Group>) -> Self {
+    pub(in crate::run) async fn start(world: &'static World, group: &Rc<Group>) -> Self {
         let (mut tasks, is_running) = (JoinSet::new(), Rc::new(Cell::new(true)));
         let mut all = Vec::new();
         for topic in Topic::of(&world.plan) {
@@ -46,7 +46,7 @@ impl Writers {
     }
 
     /// Waits until each client has succeeded at least once, and has no unfinished write.
-    pub(super) async fn finish(&mut self) {
+    pub(in crate::run) async fn finish(&mut self) {
         self.is_running.set(false);
         self.world.start_burst();
         while self.tasks.join_next().await.is_some() {}
@@ -135,7 +135,7 @@ async fn commit_offsets(
 
 /// The group that commits offsets for `plain-0`. It moves between the clusters with the producers.
 #[derive(Default)]
-pub(super) struct Group {
+pub(in crate::run) struct Group {
     /// The distance by which its commits exceed the log end. To the mirror, this is the same as a large lag.
     pub(super) lead: Cell<i64>,
     /// It is `None` while the outcome of a commit is unknown. That commit could replace a later one, so a new group

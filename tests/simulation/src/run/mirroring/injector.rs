@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use controller::MetadataRecord;
 use controller::encoding::decode_entry;
+use controller::features::tier::image::TierRecord;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -20,18 +21,18 @@ use crate::run::report::count;
 use crate::run::world::World;
 use crate::run::{faults, health};
 
-pub(super) struct Injector {
+pub(in crate::run) struct Injector {
     /// The number of faults so far.
     pub(super) injected: Cell<usize>,
     worlds: [&'static World; 2],
     /// The remaining faults of this step at random times.
     at_random: Cell<usize>,
-    /// The remaining faults of this step that follow a change of the mirror's metadata.
+    /// The remaining faults of this step that follow a step of a mirror or a restore in the metadata.
     at_changes: Cell<usize>,
 }
 
 impl Injector {
-    pub(super) fn start(worlds: [&'static World; 2]) -> Rc<Self> {
+    pub(in crate::run) fn start(worlds: [&'static World; 2]) -> Rc<Self> {
         let (injected, at_random, at_changes) = Default::default();
         let injector = Rc::new(Self { injected, worlds, at_random, at_changes });
         spawn_local(injector.clone().disturb_at_random());
@@ -40,7 +41,7 @@ impl Injector {
     }
 
     /// Starts the faults of a step.
-    pub(super) fn arm(&self) {
+    pub(in crate::run) fn arm(&self) {
         // A long delay could carry a request of the operator into the next cutover.
         let conditions = faults::conditions(self.worlds[0]);
         kernel::set_conditions(Conditions { delay_probability: 0.0, ..conditions });
@@ -49,7 +50,7 @@ impl Injector {
     }
 
     /// Ends all faults, and waits until both clusters have recovered.
-    pub(super) async fn repair(&self) {
+    pub(in crate::run) async fn repair(&self) {
         self.at_random.set(0);
         self.at_changes.set(0);
         self.worlds.into_iter().for_each(faults::end_all);
@@ -87,13 +88,20 @@ impl Injector {
         }
     }
 
-    /// Each step of a cutover is a metadata record, and is too short for faults at random times.
+    /// Each step of a cutover or a restore is a metadata record, and is too short for faults at random times.
     async fn disturb_changes(self: Rc<Self>) {
         let mut entries = STORED_ENTRY.subscribe();
         while entries.changed().await.is_ok() {
             let (node, entry) = entries.borrow().clone();
             let records = decode_entry(&entry.data).unwrap_or_default();
-            let change = records.iter().find(|it| matches!(it, MetadataRecord::Mirror(_)));
+            let change = records.iter().find(|it| {
+                use TierRecord::{RestoredTopic, Restoring};
+                matches!(
+                    it,
+                    MetadataRecord::Mirror(_)
+                        | MetadataRecord::Tier(Restoring(_) | RestoredTopic(_))
+                )
+            });
             let Some(change) = change else { continue };
             tracing::debug!("Node {node} has stored entry {} with {change:?}", entry.index);
             let own = usize::from(self.worlds[1].plan.nodes().contains(&node));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use controller::features::tier::image::{ManifestPointer, PartitionId as PartitionKey, TierImage};
 use protocol_codec::messages::fetch;
-use protocol_codec::records::split_batches;
+use protocol_codec::records::{BatchHeader, split_batches};
 use storage::AbortedTxn;
 use storage::remote::{Footer, Manifest, ObjectId, RemoteSegment, TOPICS_PREFIX};
 use tokio::task::spawn_local;
@@ -37,7 +37,7 @@ pub(super) struct Archive {
 struct Contents {
     /// The records that `read_committed` returns, according to the footer.
     records: Vec<(i64, RecordId)>,
-    last_epoch: Option<i32>,
+    headers: Vec<BatchHeader>,
 }
 
 fn copy_new(world: &World, objects: &Objects) {
@@ -129,8 +129,10 @@ impl Archive {
                 continue;
             }
             let (batches, aborted) = self.decode(key, &segment);
-            let last = split_batches(batches.clone()).map_while(Result::ok).last();
-            let last_epoch = last.map(|batch| batch.header().partition_leader_epoch);
+            let headers = split_batches(batches.clone())
+                .map_while(Result::ok)
+                .map(|it| *it.header())
+                .collect();
             let aborted = aborted.iter().map(|it| fetch::AbortedTransaction {
                 producer_id: it.producer_id.0,
                 first_offset: it.first_offset.0,
@@ -146,7 +148,7 @@ impl Archive {
             if position != segment.end_offset.0 && !id.topic.is_compacted() {
                 return Err(format!("has batches up to offset {position} in {segment:?}"));
             }
-            self.contents.insert((key, segment.id), Contents { records, last_epoch });
+            self.contents.insert((key, segment.id), Contents { records, headers });
         }
         Ok(())
     }
@@ -175,12 +177,21 @@ impl Archive {
             if segment.base_offset.max(pointer.start_offset) != end {
                 return Err(format!("has a gap or an overlap before {segment:?}"));
             }
-            (end, last_epoch) = (segment.end_offset, self.contents[&(key, segment.id)].last_epoch);
+            end = segment.end_offset;
+            let last = self.contents[&(key, segment.id)].headers.last();
+            last_epoch = last.map(|header| header.partition_leader_epoch);
         }
         if (end, last_epoch) != (pointer.end_offset, pointer.last_epoch.map(|epoch| epoch.0)) {
             return Err(format!("has segments up to offset {end} and leader epoch {last_epoch:?}"));
         }
         Ok(())
+    }
+
+    /// Returns the batch headers of a pointer. The segments must have been read.
+    pub(super) fn headers(&self, id: PartitionId, pointer: &ManifestPointer) -> Vec<BatchHeader> {
+        let key = (id.topic_id, id.index);
+        let segments = self.segments(key, pointer).into_iter();
+        segments.flat_map(|segment| self.contents[&(key, segment.id)].headers.clone()).collect()
     }
 
     /// Returns the visible records of a pointer by offset. The segments must have been read.

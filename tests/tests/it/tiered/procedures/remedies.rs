@@ -85,7 +85,7 @@ fn a_missing_object_is_restored_or_its_records_are_deleted() {
     assert_eq!(delete_records(&mut connect_to_leader(&cluster, ORDERS), ORDERS, 10), Ok(10));
     check_orders(&bootstrap, 10..30);
 
-    // The loss of the last upload suspends the brokers.
+    // The loss of the last upload stops the uploads of its partition.
     cluster.stop_together(&NODES);
     fs::remove_file(&parts[2]).unwrap();
     cluster.start_all();
@@ -95,4 +95,29 @@ fn a_missing_object_is_restored_or_its_records_are_deleted() {
     assert_eq!(delete_records(&mut connect_to_leader(&cluster, ORDERS), ORDERS, 30), Ok(30));
     upload(&cluster, 30..40);
     check_orders(&bootstrap, 30..40);
+}
+
+#[test]
+fn a_missing_last_upload_holds_back_only_the_local_records_of_its_partition() {
+    const OTHER: Partition<'_> = ("other", 0);
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket).with("barnabas.tier.max.lag.ms", "100");
+    let broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[("local.retention.ms", "-2")]);
+    produce(client, ORDERS, 0..10);
+    wait_until_uploaded(client, ORDERS, 10);
+    broker.stop();
+    fs::remove_file(bucket.path().join(objects(&bucket, ".0").remove(0))).unwrap();
+
+    let _broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    tests::configs::set(client, (tests::configs::TOPIC, "orders"), &[("local.retention.ms", "1")]);
+    create_tiered_topic(client, "other", 1, &[]);
+    for first in [0, 10] {
+        produce(client, OTHER, first..first + 10);
+        wait_until_only_remote(client, OTHER, first + 10);
+    }
+    assert_records(client, ORDERS, 0..10);
+    assert!(run_cli(&node.bootstrap(), "doctor").failed().contains("the last upload of orders-0"));
 }

@@ -50,14 +50,14 @@ impl Site {
 }
 
 /// Returns whether an object below `prefix` contains `text`.
-pub(super) fn has_object(bucket: &TestBucket, prefix: &str, text: &str) -> bool {
+pub(in crate::tiered) fn has_object(bucket: &TestBucket, prefix: &str, text: &str) -> bool {
     let mut objects =
         bucket.keys(prefix).into_iter().filter_map(|key| fs::read(bucket.path().join(key)).ok());
     objects.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
 }
 
 /// Waits for a whole pass of the broker that backs up the metadata, which lies between the backups of two changes.
-pub(super) fn wait_for_backups(client: &mut Client, bucket: &TestBucket) {
+pub(in crate::tiered) fn wait_for_backups(client: &mut Client, bucket: &TestBucket) {
     for _ in 0..2 {
         let group = format!("probe-{}", now_ms());
         configs::set(client, (configs::GROUP, &group), &[("consumer.session.timeout.ms", "50000")]);
@@ -231,10 +231,10 @@ fn a_transaction_that_was_uploaded_in_part_is_aborted() {
     let (mut second, report) = old.replace(&bucket, &no_cleaner);
     assert_eq!(second.values("orders"), ["before", "other"]);
     assert_contains(&report, &["count as aborted: orders-0 at offset 2."]);
-    // After this upload, only the metadata knows the transaction.
+    // After this upload, the last segment has the abort marker that the restored leader has written.
     let _ = second.cli.run_with("produce orders -K :", "e:after\n").ok();
     configs::set(&mut second.client, (configs::TOPIC, "orders"), &[("local.retention.ms", "100")]);
-    wait_until_uploaded(&mut second.client, ORDERS, 7);
+    wait_until_uploaded(&mut second.client, ORDERS, 8);
 
     let (mut third, _) = second.replace(&bucket, &cleaner);
     let _ = third.broker.process().wait_for_line("Compacted the remote segments");

@@ -72,6 +72,10 @@ pub(crate) struct ShareLiveState {
     pub(super) initialize_epoch: Option<i32>,
     /// Whether some partitions were left out then because they exceeded the memory limit.
     pub(super) is_over_limit: bool,
+    /// The possible losses of `__share_group_state` when `unverified` was last filled.
+    pub(super) state_losses: i64,
+    /// The initialized partitions whose state may have been lost.
+    pub(super) unverified: BTreeSet<(Uuid, i32)>,
 }
 
 /// The details of a pending heartbeat.

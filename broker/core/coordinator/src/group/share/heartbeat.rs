@@ -10,6 +10,7 @@ use tracing::info;
 
 use super::assigning::bump_epoch;
 use super::group::{PendingRequest, RequestKind, Share, ShareGroup, ShareMemberMetadata};
+use super::states::needs_verification;
 use crate::group::assignor::Partitions;
 use crate::group::context::Context;
 use crate::group::event::ClientInfo;
@@ -86,7 +87,8 @@ pub(crate) fn heartbeat(
             bump_epoch(ctx, group);
         }
     }
-    let is_incomplete = group.live.specific.is_over_limit
+    let is_incomplete = needs_verification(ctx, group)
+        || group.live.specific.is_over_limit
         || group
             .specific
             .states

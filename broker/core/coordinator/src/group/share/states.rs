@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use node_common::internal_topics::SHARE_STATE_TOPIC;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::group::{NamedPartitions, ShareGroup, StatePartitions};
@@ -20,6 +21,8 @@ use crate::share::state::NO_OFFSET;
 #[derive(Debug, Clone, PartialEq)]
 pub struct ShareStateUpdate {
     pub partitions: Vec<(Uuid, i32, StateRequest)>,
+    /// The requests to send only if the share coordinator has lost the state of their partition.
+    pub repairs: Vec<(Uuid, i32, StateRequest)>,
 }
 
 /// A partition that an offset reset has initialized.
@@ -101,8 +104,28 @@ pub(super) fn start_initializing(
             .insert(topic.id, NamedPartitions { name, partitions: new.into_iter().collect() });
     }
     group.live.specific.is_over_limit = is_over_limit;
+    // The lost start offset is unknown, and a duplicate delivery is safer than a skipped record.
+    let repair = StateRequest::Initialize { state_epoch: group.epochs.group, start_offset: 0 };
+    let unverified = &mut group.live.specific.unverified;
+    unverified.retain(|(topic_id, _)| states.initialized.contains_key(topic_id));
+    let repairs: Vec<_> =
+        unverified.iter().map(|(id, index)| (*id, *index, repair.clone())).collect();
     write(ctx, group, states);
-    (!partitions.is_empty()).then_some(ShareStateUpdate { partitions })
+    (!partitions.is_empty() || !repairs.is_empty())
+        .then_some(ShareStateUpdate { partitions, repairs })
+}
+
+/// Returns whether the state of an initialized partition may have been lost, and has not been verified since.
+pub(super) fn needs_verification(ctx: &Context<'_>, group: &mut ShareGroup) -> bool {
+    let topic = ctx.image.topics.by_name(SHARE_STATE_TOPIC);
+    let losses = topic.map_or(0, |topic| topic.possible_losses());
+    let live = &mut group.live.specific;
+    if std::mem::replace(&mut live.state_losses, losses) != losses {
+        for (topic_id, named) in &group.specific.states.initialized {
+            live.unverified.extend(named.partitions.iter().map(|index| (*topic_id, *index)));
+        }
+    }
+    !live.unverified.is_empty()
 }
 
 /// Marks partitions as initialized after their share coordinators have confirmed it.
@@ -113,6 +136,7 @@ pub(super) fn finish_initializing(
 ) {
     let mut states = group.specific.states.clone();
     for (topic_id, partition) in partitions {
+        group.live.specific.unverified.remove(&(*topic_id, *partition));
         let Some(named) = states.initializing.get_mut(topic_id) else { continue };
         if named.partitions.remove(partition) {
             let name = named.name.clone();

@@ -82,7 +82,7 @@ impl Coordinator {
         }
         for task in out.tasks {
             let result = match task.spec {
-                TaskSpec::ShareState(ShareStateUpdate { mut partitions }) => {
+                TaskSpec::ShareState(ShareStateUpdate { mut partitions, .. }) => {
                     partitions.retain(|(_, at, _)| *at < self.unreachable_from);
                     let initialized =
                         partitions.iter().map(|(topic, at, _)| (*topic, *at)).collect();

@@ -66,6 +66,8 @@ impl StateRequest {
 pub struct StateSummary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
+    /// The leader epoch of the last write, or -1 if no leader has written the state.
+    pub written_epoch: i32,
     /// -1 if the start offset is not set yet.
     pub start_offset: i64,
     /// The number of completed records after the start offset, or -1 if unknown.

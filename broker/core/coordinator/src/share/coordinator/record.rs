@@ -49,6 +49,8 @@ pub struct ShareSnapshot {
     /// Increases when the share partition is initialized again.
     pub state_epoch: i32,
     pub leader_epoch: i32,
+    /// The leader epoch of the log that the offsets refer to, or -1 if no leader has written this state.
+    pub written_epoch: i32,
     pub start_offset: i64,
     pub complete_count: i32,
     pub created_ms: i64,
@@ -66,6 +68,7 @@ impl ShareSnapshot {
             snapshot_epoch: 0,
             state_epoch,
             leader_epoch: UNREAD,
+            written_epoch: -1,
             start_offset,
             complete_count: 0,
             created_ms: now_ms,
@@ -152,6 +155,7 @@ fn value_of(snapshot: &ShareSnapshot) -> Value {
         barnabas_group_sequence,
         barnabas_leader_index,
         barnabas_leader_sequence,
+        barnabas_written_epoch: snapshot.written_epoch,
     })
 }
 
@@ -160,6 +164,7 @@ fn snapshot_of(value: &ShareSnapshotValue) -> ShareSnapshot {
         ShareSnapshot::new(value.create_timestamp, value.state_epoch, value.start_offset);
     snapshot.snapshot_epoch = value.snapshot_epoch;
     snapshot.leader_epoch = value.leader_epoch;
+    snapshot.written_epoch = value.barnabas_written_epoch;
     snapshot.written_ms = value.write_timestamp;
     snapshot.group_stamp = Stamp::decode(value.barnabas_group_index, value.barnabas_group_sequence);
     snapshot.leader_stamp =

@@ -48,6 +48,7 @@ fn lead_with_clock(logs: &Arc<LogManager>, clock: Clock) -> Arc<Partition> {
         isr_changes: Default::default(),
         isr_checks: Default::default(),
         start_checks: Default::default(),
+        repairs: Default::default(),
         isr_counters: Default::default(),
     };
     shared.epoch.set(1);
@@ -178,6 +179,7 @@ async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_j
             last_epoch: Some(LEADER_EPOCH),
             min_local_offset: Offset::ZERO,
             commit_epoch: Some(LEADER_EPOCH),
+            markers_end: None,
         }));
         let fetch = FollowerFetch {
             broker_id: BrokerId(2),
@@ -195,14 +197,18 @@ async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_j
 
 #[tokio::test(start_paused = true)]
 async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_deleted() {
-    for (confirmed, losses) in [(-1, 0), (0, 1)] {
+    for (confirmed, retention_bytes, losses) in [(-1, -1, 0), (0, -1, 1), (0, 500, 0), (0, 501, 1)]
+    {
         let logs = open_logs();
         let partition = lead(&logs);
+        let log = partition.log().unwrap();
+        log.update_config(LogConfig { retention_bytes, ..LogConfig::clone(&log.config()) });
         receive(&partition, 1, 0, LeaderTags::default());
         let data = protocol_codec::messages::fetch::PartitionData {
             error_code: protocol_codec::ErrorCode::OffsetOutOfRange.into(),
             log_start_offset: 10,
             barnabas_confirmed_start: confirmed,
+            barnabas_log_bytes: 500,
             ..Default::default()
         };
         assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
@@ -342,19 +348,21 @@ async fn a_leader_is_not_reset_to_the_uploads_of_a_later_leader() {
         append_one_record(log);
         log.become_follower(epoch);
         log.set_remote(Some(storage::RemoteRange {
-            start_offset: Offset::ZERO,
+            start_offset: Offset(5),
             end_offset: Offset(5),
             last_epoch: Some(LEADER_EPOCH),
             min_local_offset: Offset::ZERO,
             commit_epoch: Some(LeaderEpoch(commit_epoch)),
+            markers_end: None,
         }));
-        partition.reset_to_remote(&PartitionRegistration {
+        let registration = PartitionRegistration {
             replicas: BrokerId::list_from_wire(&[0, 1, 2]),
             isr: BrokerId::list_from_wire(&[0, 1]),
             leader: Some(BrokerId(0)),
             leader_epoch: epoch,
             ..PartitionRegistration::default()
-        });
+        };
+        partition.reset_to_remote(&registration, None, &mut None);
         assert_eq!(log.log_end_offset(), Offset(expected_end));
     }
 }

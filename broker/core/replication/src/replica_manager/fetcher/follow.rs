@@ -17,6 +17,7 @@ use crate::Partition;
 use crate::fetch_tags::{FollowerTags, LeaderTags};
 use crate::follower::{FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action};
 use crate::remote_log::{Bootstrap, RemoteLog};
+use crate::repair::Health;
 
 /// The backoff before fetching a partition again after a local write failure.
 pub(super) const WRITE_FAILURE_BACKOFF: Duration = Duration::from_secs(1);
@@ -54,8 +55,9 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
         leader_epoch,
         offset: end,
         last_fetched_epoch: log.epoch_for_offset(end - 1),
-        log_start_offset: log.log_start_offset(),
-        tags: FollowerTags::of(log),
+        // The leader relies on this offset for DeleteRecords and for confirmations.
+        log_start_offset: log.durable_start_offset(),
+        tags: FollowerTags::of(log, partition.health()),
     })
 }
 
@@ -121,12 +123,7 @@ impl Partition {
             _ if leader.tags.must_recopy && self.replication().is_in_sync_here => {
                 Followup::Backoff(RETRY_BACKOFF)
             }
-            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.restart(
-                log,
-                &leader,
-                Offset::MAX,
-                "the leader has earlier records than this replica",
-            ),
+            FollowerAction::StartAt(_) if leader.tags.must_recopy => self.recopy(log, &leader),
             FollowerAction::StartAt(offset) => self.restart(
                 log,
                 &leader,
@@ -138,6 +135,19 @@ impl Partition {
                 Followup::Backoff(RETRY_BACKOFF)
             }
         }
+    }
+
+    /// Discards a log that is incomplete or damaged, at the request of the leader.
+    fn recopy(&self, log: &Arc<Log>, leader: &LeaderLog) -> Followup {
+        let cause = match self.health() {
+            Health::Intact => "the leader has earlier records than this replica",
+            Health::Damaged | Health::NeedsCopy => "a segment is damaged",
+        };
+        let followup = self.restart(log, leader, Offset::MAX, cause);
+        if followup == Followup::Advanced {
+            self.note_recopy();
+        }
+        followup
     }
 
     /// Empties the log and restarts it at the leader's log start offset. The old segments are kept as files if they have
@@ -158,9 +168,10 @@ impl Partition {
         // A broker that returns after a long time fetches before its clock is confirmed.
         let wall_ms = Some(self.estimated_wall_ms());
         let job = move |log: LogJob<'_>| {
-            // A log that lacks the newer records cannot determine whether the leader has applied `retention.bytes`.
+            // This log lacks the newer records, so its `retention.bytes` applies to the size of the leader's log.
+            let limit = u64::try_from(log.config().retention_bytes);
             let unexpired_from = leader.tags.confirmed_start.filter(|_| {
-                log.config().retention_bytes < 0
+                !limit.is_ok_and(|limit| leader.tags.log_bytes >= limit)
                     && !matches!(
                         log.retention_before(offset, wall_ms),
                         Ok(PrefixRetention::Expired)
@@ -242,12 +253,6 @@ impl Partition {
         records: &Bytes,
         now_ms: i64,
     ) -> Followup {
-        let release = move |log: LogJob<'_>| log.release_uploaded_transactions(epoch);
-        if !log.check_uploaded_transactions(epoch)
-            && !run_job(log, "release the uploaded transactions", release)
-        {
-            return Followup::Backoff(WRITE_FAILURE_BACKOFF);
-        }
         if records.is_empty() {
             return Followup::UpToDate;
         }

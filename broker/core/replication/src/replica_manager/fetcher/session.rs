@@ -132,6 +132,8 @@ mod tests {
             confirmed_start: Offset::ZERO,
             removal_offset: None,
             is_start_expired: false,
+            health: crate::repair::Health::Intact,
+            is_repair: false,
         },
     };
 

@@ -21,11 +21,12 @@ use tokio::time::{Instant, timeout};
 
 use super::follow::{Followup, WRITE_FAILURE_BACKOFF, optional_bootstrap, position};
 use super::session::FetchSessionHandler;
+use super::start_reports::StartReports;
 use super::{FetcherId, Inbox, PartitionKey, RETRY_BACKOFF, key};
 use crate::Partition;
 use crate::ReplicaManager;
 use crate::node::NodeContext;
-use crate::remote_log::{Bootstrap, BootstrapStep};
+use crate::remote_log::{Bootstrap, BootstrapRole, BootstrapStep};
 use crate::throttle::Transfer;
 
 /// The Fetch version used between brokers.
@@ -51,6 +52,7 @@ pub(super) struct ReplicaFetcher {
     paused: HashMap<PartitionKey, Instant>,
     /// The partitions whose logs are about to start at the end of tiered storage.
     bootstraps: HashMap<PartitionKey, Box<dyn Bootstrap>>,
+    start_reports: StartReports,
     client: Option<Client>,
     /// The number of consecutive failures.
     failures: u32,
@@ -92,6 +94,7 @@ impl ReplicaFetcher {
             followed,
             paused: HashMap::new(),
             bootstraps: HashMap::new(),
+            start_reports: StartReports::default(),
             client: None,
             failures: 0,
             on_full_disk: HashSet::new(),
@@ -232,6 +235,7 @@ impl ReplicaFetcher {
         let now = Instant::now();
         self.advance_bootstraps(now);
         self.update_full_disks();
+        self.start_reports.touch_changed(&mut self.session);
         let delay = self.end_pauses(now);
         let (followed, paused) = (&self.followed, &self.paused);
         let mut request = self.session.next_request(|key| {
@@ -247,10 +251,16 @@ impl ReplicaFetcher {
                 if let Some(followed) = self.followed.get_mut(&(topic.topic_id, sent.partition)) {
                     followed.sent_epoch = LeaderEpoch::from_wire(sent.current_leader_epoch);
                     followed.sent_log_start = Offset::from_wire(sent.log_start_offset);
+                    let start = Offset(sent.log_start_offset);
+                    self.start_reports.on_sent(
+                        (topic.topic_id, sent.partition),
+                        &followed.partition,
+                        start,
+                    );
                 }
             }
         }
-        if let Some(delay) = delay {
+        if let Some(delay) = delay.into_iter().chain(self.start_reports.max_wait()).min() {
             let ms = i32::try_from(delay.as_millis()).unwrap_or(i32::MAX);
             request.max_wait_ms = request.max_wait_ms.min(ms.saturating_add(1));
         }
@@ -401,7 +411,7 @@ impl ReplicaFetcher {
             Followup::Bootstrap => {
                 if let Some(remote) = &self.node.remote_log {
                     let new = || remote.clone().bootstrap(key);
-                    self.bootstraps.entry(key).or_insert_with(new).require();
+                    self.bootstraps.entry(key).or_insert_with(new).require(BootstrapRole::Follower);
                 }
                 // The local metadata may not show the leader's last upload yet.
                 self.pause(key, RETRY_BACKOFF);

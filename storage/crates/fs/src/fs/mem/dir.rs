@@ -63,6 +63,16 @@ impl MemDir {
         }
     }
 
+    /// Calls `visit` for each visible file in the tree, whose root is at `path`.
+    pub(super) fn visit_files(&self, path: &Path, visit: &mut dyn FnMut(&Path, &MemFile)) {
+        for (name, node) in &self.live {
+            match node {
+                Node::Dir(dir) => dir.lock().visit_files(&path.join(name), visit),
+                Node::File(file) => visit(&path.join(name), file),
+            }
+        }
+    }
+
     /// Returns a copy of the tree as a power failure would leave it. Existing handles keep the old files.
     pub(super) fn after_power_failure(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
         let mut names = self.synced.clone();

@@ -23,8 +23,10 @@ pub(super) struct MemFile {
 struct Content {
     live: Vec<u8>,
     synced: Vec<u8>,
-    /// The changes that turn `synced` into `live`, oldest first.
+    /// The changes that turn `synced` into `live`, oldest first, except for the bytes of failed writebacks.
     changes: Vec<FileChange>,
+    /// A writeback has failed, and no fsync has reported that yet.
+    has_write_error: bool,
 }
 
 /// One write or length change.
@@ -47,10 +49,28 @@ impl MemFile {
         self.content.lock().live.len() as u64
     }
 
+    /// Forgets that the written bytes are unsynced. Changes of the length still reach the disk, as on ext4.
+    pub(super) fn fail_writeback(&self) {
+        let Content { changes, has_write_error, .. } = &mut *self.content.lock();
+        for write in changes.iter_mut().filter(|change| change.len_after >= change.len_before) {
+            *has_write_error |= !write.bytes.is_empty();
+            write.bytes.clear();
+        }
+    }
+
+    pub(super) fn discard_write_error(&self) {
+        self.content.lock().has_write_error = false;
+    }
+
+    pub(super) fn evict_clean_pages(&self, path: &Path) {
+        let mut content = self.content.lock();
+        content.live = content.after_power_failure(path, &mut |_, times| times.len());
+    }
+
     /// Returns a copy of the file as a power failure would leave it.
     pub(super) fn after_power_failure(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
         let surviving = self.content.lock().after_power_failure(path, survivors);
-        let content = Content { live: surviving.clone(), synced: surviving, changes: Vec::new() };
+        let content = Content { live: surviving.clone(), synced: surviving, ..Content::default() };
         Self { clock: self.clock.clone(), content: Mutex::new(content) }
     }
 }
@@ -155,7 +175,11 @@ impl File for MemFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.content.lock().sync();
+        let mut content = self.content.lock();
+        if std::mem::take(&mut content.has_write_error) {
+            return Err(rustix::io::Errno::IO.into());
+        }
+        content.sync();
         Ok(())
     }
 

@@ -93,3 +93,19 @@ fn unsynced_truncation_can_be_lost() {
     fs.crash();
     assert_eq!(read_file(&fs, Path::new("/f"), 1000).unwrap(), [7; 10]);
 }
+
+#[test]
+fn a_failed_writeback_is_reported_once_and_its_bytes_stay_only_in_the_cache() {
+    let lose: [fn(&MemFs); 2] = [MemFs::crash, MemFs::evict_clean_pages];
+    for lose in lose {
+        let fs = MemFs::new();
+        let file = write(&fs, "/f", b"abcd", 0);
+        fs.sync_dir(Path::new("/")).unwrap();
+        fs.fail_writeback(&mut |_| true);
+        file.sync_data().unwrap_err();
+        write(&fs, "/f", b"cd", 2).sync_data().unwrap();
+        assert_eq!(read_file(&fs, Path::new("/f"), 100).unwrap(), b"abcd");
+        lose(&fs);
+        assert_eq!(read_file(&fs, Path::new("/f"), 100).unwrap(), b"\0\0cd");
+    }
+}

@@ -15,13 +15,15 @@ use self::deliveries::Deliveries;
 use self::session::Session;
 use super::admin;
 use super::coordinator::{Coordinator, Group, JOIN, LEAVE, topic_name};
-use crate::run::client::backoff;
+use crate::run::client::{Client, backoff};
 use crate::run::operator::Operator;
 use crate::run::plan::Feature;
 use crate::run::random::{one_in, pick};
+use crate::run::workloads::consumer::list_offset;
 use crate::run::world::{Phase, Role, eventually};
 
 const GROUP_RESOURCE: i8 = 32;
+const LATEST: i64 = -1;
 
 /// The time within which all brokers of a healthy cluster apply a config.
 const PROPAGATION_TIME: Duration = Duration::from_secs(2);
@@ -109,16 +111,23 @@ async fn supervise(group: &'static Group, deliveries: &RefCell<Deliveries>) {
     let (world, mut coordinator) = (group.world, admin::connect(group));
     admin::run(group, admin::change_share_offsets).await;
     world.wait_for(Phase::Audit).await;
-    if world.plan.has(Feature::DataLoss) {
-        // The state of the group may be missing, or ahead of the log.
-        return group.close();
-    }
+    let mut client = Client::new(4_000);
     let failed = |error: ErrorCode| format!("a request for the share offsets fails with {error}");
     eventually(async || {
         let starts = admin::share_offsets(&mut coordinator).await.map_err(failed)?;
-        let ledger = world.ledger.borrow();
         for id in group.partitions().map(|index| group.partition(index)) {
-            let (start, end) = (starts.get(&id.index).copied(), ledger.end_offset(id));
+            let start = starts.get(&id.index).copied();
+            if world.plan.has(Feature::DataLoss) {
+                // The ledger may include lost records. A group that is ahead of the log would skip new ones.
+                let leader = world.leader(id).ok_or_else(|| format!("{id} has no leader"))?;
+                let end = list_offset(&mut client, leader, id, LATEST).await?;
+                if start != Some(end) {
+                    return Err(format!("the share group is at {start:?} of {end} in {id}"));
+                }
+                continue;
+            }
+            let ledger = world.ledger.borrow();
+            let end = ledger.end_offset(id);
             if start < Some(end) {
                 return Err(format!("the share group stays at {start:?} of {end} in {id}"));
             }

@@ -41,7 +41,7 @@ async fn a_leader_removes_its_own_records_before_it_serves_requests() {
         let point = CutoverPoint { end_offset: Offset(2), last_epoch: Some(LEADER_EPOCH) };
         let registration = elect(&partition, 9, i32::MAX, Some(point));
         assert!(partition.log_for_follower(None).is_err());
-        partition.reset_to_remote(&registration);
+        partition.reset_to_remote(&registration, None, &mut None);
         assert_eq!((log.log_end_offset(), log.high_watermark(), log.failure()), (end, end, None));
         assert_eq!(partition.untruncated_replicas(LeaderEpoch(9)).unwrap(), [1, 2].map(BrokerId));
     }

@@ -1,0 +1,98 @@
+//! The task that repairs damaged replicas from the other replicas. See docs/internals/repair.md.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `repairs/segments.rs` | patches the segments of an open log with batches from any replica |
+//! | `repairs/damaged_logs.rs` | reopens a log that has failed to open, once another replica leads |
+//!
+//! The task sleeps while no replica is damaged.
+
+mod damaged_logs;
+mod segments;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+
+use node_common::blocking;
+use storage::TopicPartition;
+use tokio::time::{Instant, sleep_until};
+
+use super::ReplicaManager;
+use crate::node::NodeContext;
+use crate::repair::Repairs;
+
+pub(super) use damaged_logs::is_damaged_id;
+
+/// The time between two attempts at a repair that makes no progress.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long damaged files are kept after their repair, so that an operator can examine them.
+const DAMAGED_FILES_RETENTION_MS: i64 = 24 * 3_600_000;
+
+/// The time between two checks of that retention, and of the free space.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// An open log that needs the attention of the task.
+#[derive(Debug)]
+struct Work {
+    due: Instant,
+    /// A new suspicion is not inspected before this time, because a failed inspection raises one.
+    backoff_until: Instant,
+    is_damaged: bool,
+    /// The number of consecutive attempts in which the other replicas had no usable batches.
+    failures: u32,
+}
+
+impl Repairs {
+    /// Repairs the damaged replicas until the node shuts down.
+    pub async fn run(&self, node: &NodeContext, replicas: &ReplicaManager) {
+        let mut logs: BTreeMap<TopicPartition, Work> = BTreeMap::new();
+        let mut journals_due = Some(Instant::now() + EXPIRY_INTERVAL);
+        while !node.is_draining() {
+            let has_unopened = replicas.reopen_damaged_logs(node);
+            let mut finished = Vec::new();
+            for (partition, work) in logs.iter_mut().filter(|(_, it)| it.due <= Instant::now()) {
+                match segments::advance(node, replicas, partition, work).await {
+                    Some(delay) => work.due = Instant::now() + delay,
+                    None => finished.push(partition.clone()),
+                }
+            }
+            for partition in &finished {
+                logs.remove(partition);
+            }
+            let damaged = logs.values().filter(|work| work.is_damaged).count();
+            self.damaged_logs.store(damaged, Ordering::Relaxed);
+            if journals_due.is_some_and(|due| due <= Instant::now()) {
+                let now_ms = node.clock.earliest_ms();
+                let expire =
+                    || replicas.logs().expire_damaged_journals(now_ms, DAMAGED_FILES_RETENTION_MS);
+                journals_due = blocking::allow(expire).then(|| Instant::now() + EXPIRY_INTERVAL);
+            }
+            let retry = has_unopened.then(|| Instant::now() + RETRY_INTERVAL);
+            let due = logs.values().map(|work| work.due).chain(retry).chain(journals_due).min();
+            for partition in self.wait(replicas, due).await {
+                let now = Instant::now();
+                let new = Work { due: now, backoff_until: now, is_damaged: false, failures: 0 };
+                let work = logs.entry(partition).or_insert(new);
+                work.due = work.due.min(work.backoff_until);
+            }
+        }
+    }
+
+    /// Waits until `due`, or until there is new work. Returns the partitions that have become suspect.
+    async fn wait(&self, replicas: &ReplicaManager, due: Option<Instant>) -> Vec<TopicPartition> {
+        let suspects = poll_fn(|context| {
+            let suspects = replicas.logs().take_suspects(context.waker());
+            if suspects.is_empty() { Poll::Pending } else { Poll::Ready(suspects) }
+        });
+        tokio::select! {
+            biased;
+            suspects = suspects => suspects,
+            () = self.wake.notified() => Vec::new(),
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Vec::new(),
+        }
+    }
+}

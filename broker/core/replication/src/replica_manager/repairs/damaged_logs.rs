@@ -1,0 +1,146 @@
+//! Reopens the logs that were too damaged to open at startup. See docs/internals/repair.md.
+//!
+//! Invariant: a log loses durable records only while another broker leads its partition, and while metadata that
+//! includes the registration of this process shows the replica outside the ISR and the ELR. Without a log, the replica
+//! does not fetch, so it cannot rejoin either of them in the meantime.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use controller::MetadataImage;
+use controller::image::topics::TopicImage;
+use node_common::blocking;
+use protocol_codec::Uuid;
+use storage::{
+    AllowedLoss, CreateLogError, Log, LogConfig, Placement, Reopening, TopicPartition, catch_panic,
+};
+
+use crate::node::NodeContext;
+use crate::partition::copying::WriteMode;
+use crate::repair::RepairKind;
+use crate::replica_manager::{
+    LocalChanges, LocalTopics, PlacementContext, ReplicaManager, TopicReplicas, remote,
+};
+
+/// Two random IDs never differ in as few bytes as one damaged character of `partition.metadata` changes.
+const DAMAGED_ID_BYTES_MAX: usize = 2;
+
+/// Returns whether `found` is a damaged form of `expected`, and not the ID of another topic.
+pub(in crate::replica_manager) fn is_damaged_id(found: Uuid, expected: Uuid) -> bool {
+    let pairs = found.as_bytes().iter().zip(expected.as_bytes());
+    pairs.filter(|(found, expected)| found != expected).count() <= DAMAGED_ID_BYTES_MAX
+}
+
+impl ReplicaManager {
+    /// Repeats `open` if a damaged log can be opened without losing anything. Otherwise the log awaits its repair.
+    pub(in crate::replica_manager) fn open_damaged_log(
+        &self,
+        partition: &TopicPartition,
+        topic: &TopicImage,
+        config: &Arc<LogConfig>,
+        open: impl FnOnce() -> Result<Arc<Log>, CreateLogError>,
+    ) -> Option<Arc<Log>> {
+        if !self.logs.is_damaged(partition) {
+            return None;
+        }
+        let is_replicated = topic.partition(partition.partition)?.replicas.len() > 1;
+        let request = self.reopening(partition, topic.id, config, AllowedLoss::Nothing);
+        if is_replicated && self.logs.reopen_damaged(request) {
+            return open().ok();
+        }
+        self.shared.repairs.unopened.lock().insert(partition.clone(), config.clone());
+        self.shared.repairs.wake.notify_one();
+        None
+    }
+
+    fn reopening(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        config: &Arc<LogConfig>,
+        allowed_loss: AllowedLoss,
+    ) -> Reopening {
+        let now_ms = self.shared.clock.earliest_ms();
+        Reopening {
+            partition: partition.clone(),
+            topic_id,
+            config: config.clone(),
+            allowed_loss,
+            now_ms,
+        }
+    }
+
+    /// Reopens the damaged logs that may lose their tail now. Returns whether any remain.
+    pub(super) fn reopen_damaged_logs(&self, node: &NodeContext) -> bool {
+        let unopened = &self.shared.repairs.unopened;
+        let partitions: Vec<TopicPartition> = unopened.lock().keys().cloned().collect();
+        for partition in partitions.iter().take_while(|_| !node.is_draining()) {
+            if self.is_gone(partition) {
+                unopened.lock().remove(partition);
+            } else if self.may_lose_tail(&node.image(), partition) {
+                blocking::allow(|| {
+                    let _roles = node.connectivity.lock_roles();
+                    let activity = format_args!("reopening the log of {partition}");
+                    catch_panic(activity, || self.reopen(&node.image(), partition));
+                });
+            }
+        }
+        !unopened.lock().is_empty()
+    }
+
+    /// Returns whether a damaged replica was deleted or reassigned, or has been replaced with one that has a log.
+    fn is_gone(&self, name: &TopicPartition) -> bool {
+        let replica = self.partition(&name.topic, name.partition);
+        !self.logs.is_damaged(name) && replica.is_none_or(|replica| replica.log().is_some())
+    }
+
+    fn may_lose_tail(&self, image: &MetadataImage, partition: &TopicPartition) -> bool {
+        let id = self.shared.node_id;
+        let topic = image.topics.by_name(&partition.topic);
+        let registration = topic.and_then(|topic| topic.partition(partition.partition));
+        image.brokers.get(id).is_some_and(|own| own.epoch == self.shared.epoch.get())
+            && registration.is_some_and(|it| {
+                it.has_replica(id) && it.leader.is_some() && !it.is_in_isr_or_elr(id)
+            })
+    }
+
+    /// Truncates a damaged log, and replaces its offline replica with a follower. The caller holds the lock of the roles.
+    fn reopen(&self, image: &MetadataImage, name: &TopicPartition) -> Option<()> {
+        // An image is published only after the replicas have applied it.
+        let is_current = image.last_applied.index >= self.applied_index.load(Ordering::Acquire);
+        let topic = image.topics.by_name(&name.topic).filter(|_| is_current)?;
+        let mut topics = LocalTopics::clone(&self.topics.load());
+        let mut replicas = TopicReplicas::clone(topics.by_id(&topic.id)?);
+        let offline = replicas.partitions.get_mut(usize::try_from(name.partition).ok()?)?.take()?;
+        let config: Arc<LogConfig> = self.shared.repairs.unopened.lock().get(name)?.clone();
+        let request = self.reopening(name, topic.id, &config, AllowedLoss::Tail);
+        // A job that a hung disk has delayed may have reopened the log already.
+        let is_open = || self.logs.reopen_damaged(request) || !self.logs.is_damaged(name);
+        (offline.log().is_none() && self.may_lose_tail(image, name) && is_open()).then_some(())?;
+        self.shared.repairs.unopened.lock().remove(name);
+        let id = (topic.id, name.partition);
+        let context = PlacementContext {
+            image,
+            is_startup: false,
+            unassigned: Placement::Any,
+            previous: None,
+            remote: remote::remote_range(image, id),
+            mode: WriteMode::of(image, id),
+        };
+        let mut changes = LocalChanges::default();
+        self.update(&mut replicas, topic, name.partition, &config, context, &mut changes);
+        topics.insert(replicas);
+        self.topics.store(Arc::new(topics));
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        offline.wake_waiters();
+        let partition = changes.updated.first()?;
+        let end = partition.log()?.log_end_offset();
+        self.shared.repairs.record(RepairKind::Log);
+        tracing::warn!(
+            partition = %name,
+            "Repairing a damaged log: the records from offset {end} on are copied from the leader"
+        );
+        self.follow(partition);
+        Some(())
+    }
+}

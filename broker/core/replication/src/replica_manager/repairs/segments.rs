@@ -1,0 +1,196 @@
+//! Repairs the segments of an open log, one step at a time, so that a large repair does not delay the others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use node_common::blocking;
+use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, Request};
+use protocol_codec::{BrokerId, Offset};
+use storage::{Log, RepairLogError, TopicPartition, catch_panic};
+use tokio::time::{Instant, timeout};
+
+use super::{DAMAGED_FILES_RETENTION_MS, EXPIRY_INTERVAL, RETRY_INTERVAL, Work};
+use crate::inter_broker::client_on;
+use crate::node::{Link, NodeContext};
+use crate::repair::{Health, RepairKind};
+use crate::{Partition, ReplicaManager};
+
+/// The first version of Fetch with the tagged field `barnabas_repair`.
+const FETCH_VERSION: i16 = 17;
+
+/// The size of one step. The other replica reads and verifies these bytes before it responds.
+const STEP_BYTES: i32 = 4 << 20;
+
+/// The timeout of the request to one replica.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause between two steps, which limits a repair to 400 MB/s.
+const STEP_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The number of attempts without usable batches after which the log is copied again. Another replica may itself be
+/// repairing the same records, or still be starting.
+const FAILURES_MAX: u32 = 3;
+
+/// Each failure lengthens the retry interval, up to this factor.
+const BACKOFF_FACTOR_MAX: u32 = 10;
+
+/// The result of requesting one damaged range from the other replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    NoResponse,
+    Unusable,
+    Patched,
+}
+
+/// Performs the next step for `name`. Returns the time until the following one, or `None` if nothing remains to do.
+pub(super) async fn advance(
+    node: &NodeContext,
+    replicas: &ReplicaManager,
+    name: &TopicPartition,
+    work: &mut Work,
+) -> Option<Duration> {
+    let Some(partition) = replicas.partition(&name.topic, name.partition) else {
+        // The metadata may not have arrived yet. Afterwards, the log is a stray.
+        let delay =
+            if replicas.is_serving(&node.image()) { EXPIRY_INTERVAL } else { RETRY_INTERVAL };
+        return replicas.logs().get(name).map(|_| delay);
+    };
+    let log = partition.log().filter(|log| log.failure().is_none())?;
+    if log.is_hung() {
+        return Some(RETRY_INTERVAL);
+    }
+    let result = repair(node, replicas, (&partition, log), work).await;
+    work.is_damaged = !log.damaged_offsets().is_empty();
+    let health = match work.failures {
+        _ if !work.is_damaged => Health::Intact,
+        ..FAILURES_MAX => Health::Damaged,
+        _ => Health::NeedsCopy,
+    };
+    set_health(replicas, &partition, health);
+    match result {
+        Err(error) => {
+            tracing::warn!(partition = %name, %error, "Failed to repair a log");
+            work.backoff_until = Instant::now() + RETRY_INTERVAL;
+            Some(RETRY_INTERVAL)
+        }
+        Ok(Some(Outcome::Patched)) => Some(STEP_INTERVAL),
+        Ok(Some(_)) => Some(RETRY_INTERVAL * work.failures.clamp(1, BACKOFF_FACTOR_MAX)),
+        Ok(None) if log.is_under_repair() => Some(STEP_INTERVAL),
+        Ok(None) => expire_files(node, &partition, log),
+    }
+}
+
+/// Inspects the log and patches its damaged segments. Returns the best outcome, or `None` if no segment is damaged.
+async fn repair(
+    node: &NodeContext,
+    replicas: &ReplicaManager,
+    (partition, log): (&Arc<Partition>, &Arc<Log>),
+    work: &mut Work,
+) -> Result<Option<Outcome>, RepairLogError> {
+    let inspect =
+        || catch_panic(format_args!("inspecting {}", log.topic_partition()), || log.inspect());
+    let repaired = blocking::allow(inspect).unwrap_or(Err(RepairLogError::DiskUnavailable))?;
+    replicas.context().repairs.add(RepairKind::Segment, repaired.segments);
+    replicas.context().repairs.add(RepairKind::Index, repaired.indexes);
+    let mut best = None;
+    for offset in log.damaged_offsets() {
+        if partition.health() == Health::Intact {
+            set_health(replicas, partition, Health::Damaged);
+        }
+        best = best.max(Some(patch(node, partition, log, offset).await?));
+    }
+    match best {
+        Some(Outcome::NoResponse) => {}
+        Some(Outcome::Unusable) => work.failures = work.failures.saturating_add(1),
+        Some(Outcome::Patched) | None => work.failures = 0,
+    }
+    Ok(best)
+}
+
+async fn patch(
+    node: &NodeContext,
+    partition: &Partition,
+    log: &Arc<Log>,
+    offset: Offset,
+) -> Result<Outcome, RepairLogError> {
+    let mut outcome = Outcome::NoResponse;
+    for source in sources(node, partition) {
+        let Some(records) = fetch(node, partition, source, offset).await else { continue };
+        let patched = blocking::allow(|| log.run_job(move |log| log.patch(offset, &records)));
+        if patched.unwrap_or(Err(RepairLogError::DiskUnavailable))? {
+            return Ok(Outcome::Patched);
+        }
+        outcome = Outcome::Unusable;
+    }
+    Ok(outcome)
+}
+
+/// Returns the other replicas that may respond. Even one outside the ISR can have the batches.
+fn sources(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
+    let image = node.image();
+    let topic = image.topics.by_id(&partition.topic_id());
+    let registration = topic.and_then(|it| it.partition(partition.topic_partition().partition));
+    let may_respond = |id: &BrokerId| {
+        *id != node.node_id
+            && image.brokers.is_active(*id)
+            && !node.connectivity.is_unreachable(*id)
+    };
+    registration.iter().flat_map(|it| it.replicas.iter().copied()).filter(may_respond).collect()
+}
+
+/// Returns the verified batches of another replica from `offset` on, or `None` if its broker does not respond. They are
+/// empty if the replica cannot supply them.
+async fn fetch(
+    node: &NodeContext,
+    partition: &Partition,
+    source: BrokerId,
+    offset: Offset,
+) -> Option<Bytes> {
+    let partitions = vec![FetchPartition {
+        partition: partition.topic_partition().partition,
+        fetch_offset: offset.0,
+        partition_max_bytes: STEP_BYTES,
+        barnabas_repair: true,
+        ..FetchPartition::default()
+    }];
+    let topics =
+        vec![FetchTopic { topic_id: partition.topic_id(), partitions, ..FetchTopic::default() }];
+    let mut request = Request { topics, ..Request::default() };
+    request.replica_state.replica_id = node.node_id.0;
+    request.replica_state.replica_epoch = Some(node.epoch.get()).filter(|epoch| *epoch >= 0)?;
+    let client = client_on(node, source, Link::Repair)?;
+    let response = timeout(FETCH_TIMEOUT, client.call(FETCH_VERSION, &request)).await.ok()?.ok()?;
+    let data = response.responses.first()?.partitions.first()?;
+    Some(data.records.as_ref().and_then(|records| records.in_memory()).cloned().unwrap_or_default())
+}
+
+fn set_health(replicas: &ReplicaManager, partition: &Arc<Partition>, health: Health) {
+    if partition.set_health(health) == health {
+        return;
+    }
+    if health == Health::NeedsCopy {
+        tracing::warn!(
+            partition = %partition.topic_partition(),
+            "No other replica has batches that fit a damaged segment. The log is copied again once \
+             two intact replicas are in sync"
+        );
+    }
+    // A follower reports the change in its next fetch, and a leader may have to resign.
+    replicas.follow(partition);
+    partition.update_hwm_and_isr();
+}
+
+/// Deletes the damaged files of a repaired log when they are due. Returns the time until the next check, if any.
+fn expire_files(node: &NodeContext, partition: &Partition, log: &Arc<Log>) -> Option<Duration> {
+    let replication = partition.replication();
+    // Until the replica has copied the records again, the files may hold the only intact copy of some of them.
+    if !replication.is_in_sync_here {
+        return Some(EXPIRY_INTERVAL);
+    }
+    let retention_ms = if log.dir().is_full() { 0 } else { DAMAGED_FILES_RETENTION_MS };
+    let now_ms = node.clock.earliest_ms();
+    let remains =
+        blocking::allow(|| log.run_job(move |log| log.expire_damaged_files(now_ms, retention_ms)));
+    (!matches!(remains, Some(Ok(false)))).then_some(EXPIRY_INTERVAL)
+}

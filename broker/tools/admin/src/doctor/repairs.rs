@@ -1,0 +1,57 @@
+//! Checks for damaged and incomplete replicas, which Barnabas brokers report in tagged fields of ApiVersions.
+
+use protocol_codec::messages::api_versions::Response;
+
+use super::finding::{Check, Finding};
+
+/// Returns the findings for broker `id`. A count is -1 if the broker does not report it.
+pub(super) fn evaluate(id: i32, state: &Response) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if state.barnabas_damaged_replicas > 0 {
+        let message = format!(
+            "broker {id} has {} damaged replica(s), which it repairs as soon as another replica has \
+             the records; if this persists, see docs/operate/recovery.md#a-file-is-damaged",
+            state.barnabas_damaged_replicas
+        );
+        findings.push(Finding::problem(Check::Repairs, message));
+    }
+    if state.barnabas_incomplete_partitions > 0 {
+        let message = format!(
+            "broker {id} has records that another replica lacks in {} partition(s); do not remove \
+             this broker, and see docs/operate/recovery.md#a-replica-lacks-old-records",
+            state.barnabas_incomplete_partitions
+        );
+        findings.push(Finding::problem(Check::Repairs, message));
+    }
+    if state.barnabas_repairs > 0 {
+        let message = format!(
+            "broker {id} has made {} repair(s) since it started; check its disks and its kernel log, \
+             and see docs/operate/recovery.md#a-file-is-damaged",
+            state.barnabas_repairs
+        );
+        findings.push(Finding::advice(Check::Repairs, message));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Level;
+    use super::*;
+
+    #[test]
+    fn a_completed_repair_is_only_advice() {
+        let levels = |state| evaluate(3, &state).iter().map(|it| it.level).collect::<Vec<_>>();
+        assert_eq!(levels(Response::default()), []);
+        assert_eq!(
+            levels(Response { barnabas_repairs: 2, ..Response::default() }),
+            [Level::Advice]
+        );
+        let damaged = Response {
+            barnabas_damaged_replicas: 1,
+            barnabas_incomplete_partitions: 1,
+            ..Response::default()
+        };
+        assert_eq!(levels(damaged), [Level::Problem, Level::Problem]);
+    }
+}

@@ -1,0 +1,87 @@
+//! Writes bytes again that can be read, but are not known to be durable.
+//!
+//! When a writeback fails, Linux marks its pages as clean and reports the error once, possibly to a process that has
+//! exited since. The bytes can still be read and later fsyncs succeed, but the disk does not have them. Only an fsync
+//! that follows another write makes them durable.
+//!
+//! The kernel can evict such a page at any time, so callers write the bytes that they have verified, and not the result
+//! of a second read.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::{File, Fs, OpenMode, write_all_at};
+
+/// A [`Rewriter`] writes once it has collected this many bytes.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// Writes `bytes`, which were read at `position`, to the same place, so that the next fsync covers them.
+///
+/// A full disk is not an error, because a node must start to free space. Only copy-on-write file systems need space for
+/// an overwrite, and they do not keep clean pages that differ from the disk.
+///
+/// # Errors
+/// Returns any other I/O error.
+pub fn rewrite_at(file: &dyn File, bytes: &[u8], position: u64) -> io::Result<()> {
+    match write_all_at(file, &mut [IoSlice::new(bytes)], position) {
+        Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+            tracing::warn!(%error, "Cannot write recovered data again, so it is only fsynced");
+            Ok(())
+        }
+        written => written,
+    }
+}
+
+/// Combines adjacent ranges of a file into few calls of [`rewrite_at`]. The first of these opens the file.
+#[derive(Debug)]
+pub struct Rewriter<'a> {
+    fs: &'a dyn Fs,
+    path: PathBuf,
+    file: Option<Arc<dyn File>>,
+    /// The position of `pending` in the file.
+    position: u64,
+    pending: Vec<u8>,
+}
+
+impl<'a> Rewriter<'a> {
+    /// Creates a rewriter for the existing file at `path`.
+    pub fn new(fs: &'a dyn Fs, path: &Path) -> Self {
+        Self { fs, path: path.to_owned(), file: None, position: 0, pending: Vec::new() }
+    }
+
+    /// Adds the `bytes` that were read at `position`.
+    ///
+    /// # Errors
+    /// The file cannot be opened, or [`rewrite_at`] fails.
+    pub fn add(&mut self, bytes: &[u8], position: u64) -> io::Result<()> {
+        let is_adjacent = position == self.position + self.pending.len() as u64;
+        if !is_adjacent || self.pending.len() >= BUFFER_BYTES {
+            self.write_pending()?;
+            self.position = position;
+        }
+        self.pending.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Writes the remaining bytes, without an fsync.
+    ///
+    /// # Errors
+    /// The errors of [`Rewriter::add`].
+    pub fn finish(mut self) -> io::Result<()> {
+        self.write_pending()
+    }
+
+    fn write_pending(&mut self) -> io::Result<()> {
+        if self.pending.is_empty() {
+            return Ok(());
+        }
+        let file = match &self.file {
+            Some(file) => file,
+            None => self.file.insert(self.fs.open(&self.path, OpenMode::ReadWrite)?),
+        };
+        rewrite_at(&**file, &self.pending, self.position)?;
+        self.pending.clear();
+        Ok(())
+    }
+}

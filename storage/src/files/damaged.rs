@@ -1,0 +1,79 @@
+//! The files that keep damaged bytes after a repair, for a bounded time.
+//!
+//! A repair gives such a file the suffix `.damaged`. Once the repair is complete, [`expire`] appends the current time,
+//! and deletes the file when that time is old enough. A repair that takes long therefore never loses its evidence.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::fs::Fs;
+
+const DAMAGED_SUFFIX: &str = ".damaged";
+
+/// The empty file in a partition directory whose log may lack records, because the journal was corrupt.
+pub(crate) const JOURNAL_LOST_FILE: &str = "barnabas-journal-lost";
+
+/// Returns whether `name` is a file that a repair has set aside.
+pub(crate) fn is_set_aside(name: &str) -> bool {
+    name.ends_with(DAMAGED_SUFFIX) || repaired_ms(name).is_some()
+}
+
+/// Renames a file so that it is no longer used, and returns the new path. The caller fsyncs the directory.
+pub(crate) fn set_aside(fs: &dyn Fs, path: &Path) -> io::Result<PathBuf> {
+    let renamed = with_suffix(path, DAMAGED_SUFFIX);
+    fs.rename(path, &renamed).map(|()| renamed)
+}
+
+/// Deletes the files in `dir` that an earlier call has found at least `retention_ms` ago. Returns whether any remain.
+pub(crate) fn expire(fs: &dyn Fs, dir: &Path, now_ms: i64, retention_ms: i64) -> io::Result<bool> {
+    let entries = match fs.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        entries => entries?,
+    };
+    let mut has_remaining = false;
+    for entry in entries.iter().filter(|entry| !entry.is_dir && is_set_aside(&entry.name)) {
+        let path = dir.join(&entry.name);
+        let repaired_ms = repaired_ms(&entry.name);
+        if now_ms.saturating_sub(repaired_ms.unwrap_or(now_ms)).saturating_abs() >= retention_ms {
+            tracing::info!(path = %path.display(), "Deleting a damaged file that has been repaired");
+            fs.remove_file(&path)?;
+            continue;
+        }
+        if repaired_ms.is_none() {
+            fs.rename(&path, &with_suffix(&path, &format!("-{now_ms}")))?;
+        }
+        has_remaining = true;
+    }
+    Ok(has_remaining)
+}
+
+fn repaired_ms(name: &str) -> Option<i64> {
+    name.rsplit_once(DAMAGED_SUFFIX)?.1.strip_prefix('-')?.parse().ok()
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::{MemFs, replace_file};
+
+    #[test]
+    fn the_retention_starts_when_the_repair_is_complete() {
+        let fs = MemFs::new();
+        let dir = Path::new("/logs");
+        fs.create_dir_all(dir).unwrap();
+        for name in ["0.log.cut-7", "0.log.cut-9"] {
+            replace_file(&fs, &dir.join(name), b"x").unwrap();
+        }
+        set_aside(&fs, &dir.join("0.log.cut-7")).unwrap();
+        let remaining = [5_000, 5_099, 5_100].map(|now_ms| expire(&fs, dir, now_ms, 100).unwrap());
+        assert_eq!(remaining, [true, true, false]);
+        let names: Vec<_> = fs.list(dir).unwrap().into_iter().map(|entry| entry.name).collect();
+        assert_eq!(names, ["0.log.cut-9"]);
+    }
+}

@@ -1,0 +1,152 @@
+//! Writes the markers of uploaded transactions again after an unclean election or a restore has lost them.
+//!
+//! A transaction is decided before its records are uploaded, and the upload includes its outcome. Its marker can lie
+//! after the end of the remote range, because overlapping transactions may never leave an offset without an open one.
+//!
+//! Invariant: the log of a leader ends each uploaded transaction with the outcome that the bucket has. Followers copy
+//! that log, so the local records of every replica are complete without the bucket.
+
+use std::collections::HashMap;
+
+use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, split_batches};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
+
+use super::Log;
+use super::append::AppendError;
+use super::follow::FollowerAppendError;
+use super::job::LogJob;
+use super::producers::read_marker;
+use super::truncate::TruncateError;
+use crate::segment::SegmentError;
+
+/// A transaction that has records before the end of a remote segment, and its marker after it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UploadedTransaction {
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
+    pub is_committed: bool,
+}
+
+impl LogJob<'_> {
+    /// Ends the `transactions` that are open at `end_offset` with their outcomes, by appending the missing markers in
+    /// `leader_epoch`. If a marker has the opposite outcome, the log is first truncated there. Repeating the call changes
+    /// nothing, and neither does a call for a copying leader, which receives the markers from its source.
+    ///
+    /// The log must not have diverged from the bucket below `end_offset`. A leader must become a follower for this call.
+    ///
+    /// # Errors
+    /// Fails if this is not a follower in `leader_epoch`, or on an I/O error, corruption or a full disk.
+    pub fn restore_markers(
+        &self,
+        end_offset: Offset,
+        transactions: &[UploadedTransaction],
+        leader_epoch: LeaderEpoch,
+        now_ms: i64,
+    ) -> Result<(), FollowerAppendError> {
+        if leader_epoch < self.view().first_local_epoch {
+            return Ok(());
+        }
+        let contradiction = self.first_contradiction(end_offset, transactions);
+        if let Some(offset) = contradiction.map_err(TruncateError::from)? {
+            tracing::warn!(
+                partition = %self.topic_partition, epoch = leader_epoch.0,
+                "Truncating to offset {offset}, where a transaction marker contradicts tiered storage"
+            );
+            self.truncate_to(offset, leader_epoch)?;
+        }
+        let mut markers = Vec::new();
+        let mut next_offset = self.log_end_offset();
+        for transaction in transactions {
+            let Some(producer) = self.producer(transaction.producer_id) else { continue };
+            if producer.current_txn_first_offset().is_none_or(|first| first >= end_offset) {
+                continue;
+            }
+            let marker = EndTransactionMarker {
+                committed: transaction.is_committed,
+                coordinator_epoch: producer.coordinator_epoch().max(0),
+            };
+            let batch =
+                marker.to_batch(now_ms, transaction.producer_id.0, producer.producer_epoch());
+            let bytes = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
+            for batch in split_batches(bytes.clone()) {
+                // The checksum covers neither field.
+                let header = BatchHeader {
+                    base_offset: next_offset.0,
+                    partition_leader_epoch: leader_epoch.0,
+                    ..*batch?.header()
+                };
+                markers.extend_from_slice(&header.to_bytes());
+                markers.extend_from_slice(bytes.get(BATCH_OVERHEAD..).unwrap_or_default());
+                next_offset += 1;
+            }
+        }
+        if !markers.is_empty() {
+            let count = self.append_as_follower(&markers.into(), leader_epoch, now_ms)?.records;
+            tracing::warn!(
+                partition = %self.topic_partition, epoch = leader_epoch.0, count,
+                "Ended transactions with their outcomes in tiered storage, because their markers were lost"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Returns whether this log is known to end all uploaded transactions like the bucket. That holds for every replica
+    /// that has all committed records. It performs no I/O, and returns `false` if the directory is hung.
+    ///
+    /// The log must not have diverged from the bucket below the end of the remote range.
+    pub fn has_uploaded_markers(&self, leader_epoch: LeaderEpoch) -> bool {
+        let is_copying = leader_epoch < self.view().first_local_epoch;
+        let Some(range) = self.remote().filter(|range| range.has_records() && !is_copying) else {
+            return true;
+        };
+        let Some(writer) = self.writer_unless_hung() else { return false };
+        if writer.producers.first_undecided_offset().is_some_and(|first| first < range.end_offset) {
+            return false;
+        }
+        let epoch_before =
+            |end: Offset| writer.epochs.epoch_for_offset(end.min(writer.next_offset) - 1);
+        range.markers_end.is_none_or(|(end, epoch)| {
+            // In the second case, the markers are those of a leader that has passed this check or restored them.
+            epoch_before(end) == Some(epoch) || epoch_before(Offset::MAX) >= range.commit_epoch
+        })
+    }
+
+    /// Returns the offset of the first marker that ends one of the `transactions` with the opposite outcome.
+    fn first_contradiction(
+        &self,
+        from: Offset,
+        transactions: &[UploadedTransaction],
+    ) -> Result<Option<Offset>, SegmentError> {
+        if self.stored_start_offset().max(self.removal_offset()) > from {
+            // The first remaining marker of a producer may belong to a later transaction.
+            return Ok(None);
+        }
+        self.with_segments(|segments| {
+            let mut outcomes: HashMap<_, _> =
+                transactions.iter().map(|it| (it.producer_id, it.is_committed)).collect();
+            let after = segments.partition_point(|segment| segment.base_offset() <= from);
+            for segment in segments.iter().skip(after.saturating_sub(1)).filter(|it| it.size() > 0)
+            {
+                let position =
+                    segment.position_before(self.fs(), from.max(segment.base_offset()))?;
+                let mut scan = segment.scan_in_bulk(self.fs(), position)?;
+                while !outcomes.is_empty()
+                    && let Some(at) = scan.next()?
+                {
+                    let offset = Offset(at.header.base_offset);
+                    if offset >= from
+                        && let Some(marker) = read_marker(self.fs(), segment, &at)?
+                        && outcomes.remove(&ProducerId(at.header.producer_id))
+                            == Some(!marker.committed)
+                    {
+                        return Ok(Some(offset));
+                    }
+                }
+            }
+            Ok(None)
+        })
+    }
+}

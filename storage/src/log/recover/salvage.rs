@@ -1,0 +1,187 @@
+//! Opens a log whose durable data is damaged, so that other replicas can repair it. See docs/internals/repair.md.
+//!
+//! Both steps only prepare the files and the parameters of an ordinary recovery. If a crash interrupts one, the log
+//! either fails to open again, or is a prefix of the old one.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use protocol_codec::Offset;
+
+use super::saved_tail::{SavedTail, is_saved_tail};
+use super::{OpenLogError, OpenLogParams};
+use crate::files::damaged::{self, JOURNAL_LOST_FILE};
+use crate::files::names::{self, LOG_SUFFIX, base_offset};
+use crate::files::sealed_checksums::SealedChecksums;
+use crate::fs::{Fs, OpenMode, remove_if_exists};
+use crate::log::read::with_next_base;
+use crate::log::{Log, LogContext, leftovers, producers};
+use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
+use crate::segment::{Segment, SegmentError};
+
+impl OpenLogError {
+    /// Returns whether files are damaged, as opposed to unreadable or in an unknown format.
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Segment(SegmentError::Corrupt { .. })
+                | Self::StartBeyondEnd { .. }
+                | Self::DurableDataCorrupt { .. }
+                | Self::NoSegments { .. }
+                | Self::JournalLost { .. }
+        )
+    }
+}
+
+/// Creates an empty file for each sealed segment that is missing from the middle of the log in `dir`. The log then opens
+/// with these segments marked as damaged. Returns whether there were any.
+pub(crate) fn replace_lost_segments(fs: &dyn Fs, dir: &Path) -> Result<bool, OpenLogError> {
+    let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
+    let bases = segment_bases(&leftovers::file_names(fs, dir)?);
+    let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
+    // Outdated checksums can list a segment that compaction has merged into the previous one.
+    let is_unchanged = |base: &Offset| {
+        let size = fs.metadata(&names::path(dir, *base, LOG_SUFFIX)).map(|found| found.len).ok();
+        let recorded = checksums.get(&format!("{base:020}{LOG_SUFFIX}")).map(|it| it.bytes);
+        size == recorded || size == Some(0)
+    };
+    let is_lost = |base: &Offset| {
+        let next = bases.binary_search(base).err().filter(|next| *next < bases.len());
+        next.and_then(|next| bases.get(next.checked_sub(1)?)).is_some_and(is_unchanged)
+    };
+    let recorded = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
+    let lost: Vec<Offset> = recorded.filter(is_lost).collect();
+    for base in &lost {
+        let file = fs.open(&names::path(dir, *base, LOG_SUFFIX), OpenMode::Create);
+        file.and_then(|file| file.sync_data()).map_err(failed)?;
+    }
+    fs.sync_dir(dir).map_err(failed)?;
+    Ok(!lost.is_empty())
+}
+
+impl Log {
+    /// Opens the log although that loses durable records at its end. The removed bytes are set aside.
+    pub(crate) fn open_truncated(
+        context: &Arc<LogContext>,
+        open: &OpenLogParams,
+    ) -> Result<Arc<Self>, OpenLogError> {
+        let fs = &*context.fs;
+        let failed = |source| OpenLogError::Io { path: open.path.clone(), source };
+        let before = leftovers::file_names(fs, &open.path)?;
+        for name in [JOURNAL_LOST_FILE, INDEX_CHECKPOINT_FILE] {
+            remove_if_exists(fs, &open.path.join(name)).map_err(failed)?;
+        }
+        let bases = remove_untrusted_tail(context, &open.path, segment_bases(&before))?;
+        let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
+        if open.log_start_offset > open.recovery_point {
+            // The checkpoint may be the damaged file. The leader sends the confirmed start offset again.
+            open.log_start_offset = Offset::ZERO;
+        }
+        // Recovery truncates only after the recovery point, and reads the whole log from there on.
+        let mut log = None;
+        for limit in bases.iter().rev().take(2) {
+            open.recovery_point = open.recovery_point.min(*limit);
+            match Self::open(Arc::clone(context), &open) {
+                Err(error) if error.is_damage() => continue,
+                opened => log = Some(opened?.0),
+            }
+            break;
+        }
+        open.recovery_point = Offset::ZERO;
+        let log = match log {
+            Some(log) => log,
+            None => Self::open(Arc::clone(context), &open)?.0,
+        };
+        set_aside_tails(fs, &open.path, &before)
+            .map_err(|source| OpenLogError::Io { path: open.path.clone(), source })?;
+        Ok(log)
+    }
+}
+
+/// Returns the index of the first sealed segment that has lost batches, unless a producer snapshot has the state after
+/// it. Recovery would otherwise replay the log across the gap, and miss sequence numbers and transaction markers.
+pub(super) fn first_lost_state(
+    fs: &dyn Fs,
+    dir: &Path,
+    segments: &[Arc<Segment>],
+    checksums: &SealedChecksums,
+) -> Option<usize> {
+    with_next_base(segments, 0).position(|(segment, next_base)| {
+        let recorded = checksums.get(&format!("{:020}{LOG_SUFFIX}", segment.base_offset()));
+        recorded.is_some_and(|recorded| segment.size() < recorded.bytes)
+            && next_base.is_some_and(|next| !producers::has_snapshot(fs, dir, next))
+    })
+}
+
+/// Removes the records that recovery would accept although they follow a damage. Returns the remaining `bases`.
+fn remove_untrusted_tail(
+    context: &LogContext,
+    dir: &Path,
+    mut bases: Vec<Offset>,
+) -> Result<Vec<Offset>, OpenLogError> {
+    let fs = &*context.fs;
+    let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
+    let segment_dir = context.segment_dir(&Arc::from(dir));
+    let existing =
+        |base: &Offset| Segment::existing(fs, Arc::clone(&segment_dir), *base).map(Arc::new);
+    let mut segments: Vec<_> =
+        bases.iter().map(existing).collect::<io::Result<_>>().map_err(failed)?;
+    let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
+    if let Some(short) = first_lost_state(fs, dir, &segments, &checksums) {
+        bases.truncate(short + 1);
+        for later in segments.drain(short + 1..).rev() {
+            SavedTail::unlimited()
+                .move_file(fs, &later.path(LOG_SUFFIX), later.size())
+                .map_err(failed)?;
+        }
+        fs.sync_dir(dir).map_err(failed)?;
+    }
+    if let Some(last) = segments.last() {
+        let truncated = truncate_at_gap(fs, last);
+        last.retire();
+        truncated?;
+    }
+    Ok(bases)
+}
+
+fn segment_bases(names: &[String]) -> Vec<Offset> {
+    names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect()
+}
+
+/// Returns the position of the first batch that does not continue the previous one. Recovery accepts such a batch,
+/// although its base offset, which has no checksum, may be damaged.
+pub(super) fn first_gap(fs: &dyn Fs, segment: &Segment) -> Result<Option<u64>, SegmentError> {
+    let mut scan = segment.scan_in_bulk(fs, 0)?;
+    let mut expected = segment.base_offset().0;
+    loop {
+        match scan.next() {
+            Ok(Some(batch)) if batch.header.base_offset > expected => {
+                return Ok(Some(batch.position));
+            }
+            Ok(Some(batch)) => expected = batch.header.next_offset(),
+            Ok(None) | Err(SegmentError::Corrupt { .. }) => return Ok(None),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn truncate_at_gap(fs: &dyn Fs, segment: &Segment) -> Result<(), SegmentError> {
+    let Some(position) = first_gap(fs, segment)? else { return Ok(()) };
+    let file = segment.file(fs)?;
+    SavedTail::unlimited()
+        .copy(fs, &segment.path(LOG_SUFFIX), &*file, position, segment.size())
+        .and_then(|()| file.set_len(position))
+        .and_then(|()| file.sync_data())
+        .map_err(|error| segment.io_error(error))
+}
+
+/// Sets aside the files of truncated bytes that are not among the sorted names `before`.
+fn set_aside_tails(fs: &dyn Fs, dir: &Path, before: &[String]) -> io::Result<()> {
+    for entry in fs.list(dir)? {
+        if is_saved_tail(&entry.name) && before.binary_search(&entry.name).is_err() {
+            damaged::set_aside(fs, &dir.join(&entry.name))?;
+        }
+    }
+    fs.sync_dir(dir)
+}

@@ -1,0 +1,250 @@
+//! Verifies the batches of a segment.
+//!
+//! The CRC of a batch covers neither its base offset nor its leader epoch. The first must continue the previous batch,
+//! unless the log may be compacted, and the second must match the leader epoch cache.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use protocol_codec::records::BatchHeader;
+use protocol_codec::{LeaderEpoch, Offset};
+
+use crate::fs::watch::{Latency, run_blocking};
+use crate::log::Log;
+use crate::log::leader_epoch_cache::LeaderEpochCache;
+use crate::log::read::{LogSlices, ReadError};
+use crate::segment::health::{Damage, DamageKind};
+use crate::segment::{Segment, SegmentError};
+
+/// Verifying more bytes than this takes too long for a worker of an async runtime.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// The result of verifying consecutive batches.
+#[derive(Debug)]
+struct Verified {
+    /// The position after the last valid batch.
+    position: u64,
+    /// The offset after the last valid batch.
+    next_offset: Offset,
+    /// The problem at `position`.
+    problem: Option<(DamageKind, String)>,
+}
+
+impl Log {
+    /// Like [`Log::read`]. If the log is replicated, it returns only whole batches that it has verified, and requests
+    /// the repair of an invalid one. Unlike [`Log::read`], it reads the records.
+    ///
+    /// # Errors
+    /// The errors of [`Log::read`].
+    pub fn read_checked(
+        &self,
+        offset: Offset,
+        max_bytes: usize,
+        upper_bound: Offset,
+        min_one_batch: bool,
+    ) -> Result<LogSlices, ReadError> {
+        self.with_segments(|segments| {
+            let (mut slices, end) =
+                self.read_from(segments, offset, max_bytes, upper_bound, min_one_batch)?;
+            let Some(end) = end.filter(|_| self.view().is_replicated) else { return Ok(slices) };
+            // Each region is in another segment, and only empty segments lie between them.
+            let last = end.segment.base_offset();
+            let sources = segments.iter().filter(|it| it.base_offset() <= last && it.size() > 0);
+            let mut sources: Vec<_> = sources.rev().take(slices.regions.len()).collect();
+            sources.reverse();
+            if slices.len() > INLINE_BYTES_MAX {
+                run_blocking(Latency::Long, || self.keep_valid(&mut slices, &sources, offset))?;
+            } else {
+                self.keep_valid(&mut slices, &sources, offset)?;
+            }
+            Ok(slices)
+        })
+    }
+
+    /// Shortens `slices` to its valid batches. Fails if the first batch is invalid.
+    fn keep_valid(
+        &self,
+        slices: &mut LogSlices,
+        sources: &[&Arc<Segment>],
+        offset: Offset,
+    ) -> Result<(), SegmentError> {
+        let mut next_offset = offset;
+        let mut kept = LogSlices::default();
+        for (mut region, segment) in slices.regions.drain(..).zip(sources) {
+            let positions = region.position..region.position + region.len as u64;
+            let verified = self.verify_batches(segment, positions, next_offset, &|_| true)?;
+            region.len = (verified.position - region.position) as usize;
+            next_offset = verified.next_offset;
+            kept.regions.extend((region.len > 0).then_some(region));
+            if let Some((_, reason)) = verified.problem {
+                // A gap belongs to the segment before it.
+                self.suspect(next_offset, next_offset + 1);
+                let error = segment.corrupt(verified.position, reason);
+                if kept.is_empty() {
+                    return Err(error);
+                }
+                break;
+            }
+        }
+        *slices = kept;
+        Ok(())
+    }
+
+    /// Verifies the active segment and the leader epochs, which have no checksums, and requests the repair of a damage.
+    /// `pace` receives the size of each batch, and returns whether to continue.
+    pub(crate) fn scrub_unsealed(&self, pace: &dyn Fn(usize) -> bool) -> Result<(), SegmentError> {
+        let segments = self.segment_list();
+        if let Some(active) = segments.last().filter(|active| active.size() > 0) {
+            let verified =
+                self.verify_batches(active, 0..active.size(), active.base_offset(), pace)?;
+            if verified.problem.is_some() {
+                active.suspect();
+            }
+        }
+        let epochs = self.writer.lock().epochs.clone();
+        let start = self.local_log_start_offset();
+        let edges = epochs.entries().iter().flat_map(|it| [it.start_offset - 1, it.start_offset]);
+        for offset in edges.filter(|offset| *offset >= start) {
+            if let Err(ReadError::Segment(error @ SegmentError::Io { .. })) =
+                self.read_checked(offset, 1, Offset::MAX, true)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first damage of a segment. `recorded_bytes` is its size according to `barnabas-sealed`, and `differs`
+    /// is true if it does not match its checksum there.
+    pub(super) fn find_damage(
+        &self,
+        segment: &Segment,
+        recorded_bytes: Option<u64>,
+        differs: bool,
+    ) -> Result<Option<Damage>, SegmentError> {
+        let base = segment.base_offset();
+        let end = self.offsets.end();
+        let is_active = end.segment_base == base;
+        let size = if is_active { end.position } else { segment.size() };
+        let end_offset = if is_active { end.offset } else { self.end_offset_of(segment) };
+        let Verified { position, next_offset, problem } =
+            self.verify_batches(segment, 0..size, base, &|_| !self.is_closed())?;
+        let is_compacted = self.may_be_compacted();
+        let missing = || format!("the offsets from {next_offset} to {end_offset} are missing");
+        let (kind, reason) = match problem {
+            Some(problem) => problem,
+            // The log has been closed.
+            None if position < size => return Ok(None),
+            None if next_offset < end_offset && recorded_bytes > Some(size) => {
+                (DamageKind::Invalid, missing())
+            }
+            None if next_offset < end_offset && !is_compacted => (DamageKind::Gap, missing()),
+            // Without compaction, the checks above cover every byte, so the checksum is outdated.
+            None if differs && is_compacted => {
+                return Ok(Some(Damage::unlocated(size, base..end_offset)));
+            }
+            None => return Ok(None),
+        };
+        let next_valid = segment.find_valid_batch(self.fs(), position + 1, next_offset)?;
+        let (end_position, end_offset) = match next_valid.filter(|valid| *valid < size) {
+            Some(valid) => {
+                let batch = segment.scan(self.fs(), valid, size)?.next()?;
+                (valid, batch.map_or(end_offset, |batch| Offset(batch.header.base_offset)))
+            }
+            None if is_active => (size, end_offset),
+            None => (recorded_bytes.map_or(u64::MAX, |bytes| bytes.max(size)), end_offset),
+        };
+        Ok(Some(Damage {
+            positions: position..end_position,
+            offsets: next_offset..end_offset,
+            next: (position, next_offset),
+            kind,
+            reason,
+        }))
+    }
+
+    /// Returns the base offset of the segment after `segment`, or the log end offset.
+    fn end_offset_of(&self, segment: &Segment) -> Offset {
+        let end = self.log_end_offset();
+        let segments = self.segments.load();
+        let after = segments.partition_point(|it| it.base_offset() <= segment.base_offset());
+        segments.get(after).map_or(end, |next| next.base_offset())
+    }
+
+    /// Verifies the whole batches in `positions`, of which the first must contain `offset` unless the log is compacted.
+    fn verify_batches(
+        &self,
+        segment: &Segment,
+        positions: Range<u64>,
+        offset: Offset,
+        pace: &dyn Fn(usize) -> bool,
+    ) -> Result<Verified, SegmentError> {
+        // An append publishes its bytes before its offsets, and holds this lock until it has published both.
+        let epochs = self.writer.lock().epochs.clone();
+        let end_offset = self.end_offset_of(segment);
+        let is_compacted = self.may_be_compacted();
+        let mut verified =
+            Verified { position: positions.start, next_offset: offset, problem: None };
+        let mut scan = segment.scan_in_bulk(self.fs(), positions.start)?;
+        let mut buffer = Vec::new();
+        while verified.position < positions.end && verified.problem.is_none() {
+            let checked = scan.next().and_then(|batch| {
+                let Some(batch) = batch.filter(|it| it.end() <= positions.end) else {
+                    return Ok(None);
+                };
+                scan.verify(&batch, &mut buffer)?;
+                if Offset(batch.header.base_offset) > verified.next_offset {
+                    segment.check_successor(self.fs(), &batch)?;
+                }
+                Ok(Some(batch))
+            });
+            match checked {
+                Ok(Some(batch)) if pace(batch.header.size()) => {
+                    let header = &batch.header;
+                    let expected = (!is_compacted).then_some(verified.next_offset);
+                    verified.problem = check_offsets(header, expected, end_offset)
+                        .or_else(|| check_epoch(segment, header, &epochs));
+                    if verified.problem.is_none() {
+                        verified.position = batch.end();
+                        verified.next_offset = Offset(header.next_offset());
+                    }
+                }
+                Ok(_) => break,
+                Err(SegmentError::Corrupt { reason, .. }) => {
+                    verified.problem = Some((DamageKind::Invalid, reason));
+                }
+                Err(error) => {
+                    segment.suspect();
+                    return Err(error);
+                }
+            }
+        }
+        Ok(verified)
+    }
+}
+
+fn check_offsets(
+    header: &BatchHeader,
+    expected: Option<Offset>,
+    end_offset: Offset,
+) -> Option<(DamageKind, String)> {
+    let base = Offset(header.base_offset);
+    if Offset(header.next_offset()) > end_offset {
+        let reason = format!("the batch at offset {base} does not end before offset {end_offset}");
+        return Some((DamageKind::Invalid, reason));
+    }
+    let expected = expected.filter(|expected| base > *expected)?;
+    Some((DamageKind::Gap, format!("the batch starts at offset {base}, expected {expected}")))
+}
+
+fn check_epoch(
+    segment: &Segment,
+    header: &BatchHeader,
+    epochs: &LeaderEpochCache,
+) -> Option<(DamageKind, String)> {
+    let found = LeaderEpoch(header.partition_leader_epoch);
+    let expected = epochs.epoch_for_offset(Offset(header.last_offset()))?;
+    (found != expected && !segment.has_unordered_epochs()).then(|| {
+        (DamageKind::Epoch, format!("the batch has leader epoch {found}, expected {expected}"))
+    })
+}

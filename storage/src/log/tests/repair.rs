@@ -1,0 +1,157 @@
+//! In-place repair of a replicated log from another replica.
+
+use super::*;
+use crate::files::names::{self, LOG_SUFFIX};
+use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
+use crate::fs::{read_file, replace_file};
+
+/// Returns a replicated log with two batches in each of two segments.
+fn replica(disk: &TestDisk) -> Arc<Log> {
+    let log = disk.create();
+    log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+    for timestamp in 0..4 {
+        if timestamp == 2 {
+            log.roll().unwrap();
+        }
+        append(&log, &batch(2, timestamp));
+    }
+    log.flush().unwrap();
+    log
+}
+
+fn file_of(disk: &TestDisk, base: i64) -> Vec<u8> {
+    read_file(&disk.mem, &names::path(TestDisk::path(), Offset(base), LOG_SUFFIX), 1 << 20).unwrap()
+}
+
+/// Flips a bit in the file that the log has open.
+fn flip(disk: &TestDisk, base: i64, bit: usize) {
+    let mut bytes = file_of(disk, base);
+    bytes[bit / 8] ^= 1 << (bit % 8);
+    let path = names::path(TestDisk::path(), Offset(base), LOG_SUFFIX);
+    crate::fs::write_whole(&*disk.mem.open(&path, OpenMode::ReadWrite).unwrap(), &bytes).unwrap();
+}
+
+fn read_checked(log: &Log, offset: Offset) -> Bytes {
+    let slices = log.read_checked(offset, usize::MAX, Offset::MAX, true);
+    slices.map(|slices| slices.to_bytes().unwrap()).unwrap_or_default()
+}
+
+/// Inspects and patches `log` for as long as `source` helps.
+fn repair(log: &Arc<Log>, source: &Log) {
+    for _ in 0..5 {
+        log.inspect().unwrap();
+        for offset in log.damaged_offsets() {
+            log.in_job().patch(offset, &read_checked(source, offset)).unwrap();
+        }
+    }
+}
+
+#[test]
+fn every_flipped_bit_is_withheld_and_repaired() {
+    let intact = TestDisk::new();
+    let source = replica(&intact);
+    let all = read_checked(&source, Offset::ZERO);
+    for base in [0, 4] {
+        for bit in 0..file_of(&intact, base).len() * 8 {
+            let disk = TestDisk::new();
+            let log = replica(&disk);
+            flip(&disk, base, bit);
+            let served = read_checked(&log, Offset::ZERO);
+            assert!(served.len() < all.len() && all.starts_with(&served), "bit {bit} of {base}");
+            assert!(log.is_under_repair(), "bit {bit} of {base}");
+            repair(&log, &source);
+            assert!(!log.is_under_repair(), "bit {bit} of {base}");
+            assert_eq!(read_checked(&log, Offset::ZERO), all, "bit {bit} of {base}");
+        }
+    }
+}
+
+#[test]
+fn reads_stop_before_a_damage_and_resume_after_it() {
+    let disk = TestDisk::new();
+    let log = replica(&disk);
+    flip(&disk, 4, 8 * 70);
+    log.suspect(Offset(4), Offset(5));
+    log.inspect().unwrap();
+    assert_eq!((batches(&log, 0), batches(&log, 6)), (vec![0, 2], vec![6]));
+    assert!(log.read(Offset(5), usize::MAX, Offset::MAX, true).is_err());
+}
+
+#[test]
+fn a_batch_of_another_leader_epoch_is_not_used() {
+    let disk = TestDisk::new();
+    let log = replica(&disk);
+    let mut diverged = read_checked(&log, Offset::ZERO).to_vec();
+    diverged[15] = 1;
+    flip(&disk, 0, 8 * 70);
+    let damaged = file_of(&disk, 0);
+    log.suspect(Offset::ZERO, Offset(1));
+    log.inspect().unwrap();
+    assert!(!log.in_job().patch(Offset::ZERO, &diverged.into()).unwrap());
+    assert_eq!(file_of(&disk, 0), damaged);
+}
+
+#[test]
+fn a_wrong_leader_epoch_checkpoint_is_rebuilt_instead_of_the_batches() {
+    let (mut disk, intact) = (TestDisk::new(), TestDisk::new());
+    let (log, source) = (replica(&disk), replica(&intact));
+    log.become_leader(LeaderEpoch(3));
+    log.append_as_leader(&batch(1, 9), LeaderEpoch(3), RequiredAcks::Leader, 0).unwrap();
+    log.close().unwrap();
+    let path = TestDisk::path().join("leader-epoch-checkpoint");
+    for (text, is_found_at_startup) in [("0\n1\n0 0\n", true), ("0\n2\n0 0\n3 6\n", false)] {
+        replace_file(&disk.mem, &path, text.as_bytes()).unwrap();
+        (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+        let log = Log::open(disk.context(), &disk.open_log()).unwrap().0;
+        log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+        log.scrub_unsealed(&|_| true).unwrap();
+        assert_eq!(log.is_under_repair(), !is_found_at_startup);
+        repair(&log, &source);
+        let epochs = [7, 8].map(|offset| log.epoch_for_offset(Offset(offset)).unwrap().0);
+        assert_eq!((epochs, log.is_under_repair()), ([0, 3], false));
+        log.close().unwrap();
+    }
+}
+
+/// A gap looks like a damaged base offset, but Kafka's compaction leaves it without any other trace.
+#[test]
+fn a_gap_alone_is_no_damage() {
+    let (disk, intact) = (TestDisk::new(), TestDisk::new());
+    let all = read_checked(&replica(&intact), Offset::ZERO);
+    let without_second = [&all[..all.len() / 4], &all[all.len() / 2..]].concat();
+    disk.mem.create_dir_all(TestDisk::path()).unwrap();
+    let path = names::path(TestDisk::path(), Offset::ZERO, LOG_SUFFIX);
+    replace_file(&disk.mem, &path, &without_second).unwrap();
+    let log = disk.open();
+    log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+    assert_eq!(read_checked(&log, Offset::ZERO).len(), all.len() / 4);
+    log.inspect().unwrap();
+    assert_eq!(log.damaged_offsets(), []);
+    assert_eq!(read_checked(&log, Offset::ZERO), without_second);
+}
+
+#[test]
+fn producer_state_is_never_replayed_across_lost_batches() {
+    let mut disk = TestDisk::new();
+    let log = disk.create();
+    for sequence in 0..3 {
+        log.roll().unwrap();
+        append(&log, &idempotent(1, sequence, 1));
+    }
+    log.close().unwrap();
+    (disk.recovery_point, disk.clean) = (log.recovery_point(), true);
+    let mut checksums = SealedChecksums::default();
+    for (name, checksum) in checksum_segment(&disk.mem, TestDisk::path(), Offset(1)).unwrap() {
+        checksums.set(name, checksum);
+    }
+    checksums.write(&disk.mem, TestDisk::path()).unwrap();
+    replace_file(&disk.mem, &names::path(TestDisk::path(), Offset(1), LOG_SUFFIX), b"").unwrap();
+    assert_eq!(disk.open().damaged_offsets(), [Offset(1)]);
+
+    disk.mem.remove_file(&names::path(TestDisk::path(), Offset(2), ".snapshot")).unwrap();
+    assert!(disk.try_open().unwrap_err().is_damage());
+    let open = OpenLogParams { clean_shutdown: false, ..disk.open_log() };
+    let log = Log::open_truncated(&Arc::new(disk.context()), &open).unwrap();
+    assert_eq!(log.log_end_offset(), Offset(1));
+    assert!(disk.names().contains(&format!("{:020}.log.cut-0.damaged", 2)), "{:?}", disk.names());
+}

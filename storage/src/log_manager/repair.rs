@@ -1,0 +1,221 @@
+//! Reopens the logs that are too damaged to open, and sets a corrupt journal aside. See docs/internals/repair.md.
+//!
+//! The log manager does not know whether another replica has the records, so the caller decides what may be lost.
+
+use std::io;
+use std::sync::Arc;
+use std::task::Waker;
+
+use protocol_codec::{Offset, Uuid};
+use storage_types::LogConfig;
+
+use super::dir_names::{SubdirKind, classify};
+use super::{FailedLog, LogEntry, LogManager, ManagedDir};
+use crate::TopicPartition;
+use crate::data_dirs::log_dir::LogDir;
+use crate::files::checkpoint::offsets::{
+    CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
+};
+use crate::files::damaged::{self, JOURNAL_LOST_FILE};
+use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
+use crate::fs::{Fs, OpenMode};
+use crate::journal::{JOURNAL_FILE, PartitionKey};
+use crate::log::Log;
+use crate::log::recover::{OpenLogError, OpenLogParams, salvage};
+
+/// The records that reopening a damaged log may lose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AllowedLoss {
+    /// None. Only a log whose missing segments can be repaired in place is opened.
+    Nothing,
+    /// All records from the first damage on. Another replica must have them, and this one must not be electable.
+    Tail,
+}
+
+/// A request to reopen a damaged log.
+#[derive(Clone, Debug)]
+pub struct Reopening {
+    pub partition: TopicPartition,
+    pub topic_id: Uuid,
+    pub config: Arc<LogConfig>,
+    pub allowed_loss: AllowedLoss,
+    pub now_ms: i64,
+}
+
+impl LogManager {
+    /// Returns the partitions that need [`Log::inspect`] or have damaged files. The next such partition wakes `waker`.
+    pub fn take_suspects(&self, waker: &Waker) -> Vec<TopicPartition> {
+        self.log_dirs().flat_map(|dir| dir.take_suspects(waker)).collect()
+    }
+
+    /// Returns whether the log of `partition` has failed to open because it is damaged or missing.
+    pub fn is_damaged(&self, partition: &TopicPartition) -> bool {
+        self.damaged_log(partition).is_some()
+    }
+
+    /// Returns the checkpointed high watermark of a log for which [`LogManager::is_damaged`] is true. It is `None` for
+    /// other logs, and while a checkpoint is being written.
+    pub fn damaged_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {
+        let (_, index) = self.damaged_log(partition)?;
+        // A checkpoint write holds the lock, and the disk may hang.
+        let checkpoints = self.dirs.get(index)?.log_dir().checkpoints().try_lock()?;
+        let offsets = checkpoints.get(REPLICATION_CHECKPOINT);
+        Some(offsets.and_then(|offsets| offsets.get(partition)).copied().unwrap_or_default())
+    }
+
+    /// Returns a damaged log and the index of its log directory, if that is online.
+    fn damaged_log(&self, partition: &TopicPartition) -> Option<(FailedLog, usize)> {
+        let failed = self.logs.read().failed.get(partition).filter(|it| it.is_damaged).cloned()?;
+        let is_parent = |dir: &ManagedDir| failed.path.parent() == Some(dir.log_dir().path());
+        let index = self.dirs.iter().position(|dir| is_parent(dir) && dir.is_online())?;
+        Some((failed, index))
+    }
+
+    /// Closes an unused log whose `partition.metadata` has a damaged topic ID, and keeps it as a damaged log.
+    pub fn reject_topic_id(&self, partition: &TopicPartition, expected: Uuid) {
+        let mut logs = self.logs.write();
+        let Some(entry) = logs.remove(partition) else { return };
+        let path = entry.log.path().to_owned();
+        let reason = format!(
+            "its {PARTITION_METADATA_FILE} is corrupt, expected the topic ID {expected}: stop the \
+             broker and correct the file"
+        );
+        logs.failed.insert(
+            partition.clone(),
+            FailedLog { path, reason, topic_id: None, is_damaged: true },
+        );
+        drop(logs);
+        entry.log.mark_deleted();
+    }
+
+    /// Tries to open a damaged log, and returns whether [`LogManager::get_or_create`] can now succeed. A missing
+    /// partition directory becomes a new log. Errors are logged.
+    pub fn reopen_damaged(self: &Arc<Self>, request: Reopening) -> bool {
+        let dir = self.damaged_log(&request.partition).and_then(|(_, index)| self.dirs.get(index));
+        let Some(dir) = dir.map(ManagedDir::log_dir).filter(|dir| !dir.rejects_appends()) else {
+            return false;
+        };
+        let manager = Arc::clone(self);
+        let job = move || {
+            manager.reopen_now(&request).unwrap_or_else(|error| {
+                tracing::error!(partition = %request.partition, %error, "Cannot reopen a damaged log");
+                false
+            })
+        };
+        dir.io().run_job(job) == Some(true)
+    }
+
+    fn reopen_now(&self, request: &Reopening) -> Result<bool, OpenLogError> {
+        let Reopening { partition, topic_id, allowed_loss, .. } = request;
+        let damaged = self.damaged_log(partition).filter(|_| !self.is_closed());
+        let Some((FailedLog { path, .. }, index)) = damaged else { return Ok(false) };
+        let Some(dir) = self.dirs.get(index) else { return Ok(false) };
+        let failed = |source| OpenLogError::Io { path: path.clone(), source };
+        if !dir.fs().exists(&path).map_err(failed)? {
+            let may_recreate = *allowed_loss == AllowedLoss::Tail;
+            return Ok(may_recreate && self.logs.write().failed.remove(partition).is_some());
+        }
+        let open = dir.reopen_params(request);
+        let opened = if *allowed_loss == AllowedLoss::Tail {
+            partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
+            Log::open_truncated(&dir.context, &open)
+        } else if salvage::replace_lost_segments(dir.fs(), &path)? {
+            Log::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
+        } else {
+            return Ok(false);
+        };
+        let log = opened.inspect_err(|error| dir.handle_open_error(error))?;
+        log.set_topic_id(*topic_id);
+        log.confirm_start(
+            dir.checkpointed(CONFIRMED_START_CHECKPOINT, partition).unwrap_or_default(),
+        );
+        if let Some(offset) = open.first_dirty_offset {
+            log.set_first_dirty_offset(offset.min(log.log_end_offset()));
+        }
+        let mut logs = self.logs.write();
+        // The topic may have been deleted during a hang.
+        if logs.failed.remove(partition).is_none() {
+            drop(logs);
+            log.mark_deleted();
+            return Ok(false);
+        }
+        log.clear_changed();
+        let entry = LogEntry { log, topic_id: Some(*topic_id), dir: index, is_claimed: false };
+        logs.insert(partition.clone(), entry);
+        drop(logs);
+        // With the old offsets, the next startup would report the truncation as another damage.
+        if let Err(error) = self.purge_earlier_log(partition, *topic_id, index) {
+            tracing::warn!(%partition, %error, "Cannot remove the old offsets of a damaged log");
+        }
+        Ok(true)
+    }
+
+    /// Deletes the damaged journals that an earlier call has found at least `retention_ms` ago, unless a log in the same
+    /// log directory is still damaged. Returns whether any may remain.
+    pub fn expire_damaged_journals(&self, now_ms: i64, retention_ms: i64) -> bool {
+        let mut may_remain = false;
+        for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
+            let is_needed =
+                |it: &FailedLog| it.is_damaged && it.path.starts_with(dir.log_dir().path());
+            if self.logs.read().failed.values().any(is_needed) {
+                may_remain = true;
+                continue;
+            }
+            let context = Arc::clone(&dir.context);
+            let expire =
+                move || damaged::expire(&*context.fs, context.dir.path(), now_ms, retention_ms);
+            may_remain |= !matches!(dir.log_dir().io().run_job(expire), Some(Ok(false)));
+        }
+        may_remain
+    }
+}
+
+impl ManagedDir {
+    /// Returns an entry of a checkpoint file. The entries of failed logs are kept.
+    fn checkpointed(&self, name: &str, partition: &TopicPartition) -> Option<Offset> {
+        self.log_dir().checkpoints().lock().get(name)?.get(partition).copied()
+    }
+
+    fn reopen_params(&self, request: &Reopening) -> OpenLogParams {
+        let partition = &request.partition;
+        let offset = |name| self.checkpointed(name, partition).unwrap_or_default();
+        let key = PartitionKey { topic_id: request.topic_id, partition: partition.partition };
+        OpenLogParams {
+            topic_partition: partition.clone(),
+            path: self.log_dir().path().join(partition.dir_name()),
+            config: Arc::clone(&request.config),
+            log_start_offset: offset(LOG_START_CHECKPOINT),
+            recovery_point: offset(RECOVERY_POINT_CHECKPOINT),
+            durable_end: self.durable_ends.get(&key).copied().unwrap_or_default(),
+            first_dirty_offset: self.checkpointed(CLEANER_CHECKPOINT, partition),
+            high_watermark: offset(REPLICATION_CHECKPOINT),
+            clean_shutdown: false,
+            sync_later: false,
+            now_ms: request.now_ms,
+        }
+    }
+
+    /// A failed fsync must not be retried.
+    fn handle_open_error(&self, error: &OpenLogError) {
+        if let OpenLogError::Io { source, .. }
+        | OpenLogError::Segment(crate::SegmentError::Io { source, .. }) = error
+        {
+            self.log_dir().handle_write_error(source, "recovery of a damaged log");
+        }
+    }
+}
+
+/// Sets a corrupt journal aside. Unless the last shutdown was clean, any log of the directory may lack records that only
+/// the journal had, so each is first marked as damaged.
+pub(super) fn set_journal_aside(fs: &dyn Fs, dir: &LogDir, is_clean: bool) -> io::Result<()> {
+    for entry in fs.list(dir.path())?.iter().filter(|entry| entry.is_dir && !is_clean) {
+        if let SubdirKind::Partition(_) = classify(&entry.name) {
+            let partition_dir = dir.path().join(&entry.name);
+            fs.open(&partition_dir.join(JOURNAL_LOST_FILE), OpenMode::Create)?.sync_data()?;
+            fs.sync_dir(&partition_dir)?;
+        }
+    }
+    damaged::set_aside(fs, &dir.path().join(JOURNAL_FILE))?;
+    fs.sync_dir(dir.path())
+}

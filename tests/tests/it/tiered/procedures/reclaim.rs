@@ -1,0 +1,125 @@
+//! "Starting from a backup of the disks" and "Undo a restore".
+
+use tests::runbook::read_all;
+
+use super::*;
+
+const LATER: Partition<'_> = ("later", 0);
+
+#[test]
+fn a_cluster_on_old_disks_takes_its_tiered_topics_from_the_bucket() {
+    let (bucket, disks) = (TestBucket::directory(), tempfile::tempdir().unwrap());
+    let mut cluster = tiered_cluster(&bucket, &[]);
+    let bootstrap = cluster.bootstrap();
+    create_orders(&cluster);
+    create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "local", 1, &[]);
+    produce(&mut connect_to_leader(&cluster, ("local", 0)), ("local", 0), 0..10);
+    upload(&cluster, 0..10);
+    assert!(restore(&bootstrap, &bucket, "--reclaim --yes --force").failed().contains("but here"));
+    cluster.stop_together(&NODES);
+    for id in NODES {
+        copy(&cluster.data_of(id), &disks.path().join(id.to_string()));
+    }
+    cluster.start_all();
+    upload(&cluster, 10..30);
+    create_tiered_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "later", 1, &[]);
+    let client = &mut connect_to_leader(&cluster, LATER);
+    produce(client, LATER, 0..10);
+    wait_until_uploaded(client, LATER, 10);
+    wait_for_backups(client, &bucket);
+    cluster.stop_together(&NODES);
+    for id in NODES {
+        cluster.wipe(id);
+        copy(&disks.path().join(id.to_string()), &cluster.data_of(id));
+    }
+
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    run_cli_until(&bootstrap, "doctor", "--reclaim");
+    let records = [(tests::schedule::now_ms(), b"conflicting".to_vec())];
+    let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
+    let _ = connect_to_leader(&cluster, ORDERS).call(9, &request);
+    let report = restore(&bootstrap, &bucket, "--reclaim --yes --force").ok();
+    assert!(report.contains("so copy them first: orders-0 (10 to 29)"), "{report}");
+    wait_until("the same leader has reset its log", || {
+        list_offset(&mut connect_to_leader(&cluster, ORDERS), ORDERS, LATEST)
+            .ok()
+            .filter(|end| *end == 30)
+    });
+    check_orders(&bootstrap, 0..30);
+    upload(&cluster, 30..40);
+    check_orders(&bootstrap, 0..40);
+    assert_records(&mut connect_to_leader(&cluster, LATER), LATER, 0..10);
+    assert_eq!(read_all(&bootstrap, "local").len(), 10);
+    wait_until("the cluster has a backup", || bucket.keys("metadata/2-").pop());
+}
+
+#[test]
+fn a_node_with_old_metadata_and_current_logs_resumes_its_uploads_and_loses_no_record() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let metadata = node.data().join("__cluster_metadata-1");
+    let old = node.scratch().join("old");
+    for (first, is_last) in [(0, false), (10, true)] {
+        let broker = node.start();
+        let client = &mut Client::connect(&node.bootstrap());
+        if !is_last {
+            create_tiered_topic(client, "orders", 1, &[]);
+        }
+        produce(client, ORDERS, first..first + 10);
+        wait_until_only_remote(client, ORDERS, first + 10);
+        wait_for_backups(client, &bucket);
+        broker.stop();
+        if !is_last {
+            copy(&metadata, &old);
+        }
+    }
+    fs::remove_dir_all(&metadata).unwrap();
+    copy(&old, &metadata);
+
+    let _broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    produce(client, ORDERS, 20..30);
+    let _ = restore(&node.bootstrap(), &bucket, "--reclaim --yes").ok();
+    wait_until_only_remote(client, ORDERS, 30);
+    assert_records(client, ORDERS, 0..30);
+}
+
+#[test]
+fn a_stopped_cluster_that_a_rehearsal_has_fenced_takes_its_bucket_back() {
+    let bucket = TestBucket::directory();
+    let (production, rehearsal) = (tiered_node(&bucket), tiered_node(&bucket));
+    let broker = production.start();
+    let client = &mut Client::connect(&production.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    produce(client, ORDERS, 0..10);
+    wait_until_only_remote(client, ORDERS, 10);
+    wait_for_backups(client, &bucket);
+    broker.stop();
+
+    let mistake = rehearsal.start();
+    let report = restore(&rehearsal.bootstrap(), &bucket, "--yes --force").ok();
+    assert!(report.contains("were shut down cleanly: 1."), "{report}");
+    let client = &mut Client::connect(&rehearsal.bootstrap());
+    let records = [(tests::schedule::now_ms(), b"test".to_vec())];
+    wait_until("the topic is served", || list_offset(client, ORDERS, LATEST).ok());
+    let _ = client.call(9, &produce_request(BatchBuilder::new(), ("orders", &[0]), &records));
+    wait_until_uploaded(client, ORDERS, 11);
+    // This deletes the manifest that production refers to.
+    wait_until_collected(&bucket);
+
+    let _broker = production.start();
+    let (bootstrap, client) =
+        (production.bootstrap(), &mut Client::connect(&production.bootstrap()));
+    produce(client, ORDERS, 10..20);
+    assert!(
+        restore(&bootstrap, &bucket, "--reclaim --yes").failed().contains("--discard-segments")
+    );
+    let options = "--reclaim --yes --discard-segments";
+    assert!(restore(&bootstrap, &bucket, options).failed().contains("is still running"));
+    mistake.stop();
+    let _ = restore(&bootstrap, &bucket, options).ok();
+    wait_until_only_remote(client, ORDERS, 20);
+    wait_until_collected(&bucket);
+    assert_records(client, ORDERS, 0..20);
+}

@@ -1,0 +1,53 @@
+//! Events after which the backups must continue.
+
+use tests::runbook::assign;
+use tests::schedule::{self, SCHEDULE, Topics};
+
+use super::contents::{has_object, wait_for_backups, wait_for_schedule_backup};
+use super::*;
+
+#[test]
+fn backups_continue_after_deleted_objects_and_after_epochs_that_were_rolled_back() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket).with("offsets.topic.num.partitions", "1");
+    let _broker = node.start();
+    let cli = Cli::anonymous(node.bootstrap());
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    produce(client, ORDERS, 0..10);
+    wait_until_only_remote(client, ORDERS, 10);
+    let _ = cli.run("group seek billing --topic orders --to 3 --yes").ok();
+    let old = wait_until("the offsets have a backup", || bucket.keys("offsets/1/groups-0/").pop());
+    let abandoned = "offsets/1/groups-0/9-1-1";
+    fs::copy(bucket.path().join(old), bucket.path().join(abandoned)).unwrap();
+    let _ = cli.run("group seek billing --topic orders --to 7 --yes").ok();
+    bucket.wait_until_empty(abandoned);
+    assert!(has_object(&bucket, "offsets/1/groups-0/", "[0,7,"));
+
+    wait_for_backups(client, &bucket);
+    for key in bucket.keys("metadata/") {
+        let _ = fs::remove_file(bucket.path().join(key));
+    }
+    wait_until("the metadata has a backup again", || bucket.keys("metadata/").pop());
+}
+
+#[test]
+fn a_leader_without_access_to_the_store_backs_up_its_scheduled_records() {
+    let bucket = TestBucket::directory();
+    let mut cluster = Cluster::new(&properties(&bucket, &[]));
+    let mount = bucket.path().with_file_name("mount");
+    std::os::unix::fs::symlink(bucket.path(), &mount).unwrap();
+    cluster.configure(1, "barnabas.tier.url", &format!("file://{}", mount.display()));
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    schedule::create_topics(&mut Client::connect(&cluster.bootstrap_of(1)), &[]);
+    assign(&cluster.bootstrap(), SCHEDULE, &[vec![1, 2, 3]]);
+    let _ = cluster.broker(1).process().wait_for_line("this cluster owns the bucket");
+    fs::remove_file(mount).unwrap();
+    let mut topics = Topics::new(&cluster.bootstrap());
+    // The first record begins a copy, and the second one adds a part to it.
+    for _ in 0..2 {
+        wait_for_schedule_backup(&mut topics, &bucket);
+    }
+    assert_eq!(cluster.leader(SCHEDULE, 0, -1), 1);
+}
