@@ -58,7 +58,7 @@ pub fn module(schema: &Schema, kinds: &str, json: Json) -> Result<String> {
     writeln!(out, "/// {}", schema.about)?;
     writeln!(
         out,
-        "#[allow(missing_docs, unused_imports, unused_mut, unused_variables, clippy::all)]"
+        "#[allow(missing_docs, unused_imports, unused_mut, unused_variables, clippy::all, clippy::too_many_lines)]"
     )?;
     writeln!(out, "pub mod {} {{", schema.module)?;
     writeln!(out, "use bytes::Bytes;")?;
