@@ -95,7 +95,8 @@ impl LeaderTags {
     pub fn encode(self, data: &mut PartitionData) {
         data.barnabas_confirmed_start = Offset::to_wire(self.confirmed_start);
         data.barnabas_removal_offset = Offset::to_wire(self.removal_offset);
-        data.barnabas_log_bytes = i64::try_from(self.log_bytes).unwrap_or(i64::MAX);
+        data.barnabas_log_bytes =
+            i64::try_from(self.log_bytes).ok().filter(|bytes| *bytes > 0).unwrap_or(-1);
         data.barnabas_tiered = self.is_tiered;
         data.barnabas_recopy = self.must_recopy;
     }

@@ -15,7 +15,7 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> InterBrokerResponse<Response> {
-    let Request { group_id, topics } = request;
+    let Request { group_id, topics, barnabas_with_written_epoch: with_epoch } = request;
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
     let results = map_partitions!(topics, ReadStateSummaryResult, |topic_id, entry| {
@@ -31,7 +31,7 @@ pub(crate) async fn handle(
                 leader_epoch: summary.leader_epoch,
                 start_offset: summary.start_offset,
                 delivery_complete_count: summary.complete_count,
-                barnabas_written_epoch: summary.written_epoch,
+                barnabas_written_epoch: if with_epoch { summary.written_epoch } else { -1 },
                 ..Default::default()
             },
             Err(error) => {

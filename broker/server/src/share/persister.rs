@@ -267,7 +267,9 @@ async fn send_remote(
         }
         StateRequest::Summarize => {
             let data = summary::PartitionData { partition, leader_epoch: -1 };
-            let result = exchange!(summary VERSION, ReadStateSummaryData, data);
+            let barnabas_with_written_epoch = true;
+            let result =
+                exchange!(summary VERSION, ReadStateSummaryData, data, barnabas_with_written_epoch);
             return Ok(PersisterResponse::Summary(StateSummary {
                 state_epoch: result.state_epoch,
                 leader_epoch: result.leader_epoch,

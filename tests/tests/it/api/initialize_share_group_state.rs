@@ -60,7 +60,10 @@ fn share_partition_lifecycle_matches_kafka() {
         for version in 0..=1 {
             let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: -1 }];
             let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
-            let _ = session.call(version, &summary::Request { group_id: group_id(), topics });
+            let _ = session.call(
+                version,
+                &summary::Request { group_id: group_id(), topics, ..Default::default() },
+            );
         }
         for _ in 0..2 {
             let partitions = vec![delete::PartitionData { partition: 0 }];
@@ -93,7 +96,10 @@ fn invalid_requests_get_the_same_errors_and_messages_as_on_kafka() {
                 topic_id,
                 partitions: indexes.iter().map(data).collect(),
             }];
-            let _ = session.call(1, &summary::Request { group_id: group_id.into(), topics });
+            let _ = session.call(
+                1,
+                &summary::Request { group_id: group_id.into(), topics, ..Default::default() },
+            );
             let data = |&partition| delete::PartitionData { partition };
             let topics = vec![delete::DeleteStateData {
                 topic_id,

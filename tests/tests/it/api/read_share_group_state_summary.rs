@@ -13,6 +13,7 @@ fn summarizes_uninitialized_state() {
         session.wait_for_share_coordinator("share-summary", topic_id);
         let partitions = vec![PartitionData { partition: 0, leader_epoch: 0 }];
         let topics = vec![ReadStateSummaryData { topic_id, partitions }];
-        let _ = session.call(1, &Request { group_id: "share-summary".into(), topics });
+        let _ = session
+            .call(1, &Request { group_id: "share-summary".into(), topics, ..Default::default() });
     });
 }

@@ -109,7 +109,7 @@ impl Session {
         wait_for_coordinator(&mut self.client, SHARE_KEY_TYPE, &format!("{group}:{topic_id}:0"));
         let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: 0 }];
         let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
-        let request = summary::Request { group_id: group.into(), topics };
+        let request = summary::Request { group_id: group.into(), topics, ..Default::default() };
         let _ =
             retry_transient(|| self.client.call(1, &request).results[0].partitions[0].error_code);
     }
