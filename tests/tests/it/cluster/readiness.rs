@@ -151,7 +151,10 @@ fn leaderless_offline_and_added_replicas_do_not_block_readiness() {
     assert_eq!((rejoined(&cluster, "leaderless"), rejoined(&cluster, "growing")), (0, 0));
 
     cluster.kill(RESTARTED);
-    std::fs::write(second.join("barnabas-journal"), [1; 4096]).unwrap();
+    // A corrupt journal would be repaired, but one that cannot be opened takes its directory offline.
+    let journal = second.join("barnabas-journal");
+    let _may_be_absent = std::fs::remove_file(&journal);
+    std::fs::create_dir(&journal).unwrap();
     cluster.launch(RESTARTED);
     wait_until_ready(&http);
     assert!((1..4).contains(&rejoined(&cluster, "spread")), "one directory is offline");
