@@ -190,10 +190,14 @@ fn records_of(fetched: &fetch::PartitionData) -> Vec<(i64, Vec<u8>)> {
 }
 
 /// Asserts that fetches return the records of [`produce`] at these offsets, without a gap, a duplicate or an error.
+/// It first waits for a restored leader, which rejects requests until it has its producer state from the bucket.
 fn assert_records(client: &mut Client, partition: Partition<'_>, offsets: Range<i64>) {
     let mut next = offsets.start;
     wait_until(&format!("{partition:?} is read up to {}", offsets.end), || {
         let (wanted, fetched) = (next..offsets.end, fetch_at(client, partition, next));
+        if next == offsets.start && fetched.error_code == ErrorCode::NotLeaderOrFollower.code() {
+            return None;
+        }
         assert_eq!(fetched.error_code, ErrorCode::None.code(), "the fetch at offset {next} failed");
         for record in records_of(&fetched).into_iter().filter(|it| wanted.contains(&it.0)) {
             assert_eq!(record, (next, value_at(next)));

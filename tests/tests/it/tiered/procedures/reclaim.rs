@@ -21,6 +21,7 @@ fn a_cluster_on_old_disks_takes_its_tiered_topics_from_the_bucket() {
         copy(&cluster.data_of(id), &disks.path().join(id.to_string()));
     }
     cluster.start_all();
+    cluster.wait_until_healthy();
     upload(&cluster, 10..30);
     create_tiered_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "later", 1, &[]);
     let client = &mut connect_to_leader(&cluster, LATER);
