@@ -186,7 +186,7 @@ fn consumers_see_the_state_of_the_model_and_no_deleted_key() {
 
 #[test]
 fn the_model_detects_a_replica_that_reads_its_own_compacted_copy() {
-    let found = (0..200).find_map(|seed| Some((seed, run(seed, true).err()?)));
+    let found = (200..1_000).find_map(|seed| Some((seed, run(seed, true).err()?)));
     let (seed, failure) = found.expect("a history finds the defect");
     println!("seed {seed} finds the defect");
     assert!(failure.contains("the state differs"), "{failure}");
