@@ -28,7 +28,7 @@ use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::isolate::isolated;
 use crate::journal::PartitionKey;
 use crate::log::Log;
-use crate::log::recover::{OpenLogError, OpenLogParams};
+use crate::log::recover::{LogRecovery, OpenLogError, OpenLogParams};
 use crate::segment::SegmentError;
 
 /// The state of loading one log directory.
@@ -49,6 +49,8 @@ pub(super) struct DirLoader<'a> {
     done: AtomicUsize,
     /// Set on the first I/O error, so that the remaining logs are skipped.
     stopped: AtomicBool,
+    /// See [`RecoveryReport::has_lost_writes`].
+    pub(super) has_lost_writes: AtomicBool,
 }
 
 pub(super) type OpenedLogs = Mutex<Vec<(TopicPartition, Result<LogEntry, FailedLog>)>>;
@@ -121,6 +123,7 @@ impl ManagedDir {
             partition_dirs: Mutex::new(partition_dirs),
             done: AtomicUsize::new(0),
             stopped: AtomicBool::new(false),
+            has_lost_writes: AtomicBool::new(false),
         })
     }
 
@@ -234,6 +237,7 @@ impl DirLoader<'_> {
             StoredTopicId::Present(topic_id) => Some(topic_id),
             // A recovery point proves that the file was once fsynced, so it is missing for another reason.
             StoredTopicId::Missing if !self.is_clean && recovery_point == Offset::ZERO => {
+                self.has_lost_writes.store(true, Ordering::Relaxed);
                 let renamed = self.dir.mark_stray_without_id(partition, path, now_ms);
                 return renamed.map(|()| None).map_err(|error| failed(None, error.to_string()));
             }
@@ -272,9 +276,7 @@ impl DirLoader<'_> {
                     ),
                     None => {}
                 }
-                if recovery.segments_scanned > 0 {
-                    tracing::debug!(%partition, ?recovery, "Recovered a log");
-                }
+                self.note_recovery(&log, &open, recovery);
                 Ok(Some(LogEntry { log, topic_id, dir: self.dir_index, is_claimed: false }))
             }
             Err(error) => {
@@ -286,6 +288,15 @@ impl DirLoader<'_> {
                     ..failed(topic_id, error.to_string())
                 })
             }
+        }
+    }
+
+    fn note_recovery(&self, log: &Log, open: &OpenLogParams, recovery: LogRecovery) {
+        if recovery.segments_scanned > 0 {
+            tracing::debug!(partition = %open.topic_partition, ?recovery, "Recovered a log");
+        }
+        if recovery.bytes_truncated > 0 || log.log_end_offset() < open.high_watermark {
+            self.has_lost_writes.store(true, Ordering::Relaxed);
         }
     }
 

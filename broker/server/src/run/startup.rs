@@ -230,7 +230,8 @@ pub(super) async fn start(
     let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
-    let is_intact = recovery.failed.is_empty() && !recovery.may_miss_logs;
+    let is_intact =
+        recovery.failed.is_empty() && !recovery.may_miss_logs && !recovery.has_lost_writes;
     let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_intact));
 
     let (node_id, config) = (config.node_id, Arc::new(LiveConfig::new(config)));
