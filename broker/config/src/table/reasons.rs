@@ -73,6 +73,4 @@ pub(super) const TIER_INDEXES: &str =
 pub(super) const TIER_QUOTA: &str =
     "Uploads and remote reads are paced by the configured rate, without sample windows.";
 pub(super) const TIER_JITTER: &str = "The jitter of this backoff is not configurable.";
-pub(super) const TIER_FOLLOWER: &str =
-    "A new follower always starts at the end of the remote part of the log.";
 pub(super) const WARMUP_TASKS: &str = "As in Kafka 4.4, the coordinator assigns no warm-up tasks.";

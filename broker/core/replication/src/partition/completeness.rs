@@ -128,6 +128,7 @@ impl Partition {
             log_bytes: confirmed_start.map_or(0, |_| log.size()),
             removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
             is_tiered: log.config().remote_storage_enable,
+            local_start: Some(log.local_log_start_offset()).filter(|start| *start > fetch_offset),
             // Only a follower outside the ISR discards its log, so a healthy partition needs no lock here.
             must_recopy: !log.view().are_replicas_in_sync
                 && fetch_offset > first_copied_offset(log)
