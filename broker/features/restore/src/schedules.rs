@@ -177,8 +177,10 @@ pub(crate) async fn correct_losses(
             && backup.is_schedule(&topic.name)
         {
             let keys = ScheduleKey::list(bucket, (topic.id, lost.partition)).await?;
-            lost.start_offset =
-                ScheduleKey::newest_complete(&keys).last().map_or(0, |key| key.end_offset);
+            lost.start_offset = ScheduleKey::newest_complete(&keys)
+                .last()
+                .and_then(|key| key.end_offset)
+                .unwrap_or(0);
         }
     }
     report.lost.retain(|lost| lost.start_offset < lost.end_offset);

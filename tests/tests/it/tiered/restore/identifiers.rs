@@ -1,6 +1,8 @@
 //! Identifiers that the lost cluster has used after its last backup, and that the restored one needs again.
 
-use super::contents::wait_for_backups;
+use tests::schedule::{self, SCHEDULE, TARGET};
+
+use super::contents::{has_object, wait_for_backups};
 use super::*;
 
 const ADDED: Partition<'static> = ("orders", 1);
@@ -61,4 +63,48 @@ fn a_partition_that_is_added_again_keeps_only_its_new_records() {
     assert_eq!(cli.run("consume orders").ok(), "new\n");
     wait_until("the old objects are deleted", || (bucket.keys("topics/").len() == 2).then_some(()));
     assert_contains(&cli.run("log verify --remote orders").ok(), &["No corruption found."]);
+}
+
+#[test]
+fn a_schedule_partition_that_is_added_again_and_stays_empty_revives_no_record() {
+    const PENDING: Partition<'static> = (SCHEDULE, 1);
+    let bucket = TestBucket::directory();
+    let add_partitions = |node: &Node, client: &mut Client| {
+        for topic in [TARGET, SCHEDULE] {
+            let command = format!("topic alter {topic} --partitions 2 --yes");
+            let _ = Cli::anonymous(node.bootstrap()).run(&command).ok();
+        }
+        wait_until("the partition is served", || list_offset(client, PENDING, LATEST).ok());
+    };
+    let first = tiered_node(&bucket);
+    let broker = first.start();
+    let delay = [("barnabas.deliver.delay.ms", "3600000")];
+    schedule::create_topics(&mut Client::connect(&first.bootstrap()), &delay);
+    broker.stop();
+    lose_after(&first, &bucket, |client| {
+        add_partitions(&first, client);
+        produce(client, PENDING, 0..1);
+        let value = String::from_utf8(value_at(0)).unwrap();
+        wait_until("the record has a backup", || {
+            has_object(&bucket, "topics/", &value).then_some(())
+        });
+    });
+
+    let second = tiered_node(&bucket);
+    let broker = second.start();
+    let _ = Cli::anonymous(second.bootstrap()).restore(&bucket, "--yes --force").ok();
+    let client = &mut Client::connect(&second.bootstrap());
+    add_partitions(&second, client);
+    wait_until("the empty partition has a backup", || {
+        bucket.keys("topics/").into_iter().find(|key| key.contains("/schedule-1/1000000-"))
+    });
+    wait_for_backups(client, &bucket);
+    broker.kill();
+
+    let third = tiered_node(&bucket);
+    let _broker = third.start();
+    let _ = Cli::anonymous(third.bootstrap()).restore(&bucket, "--yes --force").ok();
+    let fetched = fetch_at(&mut Client::connect(&third.bootstrap()), PENDING, 0);
+    assert_eq!(fetched.error_code, 0);
+    assert!(records_of(&fetched).iter().all(|(_, value)| *value != value_at(0)));
 }
