@@ -6,8 +6,9 @@ use std::cell::RefCell;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use protocol_codec::records::{BATCH_OVERHEAD, split_batches};
+use protocol_codec::records::{BATCH_OVERHEAD, crc32c, split_batches};
 use storage::TopicPartition;
+use storage::data_dirs::META_COPY_FILE;
 use storage::fs::{Fs, MemFs, read_file, replace_file};
 
 use super::node::Node;
@@ -75,7 +76,7 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
     let can_recopy = (plan.replication_factor, plan.min_insync_replicas) == (3, 2)
         && !plan.has(Feature::Reassign);
     let any_fault = if one_in(3) { Fault::Flip } else { pick(&LOSSES) };
-    let (path, fault) = match fastrand::u8(..10) {
+    let (path, fault) = match fastrand::u8(..11) {
         0..=3 if can_recopy => (sealed?, any_fault),
         4 if can_recopy => (active, Fault::Flip),
         0..=5 => (active, pick(&LOSSES)),
@@ -85,12 +86,22 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
             any_fault,
         ),
         8 => (sealed?.with_extension(pick(&["index", "timeindex", "txnindex"])), Fault::Deletion),
+        // A full disk may have had no space for one of the two files.
+        9 if has_both_meta_files(files, log_dir) => {
+            (log_dir.join(pick(&["meta.properties", META_COPY_FILE])), any_fault)
+        }
         _ => {
             let name = pick(&["leader-epoch-checkpoint", "barnabas-sealed", "partition.metadata"]);
             (dir.join(name), pick(&[Fault::Truncation, Fault::Deletion]))
         }
     };
     files.exists(&path).ok()?.then_some((path, fault))
+}
+
+fn has_both_meta_files(files: &MemFs, log_dir: &Path) -> bool {
+    let original = read(files, &log_dir.join("meta.properties"));
+    let header = format!("{META_COPY_FILE} 1 {}\n", crc32c(&original));
+    read(files, &log_dir.join(META_COPY_FILE)) == [header.into_bytes(), original].concat()
 }
 
 fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()> {
