@@ -224,3 +224,20 @@ fn single_node_repairs_its_meta_properties() {
     let _ = broker.process().wait_for_line("Repairing meta.properties");
     assert_reports_repair(&bootstrap);
 }
+
+/// The two nodes keep their directory IDs, so they could elect the third, which lacks a topic.
+#[test]
+fn two_controllers_without_metadata_do_not_elect_an_outdated_one() {
+    let mut cluster = cluster_with_topic();
+    cluster.stop(3);
+    let _ = run_cli(&cluster.bootstrap_of(1), "topic create later -r 2").ok();
+    cluster.stop_together(&[1, 2]);
+    for id in [1, 2] {
+        fs::remove_dir_all(file(&cluster.data_of(id), "")).unwrap();
+    }
+    NODES.into_iter().for_each(|id| cluster.launch(id));
+    for id in [1, 2] {
+        let waiting = "only the voters [3] have reported intact metadata";
+        let _ = cluster.broker(id).process().wait_for_line(waiting);
+    }
+}
