@@ -257,6 +257,7 @@ impl RaftNode {
         }
         self.contacts.record_message(message.from, from);
         self.check_history(message.term)?;
+        self.check_committed_entry(&message)?;
         self.detect_lost_entries(&message)?;
         self.await_slow_vote(&message);
         if !self.recovery.may_receive(&message) {

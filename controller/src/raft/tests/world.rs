@@ -150,6 +150,11 @@ impl QuorumSimulation {
         self.history.clear();
     }
 
+    /// Discards the recorded history, after a fault that can lose committed entries.
+    pub(super) fn forget_history(&mut self) {
+        self.history.clear();
+    }
+
     /// Starts a machine. `voters` is needed only for the node that bootstraps a cluster.
     pub(super) fn start(&mut self, node_id: i32, voters: Vec<Voter>) {
         let configured_voters = self.machines.keys().copied().map(BrokerId).collect();
