@@ -53,8 +53,6 @@ pub(super) const RAFT_FETCH: &str = "Barnabas does not use KRaft's Fetch and Fet
     metadata entries in messages of about 1 MiB.";
 pub(super) const METADATA_SEGMENTS: &str =
     "The metadata log is not stored in Kafka segments. It is truncated after each snapshot.";
-pub(super) const SNAPSHOT_INTERVAL: &str = "Snapshots are triggered by size, by default after 1 MiB, which already keeps the replay at \
-    startup short.";
 pub(super) const IDLE_RECORDS: &str =
     "An idle controller writes no records. Raft heartbeats show that it is alive.";
 pub(super) const CONTROLLER_EVENTS: &str = "This key tunes the logging of the event queue of Kafka's controller, which Barnabas does \

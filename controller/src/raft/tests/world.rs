@@ -265,7 +265,7 @@ impl QuorumSimulation {
         let (local, node) = (machine.voter.raft_id(), machine.node.as_mut().unwrap());
         node.process(0).unwrap();
         node.take_publication().send_replies();
-        if let Some((image, writer)) = node.snapshot_due() {
+        if let Some((image, writer)) = node.snapshot_due(false) {
             let bytes = snapshot::encode(&image);
             writer.write(image.last_applied, &bytes).unwrap();
             node.snapshot_written(image.last_applied, bytes.len()).unwrap();

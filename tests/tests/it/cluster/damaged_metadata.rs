@@ -241,3 +241,24 @@ fn two_controllers_without_metadata_do_not_elect_an_outdated_one() {
         let _ = cluster.broker(id).process().wait_for_line(waiting);
     }
 }
+
+#[test]
+fn running_node_replaces_a_damaged_second_copy() {
+    let node = Node::new().with("metadata.log.max.snapshot.interval.ms", "200");
+    let bootstrap = node.bootstrap();
+    let broker = node.start();
+    let _ = run_cli(&bootstrap, "topic create orders").ok();
+    let copy = file(&node.data(), "copy");
+    // The second time, the metadata has not changed since the last snapshot.
+    for _ in 0..2 {
+        fs::write(&copy, "").unwrap();
+        wait_until("the copy is replaced", || {
+            String::from_utf8_lossy(&fs::read(&copy).unwrap()).contains("orders").then_some(())
+        });
+    }
+    broker.kill();
+    fs::remove_dir_all(file(&node.data(), "raft")).unwrap();
+
+    let _broker = node.start();
+    assert!(run_cli(&bootstrap, "topic list").ok().contains("orders"));
+}

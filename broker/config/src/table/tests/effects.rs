@@ -135,6 +135,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/effects/start.rs", "metadata_log_dir_takes_effect"),
     ("metadata.log.max.record.bytes.between.snapshots",
      "tests/tests/it/effects/start.rs", "metadata_snapshot_threshold_takes_effect"),
+    ("metadata.log.max.snapshot.interval.ms",
+     "tests/tests/it/cluster/damaged_metadata.rs", "running_node_replaces_a_damaged_second_copy"),
     ("barnabas.durability",
      "tests/tests/it/effects/start.rs",
      "journal_is_used_only_for_power_loss_durability"),
