@@ -85,8 +85,7 @@ impl LogJob<'_> {
             drop(file_guard);
             drop(sync_lock);
             drop(maintenance);
-            self.truncate_fully_and_start_at(offset, leader_epoch)?;
-            return Ok(true);
+            return self.restart_copy(offset, offset, leader_epoch).map(|()| true);
         }
         let kept = segments.partition_point(|segment| segment.base_offset() <= offset);
         let (kept, removed) = segments.split_at(kept);
@@ -101,6 +100,7 @@ impl LogJob<'_> {
         self.check_truncation(offset, end).map_err(|violation| self.reject_writes(&violation))?;
         last.truncate_aborted(end).map_err(|error| last.io_error(error))?;
         last.set_size(position);
+        let checkpointed = self.first_dirty_offset().max(Some(self.stored_start_offset()));
         self.start.update(|offsets| offsets.truncate_to(end));
         writer.active = Arc::clone(last);
         self.segments.store(Arc::new(kept.to_vec()));
@@ -111,6 +111,10 @@ impl LogJob<'_> {
         done.map_err(|error| self.truncate_error(error))?;
         writer.has_stale_producers = false;
         self.publish_high_watermark(&mut writer);
+        drop(writer);
+        if checkpointed > Some(end) {
+            self.lower_checkpoints(end)?;
+        }
         Ok(true)
     }
 
@@ -126,7 +130,11 @@ impl LogJob<'_> {
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
         self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
-        // After a crash, the old entries would hide the new copy, or declare it compacted.
+        self.lower_checkpoints(offset)
+    }
+
+    /// After a crash, entries above `offset` would hide the records that follow a truncation, or declare them compacted.
+    fn lower_checkpoints(&self, offset: Offset) -> Result<(), TruncateError> {
         for name in [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT, CLEANER_CHECKPOINT] {
             self.dir().write_checkpoint(self.fs(), name, |current| {
                 let mut offsets = current.clone();

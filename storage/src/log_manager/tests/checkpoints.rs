@@ -239,3 +239,18 @@ fn a_follower_remembers_that_it_fetched_compacted_records() {
     follower.append_as_follower(&slices.to_bytes().unwrap(), LeaderEpoch(1), 0).unwrap();
     assert_eq!(first_dirty(3), Some(Offset(3)), "the offset must not precede the log start");
 }
+
+/// After an unclean election, a replica stores new records at offsets that it had deleted.
+#[test]
+fn a_truncation_below_the_start_offset_hides_no_later_record_after_a_crash() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    (0..3).for_each(|_| append_durably(&log, 3));
+    log.delete_records_before(Offset(7)).unwrap();
+    manager.checkpoint_log_start_offsets();
+    log.force_truncate_to(3).unwrap();
+    append_durably(&log, 9);
+    machine.crash(manager);
+    assert_eq!(machine.start().0.get(&partition(0)).unwrap().log_start_offset(), Offset(3));
+}
