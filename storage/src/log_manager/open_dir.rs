@@ -87,12 +87,8 @@ impl ManagedDir {
             }
         }
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
-        let mut log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
+        let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
         let confirmed_starts = self.read_checkpoint(CONFIRMED_START_CHECKPOINT)?;
-        if log_starts.is_empty() && offsets::is_lost(self.fs(), path, LOG_START_CHECKPOINT) {
-            // Every deletion that ends inside a segment is confirmed, or its offset is in the metadata.
-            log_starts.clone_from(&confirmed_starts);
-        }
         let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
         let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
         let checkpoints = [
@@ -248,6 +244,7 @@ impl DirLoader<'_> {
             path: path.to_owned(),
             config: config.clone(),
             log_start_offset: self.log_start_offsets.get(partition).copied().unwrap_or_default(),
+            confirmed_start: self.confirmed_starts.get(partition).copied().unwrap_or_default(),
             recovery_point,
             durable_end: self.durable_end(partition, topic_id).max(recovery_point),
             first_dirty_offset: self.cleaner_offsets.get(partition).copied(),
@@ -261,9 +258,6 @@ impl DirLoader<'_> {
                 if let Some(topic_id) = topic_id {
                     log.set_topic_id(topic_id);
                 }
-                log.confirm_start(
-                    self.confirmed_starts.get(partition).copied().unwrap_or_default(),
-                );
                 match open.first_dirty_offset {
                     Some(clean_point) if clean_point <= log.log_end_offset() => {
                         log.set_first_dirty_offset(clean_point);

@@ -108,12 +108,6 @@ pub fn read(
     }
 }
 
-/// Returns whether the checkpoint `name` is missing, empty, unreadable or corrupt.
-pub(crate) fn is_lost(fs: &dyn Fs, dir: &Path, name: &str) -> bool {
-    !read_file(fs, &dir.join(name), FILE_BYTES_MAX)
-        .is_ok_and(|bytes| !bytes.is_empty() && decode(&bytes).is_ok())
-}
-
 /// Atomically and durably replaces the checkpoint `name` in the log directory `dir`.
 ///
 /// # Errors

@@ -146,7 +146,9 @@ fn damage_to_one_start_checkpoint_neither_hides_nor_revives_records() {
             Some(bytes)
         };
         let truncated = (0..intact.len()).map(|length| Some(intact[..length].to_vec()));
-        for damaged in (0..intact.len() * 8).map(flip).chain(truncated).chain([None]) {
+        let outdated = ["0\n0\n", "0\n1\norders 0 2\n"].map(|text| Some(text.as_bytes().to_vec()));
+        let others = truncated.chain(outdated).chain([None]);
+        for damaged in (0..intact.len() * 8).map(flip).chain(others) {
             let mem = machine.mem.copy();
             match &damaged {
                 Some(bytes) => crate::fs::replace_file(&mem, &path, bytes).unwrap(),
