@@ -167,22 +167,10 @@ impl Log {
         let context: Arc<LogContext> = context.into();
         let path: Arc<Path> = Arc::from(open.path.as_path());
         let (fs, log_dir) = (Arc::clone(&context.fs), Arc::clone(&context.dir));
-        let mut loader = LogLoader {
-            fs: &*fs,
-            log_dir: &log_dir,
-            open,
-            segment_dir: context.segment_dir(&path),
-            path: Arc::clone(&path),
-            segments: Vec::new(),
-            epochs: LeaderEpochCache::new(),
-            epoch_file: Vec::new(),
-            epochs_changed: false,
-            epochs_lost: false,
-            recovery: LogRecovery::default(),
-        };
+        let mut loader = LogLoader::new(&*fs, &log_dir, open, context.segment_dir(&path));
         let names = leftovers::file_names(&*fs, &path)?;
         // This rejects a newer format, so it precedes every change.
-        let stored_offsets = start_file::load(&*fs, open, &names)?;
+        let (stored_offsets, is_copy_lost) = start_file::load(&*fs, open, &names)?;
         let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
         loader.find_segments(&names)?;
         let checksums = loader.check_no_file_is_lost(&names)?;
@@ -226,6 +214,9 @@ impl Log {
             Arc::new(Self::assemble(context, partition, segment_dir, config, segments, writer));
         log.start_at(open)?;
         log.start.update(|offsets| offsets.load(stored_offsets, log.log_end_offset()));
+        if is_copy_lost {
+            log.write_removal_offset();
+        }
         log.record_opened_position();
         Ok((log, recovery))
     }
@@ -271,7 +262,28 @@ impl Log {
     }
 }
 
-impl LogLoader<'_> {
+impl<'a> LogLoader<'a> {
+    fn new(
+        fs: &'a dyn Fs,
+        log_dir: &'a LogDir,
+        open: &'a OpenLogParams,
+        segment_dir: Arc<SegmentDir>,
+    ) -> Self {
+        Self {
+            fs,
+            log_dir,
+            open,
+            path: Arc::clone(segment_dir.path()),
+            segment_dir,
+            segments: Vec::new(),
+            epochs: LeaderEpochCache::new(),
+            epoch_file: Vec::new(),
+            epochs_changed: false,
+            epochs_lost: false,
+            recovery: LogRecovery::default(),
+        }
+    }
+
     fn io_error(&self, path: &Path, source: io::Error) -> OpenLogError {
         OpenLogError::Io { path: path.to_owned(), source }
     }

@@ -4,6 +4,7 @@ use super::*;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{read_file, replace_file};
+use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
 
 /// Returns a replicated log with two batches in each of two segments.
 fn replica(disk: &TestDisk) -> Arc<Log> {
@@ -154,4 +155,20 @@ fn producer_state_is_never_replayed_across_lost_batches() {
     let log = Log::open_truncated(&Arc::new(disk.context()), &open).unwrap();
     assert_eq!(log.log_end_offset(), Offset(1));
     assert!(disk.names().contains(&format!("{:020}.log.cut-0.damaged", 2)), "{:?}", disk.names());
+}
+
+#[test]
+fn the_removal_offset_survives_damage_to_either_of_its_files() {
+    let disk = TestDisk::new();
+    replica(&disk).raise_removal_offset(Offset(6)).unwrap();
+    let outdated = StoredOffsets { removal: Offset(2) }.encode();
+    for path in START_OFFSETS_FILES.map(|name| TestDisk::path().join(name)) {
+        for damaged in [None, Some(&outdated[..]), Some(&outdated[..9])] {
+            match damaged {
+                Some(bytes) => replace_file(&disk.mem, &path, bytes).unwrap(),
+                None => disk.mem.remove_file(&path).unwrap(),
+            }
+            assert_eq!(disk.open().removal_offset(), Offset(6), "{path:?}: {damaged:?}");
+        }
+    }
 }
