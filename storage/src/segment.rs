@@ -13,6 +13,7 @@ mod copied;
 pub(crate) mod health;
 pub(crate) mod index;
 pub(crate) mod index_checkpoint;
+pub(crate) mod index_checksums;
 mod indexes;
 pub(crate) mod lazy_files;
 pub(crate) mod open_files;

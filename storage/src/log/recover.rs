@@ -44,6 +44,7 @@ use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 
@@ -174,6 +175,7 @@ impl Log {
         let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
         loader.find_segments(&names)?;
         let checksums = loader.check_no_file_is_lost(&names)?;
+        loader.verify_last_indexes(&names)?;
         loader.read_epochs()?;
         let next_offset = loader.next_offset()?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
@@ -351,6 +353,15 @@ impl<'a> LogLoader<'a> {
             position: lost.previous_bytes,
             reason: lost.to_string(),
         }))
+    }
+
+    /// Discards damaged indexes of the active segment. After an unclean shutdown, the scan rebuilds them in any case.
+    fn verify_last_indexes(&self, names: &[String]) -> Result<(), SegmentError> {
+        let has_checksums = names.iter().any(|name| name == INDEX_CHECKSUMS_FILE);
+        let last = self.segments.last().filter(|_| self.open.clean_shutdown && has_checksums);
+        last.map_or(Ok(()), |last| {
+            last.verify_last_indexes(self.fs).map_err(|it| last.io_error(it))
+        })
     }
 
     /// Reads the leader epochs. If the file is missing or corrupt, the scan rebuilds them from the batches.
