@@ -1,7 +1,7 @@
 //! In-place repair of a replicated log from another replica.
 
 use super::*;
-use crate::files::names::{self, LOG_SUFFIX};
+use crate::files::names::{self, LOG_SUFFIX, OFFSET_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{read_file, replace_file};
 use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
@@ -169,6 +169,34 @@ fn the_removal_offset_survives_damage_to_either_of_its_files() {
                 None => disk.mem.remove_file(&path).unwrap(),
             }
             assert_eq!(disk.open().removal_offset(), Offset(6), "{path:?}: {damaged:?}");
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_an_offset_index_skips_no_record() {
+    let disk = TestDisk::new();
+    let log = disk.create();
+    for timestamp in 0..20 {
+        append(&log, &batch(1, timestamp));
+    }
+    log.roll().unwrap();
+    log.flush().unwrap();
+    let path = names::path(TestDisk::path(), Offset::ZERO, OFFSET_INDEX_SUFFIX);
+    let intact = read_file(&disk.mem, &path, 1 << 20).unwrap();
+    let file = disk.mem.open(&path, OpenMode::ReadWrite).unwrap();
+    assert!(intact.len() >= 24);
+    for bit in 0..intact.len() * 8 {
+        let mut bytes = intact.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        crate::fs::write_whole(&*file, &bytes).unwrap();
+        for offset in 0..20 {
+            // A position inside a batch is an error.
+            if let Ok(slices) = log.read(Offset(offset), 1, Offset::MAX, true) {
+                let first = split_batches(slices.to_bytes().unwrap()).next();
+                let first = first.map(|batch| batch.unwrap().header().base_offset);
+                assert_eq!(first, Some(offset), "bit {bit}");
+            }
         }
     }
 }
