@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::records::header::NO_PRODUCER_ID;
 use storage_types::AbortedTxn;
 
 use super::transactions::producer_marker;
@@ -184,7 +185,8 @@ pub(super) fn remove(fs: &dyn Fs, path: &Path) {
     }
 }
 
-/// Applies the batches that begin at `offsets` to `producers`, calling `on_abort` for each aborted transaction.
+/// Applies the batches within `offsets` to `producers`, calling `on_abort` for each aborted transaction. It verifies the
+/// batches of producers, because a later repair of a batch would not correct the state.
 pub(super) fn replay(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
@@ -194,15 +196,22 @@ pub(super) fn replay(
 ) -> Result<(), SegmentError> {
     let from = offsets.start;
     let first = segments.partition_point(|segment| segment.base_offset() <= from);
+    let mut buffer = Vec::new();
     for segment in &segments[first.saturating_sub(1)..] {
-        if segment.size() == 0 {
+        if segment.size() == 0 || from.max(segment.base_offset()) >= offsets.end {
             continue;
         }
         let position = segment.position_before(fs, from)?;
         let mut scan = segment.scan_in_bulk(fs, position)?;
         while let Some(at) = scan.next()? {
-            if offsets.contains(&Offset(at.header.base_offset)) {
+            let next_offset = Offset(at.header.next_offset());
+            let is_within = Offset(at.header.base_offset) >= from && next_offset <= offsets.end;
+            if is_within && at.header.producer_id != NO_PRODUCER_ID {
+                scan.verify(&at, &mut buffer)?;
                 replay_batch(fs, segment, &at, producers, on_abort)?;
+            }
+            if next_offset >= offsets.end {
+                break;
             }
         }
     }

@@ -27,6 +27,7 @@ use crate::files::checkpoint::offsets::{
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::log::producer_state::ProducerStateManager;
 use crate::log::producer_state::snapshot::SnapshotError;
 use crate::segment::{Segment, SegmentError};
 
@@ -93,6 +94,8 @@ impl LogJob<'_> {
 
         let number = kept.len() - 1;
         self.ensure_txn_index(&segments, number)?;
+        // A damaged batch must postpone the truncation until its repair, and not interrupt it.
+        let producers = producers::state_before(self.fs(), self.path(), kept, offset)?;
         // Lower the end that readers see before the bytes are removed.
         let position = self.position_of(last, offset)?;
         self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
@@ -106,7 +109,7 @@ impl LogJob<'_> {
         self.segments.store(Arc::new(kept.to_vec()));
         writer.has_stale_producers = true;
         self.set_end(&mut writer, end);
-        let done = self.remove_truncated(&mut writer, last, removed, position, loss.as_mut());
+        let done = self.remove_truncated(&mut writer, last, removed, producers, loss.as_mut());
         self.report_loss(loss, Some(leader_epoch));
         done.map_err(|error| self.truncate_error(error))?;
         writer.has_stale_producers = false;
@@ -303,7 +306,7 @@ impl Log {
         writer: &mut WriterGuard<'_>,
         last: &Arc<Segment>,
         removed: &[Arc<Segment>],
-        position: u64,
+        mut producers: ProducerStateManager,
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         let offset = writer.next_offset;
@@ -313,19 +316,14 @@ impl Log {
         }
         if last.has_file() {
             let file = last.open(self.fs())?;
-            file.set_len(position)?;
+            file.set_len(last.size())?;
             file.sync_data()?;
         }
         if !self.fs().exists(self.path())? {
             return Ok(());
         }
         last.remove_index_files(self.fs())?;
-        let snapshots = producers::remove_beyond(self.fs(), self.path(), Some(offset))?;
-        let segments = self.segments.load();
-        let (fs, dir) = (self.fs(), self.path());
-        // Producer expiry needs the current time and runs separately.
-        let loaded = producers::load(fs, dir, snapshots, &segments, offset, 0, i64::MAX);
-        let mut producers = loaded.map_err(io::Error::other)?;
+        producers::remove_beyond(self.fs(), self.path(), Some(offset))?;
         // A snapshot does not record unreplicated markers.
         producers.inherit_unreplicated(&writer.producers, offset);
         producers.inherit_charges(&writer.producers);

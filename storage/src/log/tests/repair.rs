@@ -200,3 +200,26 @@ fn a_flipped_bit_in_an_offset_index_skips_no_record() {
         }
     }
 }
+
+#[test]
+fn producer_state_is_never_read_from_a_damaged_batch() {
+    let (mut disk, intact) = (TestDisk::new(), TestDisk::new());
+    let [log, source] = [&disk, &intact].map(|disk| {
+        let log = disk.create();
+        log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+        for sequence in 0..3 {
+            append(&log, &idempotent(1, sequence, 1));
+        }
+        log.flush().unwrap();
+        log
+    });
+    let sequence_bit = 8 * 56;
+    flip(&disk, 0, sequence_bit);
+    disk.recovery_point = log.recovery_point();
+    assert!(disk.try_open().unwrap_err().is_damage());
+
+    log.force_truncate_to(1).unwrap_err();
+    repair(&log, &source);
+    log.force_truncate_to(1).unwrap();
+    assert_eq!(append(&log, &idempotent(1, 0, 1)).base_offset, Offset::ZERO, "a retry");
+}
