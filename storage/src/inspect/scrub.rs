@@ -172,6 +172,7 @@ impl ScrubWorker {
     }
 
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
+        log.scrub_snapshot(next_base);
         let truncations = segment.truncations();
         let found = scrub_segment(&self.throttled(log), log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from

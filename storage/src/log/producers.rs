@@ -38,6 +38,23 @@ impl Log {
         }
     }
 
+    /// Deletes the snapshot at `offset` if it is corrupt. It is rebuilt when it is needed.
+    pub(crate) fn scrub_snapshot(&self, offset: Offset) {
+        let path = names::path(self.path(), offset, SNAPSHOT_SUFFIX);
+        let is_corrupt =
+            || read(self.fs(), &path).is_err_and(|it| it.kind() == io::ErrorKind::InvalidData);
+        if !is_corrupt() {
+            return;
+        }
+        // The file may have been incomplete, because snapshots are overwritten in place under one of these locks.
+        let _maintenance = self.maintenance_lock.lock();
+        let writer = self.lock_to_write();
+        if writer.is_ok() && is_corrupt() {
+            tracing::warn!(path = %path.display(), "The scrubber is deleting a corrupt producer snapshot");
+            remove(self.fs(), &path);
+        }
+    }
+
     /// Writes a snapshot at the log end offset. A failure is only logged, because recovery can replay the log.
     pub(super) fn write_producer_snapshot(&self, writer: &Writer) {
         let path = names::path(self.path(), writer.next_offset, SNAPSHOT_SUFFIX);

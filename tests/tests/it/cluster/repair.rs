@@ -34,6 +34,7 @@ const ACTIVE: &str = "00000000000000000016.log";
 const INDEX: &str = "00000000000000000008.index";
 const TIME_INDEX: &str = "00000000000000000008.timeindex";
 const SNAPSHOT: &str = "00000000000000000018.snapshot";
+const SEALED_SNAPSHOT: &str = "00000000000000000008.snapshot";
 const FOLDER: &str = "";
 
 const LEADER: [i32; 3] = [1, 2, 3];
@@ -232,6 +233,7 @@ fn each_fault(files: &[&'static str]) -> Vec<(&'static str, Fault)> {
 fn all_damages() -> Vec<(&'static str, Fault)> {
     let small = ["leader-epoch-checkpoint", "partition.metadata", "barnabas-sealed"];
     let mut damages = each_fault(&[FIRST, MIDDLE, ACTIVE, INDEX, TIME_INDEX, SNAPSHOT]);
+    damages.extend(each_fault(&[SEALED_SNAPSHOT]));
     damages.extend(each_fault(&small));
     damages.extend([(FOLDER, Fault::Deletion), (FOLDER, Fault::OldVersion)]);
     damages
