@@ -308,11 +308,12 @@ impl<'a> LogLoader<'a> {
             return Err(OpenLogError::JournalLost { path, log_dir: self.open.log_dir() });
         }
         if !names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
-            return Ok(SealedChecksums::default());
+            let none = SealedChecksums::default();
+            return self.check_no_segment_is_lost(names, &none).map(|()| none);
         }
         // The invalidation reports an unreadable or invalid file.
         let checksums = SealedChecksums::read(self.fs, &self.path).unwrap_or_default();
-        self.check_no_segment_is_lost(&checksums)?;
+        self.check_no_segment_is_lost(names, &checksums)?;
         // The last segment becomes active, even if it was sealed.
         self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
         Ok(checksums)
@@ -341,10 +342,15 @@ impl<'a> LogLoader<'a> {
     }
 
     /// Fails if a sealed segment is missing from the middle of the log.
-    fn check_no_segment_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
+    fn check_no_segment_is_lost(
+        &self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
         let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset()).collect();
         let size_of = |index: usize| self.segments.get(index).map(|segment| segment.size());
-        let Some(lost) = checksums.find_lost_segment(&bases, self.open.log_start_offset, size_of)
+        let Some(lost) =
+            checksums.find_lost_segment(names, &bases, self.open.log_start_offset, size_of)
         else {
             return Ok(());
         };

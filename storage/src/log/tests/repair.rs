@@ -223,3 +223,18 @@ fn producer_state_is_never_read_from_a_damaged_batch() {
     log.force_truncate_to(1).unwrap();
     assert_eq!(append(&log, &idempotent(1, 0, 1)).base_offset, Offset::ZERO, "a retry");
 }
+
+#[test]
+fn the_indexes_reveal_the_lost_batches_of_a_segment_without_a_checksum() {
+    let (disk, intact) = (TestDisk::new(), TestDisk::new());
+    let source = replica(&intact);
+    replica(&disk).close().unwrap();
+    let bytes = file_of(&disk, 0);
+    let path = names::path(TestDisk::path(), Offset::ZERO, LOG_SUFFIX);
+    replace_file(&disk.mem, &path, &bytes[..bytes.len() / 2]).unwrap();
+    let log = TestDisk { recovery_point: Offset(8), clean: true, ..disk }.open();
+    log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+    assert_eq!(read_checked(&log, Offset::ZERO).len(), bytes.len() / 2);
+    repair(&log, &source);
+    assert_eq!(read_checked(&log, Offset::ZERO), read_checked(&source, Offset::ZERO));
+}

@@ -375,3 +375,16 @@ fn a_lost_segment_in_the_compacted_part_of_a_log_is_repaired() {
     cluster.start_all();
     wait_for_batches(&cluster, "orders", &expected);
 }
+
+#[test]
+fn a_lost_segment_without_a_checksum_is_repaired_and_no_replica_copies_the_gap() {
+    let (mut cluster, expected) = start_with_topic(&[], &[]);
+    cluster.stop(3);
+    fs::remove_dir_all(dir_of(&cluster, 3, "orders")).unwrap();
+    cluster.stop_together(&[1, 2]);
+    for name in [MIDDLE, "barnabas-sealed"] {
+        fs::remove_file(dir_of(&cluster, 1, "orders").join(name)).unwrap();
+    }
+    cluster.start_all();
+    wait_for_batches(&cluster, "orders", &expected);
+}
