@@ -388,3 +388,19 @@ fn a_lost_segment_without_a_checksum_is_repaired_and_no_replica_copies_the_gap()
     cluster.start_all();
     wait_for_batches(&cluster, "orders", &expected);
 }
+
+/// The page cache survives `kill -9`, so the node would otherwise claim to have all records.
+#[test]
+fn a_killed_leader_with_a_damaged_tail_does_not_truncate_its_followers() {
+    let (mut cluster, _) = start_with_topic(&[], &[]);
+    // The roll has started an fsync, which may have covered the earlier records.
+    write(&cluster, "orders", RECORDS..RECORDS + 1);
+    let expected = batches(&cluster, 1, "orders").unwrap();
+    [2, 3, 1].into_iter().for_each(|id| cluster.kill(id));
+    let active = dir_of(&cluster, 1, "orders").join(ACTIVE);
+    flip(&active, fs::metadata(&active).unwrap().len() - 1);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), RECORDS + 1);
+    wait_for_batches(&cluster, "orders", &expected);
+}
