@@ -262,6 +262,13 @@ pub(super) fn lacks_remote_tombstones(log: &Log, fetch: &FollowerFetch) -> bool 
     })
 }
 
+/// Returns whether a follower still has records that the partition has deleted. It must then stay outside the ISR until
+/// it has applied the response. A tiered log takes its start offset from the metadata instead.
+pub(super) fn has_deleted_records(log: &Log, fetch: &FollowerFetch) -> bool {
+    let start = fetch.log_start.unwrap_or_default().max(fetch.tags.confirmed_start);
+    start < log.confirmed_start_offset() && !log.is_tiered()
+}
+
 /// Returns the highest offset from which a follower with an empty log fetches.
 fn first_copied_offset(log: &Log) -> Offset {
     log.log_start_offset().max(log.remote().map_or(Offset::ZERO, |range| range.end_offset))
