@@ -25,7 +25,8 @@ const OWN_FILE_PREFIX: &str = "barnabas-";
 pub enum FormatVersionError {
     #[error(
         "{} was written by a development build of Barnabas, because it has {found} but no {FORMAT_FILE}. This release \
-         cannot read it, and has changed nothing. Use an empty directory, or start that build again to copy the records",
+         cannot read it, and has changed nothing. Use an empty directory, or start that build again to copy the records. \
+         If {FORMAT_FILE} was deleted by mistake, create it again as an empty file",
         dir.display()
     )]
     DevelopmentBuild { dir: PathBuf, found: String },
