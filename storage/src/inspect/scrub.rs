@@ -207,7 +207,6 @@ fn report_corruption(log: &Log, corruption: &Corruption) {
         tracing::error!(
             file = %corruption.file.display(),
             position = corruption.position,
-            remedy = %corruption.remedy,
             "Corrupt file in a sealed segment: {}",
             corruption.description
         );

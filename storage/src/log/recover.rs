@@ -112,16 +112,17 @@ pub enum OpenLogError {
     DurableDataCorrupt { corruption: SegmentError, durable_end: Offset, log_dir: PathBuf },
     /// All segments are missing, although the log had durable data.
     #[error(
-        "{} holds no segments, but all records before offset {durable_end} were durable: restore \
-         its files, or run `barnabas storage repair {}` to restart the log at that offset",
+        "{} holds no segments, but all records before offset {durable_end} were durable: if no other \
+         replica repairs it, restore its files, or run `barnabas storage repair {}` to restart \
+         the log at that offset",
         path.display(),
         log_dir.display()
     )]
     NoSegments { path: PathBuf, durable_end: Offset, log_dir: PathBuf },
     /// The journal was corrupt after an unclean shutdown.
     #[error(
-        "{} may lack acknowledged records, because the journal was corrupt: run `barnabas storage \
-         repair {}` to continue with the data in the segment files",
+        "{} may lack acknowledged records, because the journal was corrupt: if no other replica \
+         repairs it, run `barnabas storage repair {}` to continue with the data in the segment files",
         path.display(),
         log_dir.display()
     )]
