@@ -54,7 +54,7 @@ fn a_partition_that_is_added_again_keeps_only_its_new_records() {
     let client = &mut Client::connect(&second.bootstrap());
     let _ = Cli::anonymous(second.bootstrap()).restore(&bucket, "--yes --force").ok();
     add_partition(&second, client);
-    let records = [(tests::schedule::now_ms(), b"new".to_vec())];
+    let records = [(schedule::now_ms(), b"new".to_vec())];
     let _ = client.call(9, &produce_request(BatchBuilder::new(), ("orders", &[1]), &records));
     wait_until_uploaded(client, ADDED, 1);
     wait_for_backups(client, &bucket);
