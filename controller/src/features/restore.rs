@@ -51,11 +51,7 @@ pub enum RestoreStep {
     Abort,
     /// Replaces the pointers of a cluster that has lost its bucket, and creates the topics and partitions that it lacks.
     /// The configs are added to those of an existing topic.
-    Adopt {
-        topics: Vec<RestoredTopic>,
-        /// The transactions of these topics that count as aborted. Their leaders would otherwise commit them.
-        incomplete: Vec<(PartitionId, IncompleteTransaction)>,
-    },
+    Adopt(Vec<RestoredTopic>),
     /// Makes such a cluster the owner again.
     Resume,
 }
@@ -137,9 +133,7 @@ impl Decide for Restore {
                 out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
                 created
             }
-            RestoreStep::Adopt { topics, incomplete } if is_reclaiming => {
-                adopt(image, topics, incomplete, context, out)
-            }
+            RestoreStep::Adopt(topics) if is_reclaiming => adopt(image, topics, context, out),
             RestoreStep::Resume if is_reclaiming => {
                 let record = owner.map(|owner| TierRecord::Owner { owner, claimant: None });
                 out.extend(record.map(MetadataRecord::Tier));
@@ -155,7 +149,7 @@ impl Decide for Restore {
             }
             RestoreStep::Abort if !image.tier.is_attached() => Ok(()),
             RestoreStep::Abort
-            | RestoreStep::Adopt { .. }
+            | RestoreStep::Adopt(_)
             | RestoreStep::Resume
             | RestoreStep::Acls(_)
             | RestoreStep::Mirrors { .. }
@@ -237,7 +231,6 @@ fn create_topics(
 fn adopt(
     image: &MetadataImage,
     topics: &[RestoredTopic],
-    incomplete: &[(PartitionId, IncompleteTransaction)],
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
@@ -273,9 +266,6 @@ fn adopt(
             }));
         }
     }
-    let known = incomplete.iter().filter(|((id, _), _)| !image.topics.was_deleted(id));
-    let records = known.map(|(id, txn)| TierRecord::IncompleteTransaction(*id, *txn));
-    out.extend(records.map(MetadataRecord::Tier));
     Ok(())
 }
 

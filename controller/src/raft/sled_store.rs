@@ -120,13 +120,12 @@ impl SledStore {
         })
     }
 
-    /// Removes the files that the newest snapshot has made obsolete, and starts the second copy with that snapshot.
+    /// Removes the files and the part of the second copy that the newest snapshot has made obsolete.
     fn remove_obsolete(&mut self) -> Result<(), StoreError> {
         self.snapshots.remove_older()?;
         damaged::expire(&self.path);
-        let is_rewritten = self.snapshots.take_rewritten();
         match self.snapshots.newest() {
-            Some(at) if is_rewritten || !self.copy.starts_at(at) => self.replace_copy(),
+            Some(at) if !self.copy.starts_at(at) => self.replace_copy(),
             Some(_) | None => Ok(()),
         }
     }

@@ -9,7 +9,6 @@ pub mod metrics;
 pub mod peers;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
@@ -30,8 +29,8 @@ pub struct QuorumIdentity {
     local: Voter,
     /// The cluster ID from the directories or the configuration, used until the cluster is found.
     expected: Option<Arc<str>>,
-    /// See [`PeerInfo::has_logs`].
-    has_logs: AtomicBool,
+    /// Whether the log directories held partitions at startup.
+    has_logs: bool,
     cluster_id: OnceLock<Arc<str>>,
     /// The cluster membership according to this node's metadata.
     membership: ArcSwapOption<ClusterMembership>,
@@ -51,7 +50,7 @@ impl QuorumIdentity {
         Self {
             local,
             expected,
-            has_logs: AtomicBool::new(false),
+            has_logs: false,
             cluster_id: OnceLock::new(),
             membership: ArcSwapOption::empty(),
             addresses: Mutex::default(),
@@ -64,7 +63,7 @@ impl QuorumIdentity {
     /// Sets whether the log directories hold partitions.
     #[must_use]
     pub fn with_logs(self, has_logs: bool) -> Self {
-        Self { has_logs: AtomicBool::new(has_logs), ..self }
+        Self { has_logs, ..self }
     }
 
     /// Returns this node's ID and metadata directory ID.
@@ -94,7 +93,6 @@ impl QuorumIdentity {
             Some((controller.id, Address { host: at.host.clone(), port: at.port }))
         });
         self.addresses.lock().extend(registered);
-        self.has_logs.fetch_or(!image.topics.is_empty(), Ordering::Relaxed);
         let Some(cluster_id) = &image.cluster_id else { return };
         let known = self.membership.load();
         let is_known = known.as_ref().is_some_and(|known| known.voters == image.voters.voters);
@@ -145,7 +143,7 @@ impl QuorumIdentity {
             from: self.local,
             cluster_id,
             membership,
-            has_logs: self.has_logs.load(Ordering::Relaxed),
+            has_logs: self.has_logs,
             initial_voters: self.initial_voters.lock().clone(),
         }
     }

@@ -148,8 +148,7 @@ fn results(
     topics.into_iter().map(of_topic).collect()
 }
 
-/// Returns the errors of unauthorized, unknown and read-only partitions. During a cutover, the coordinator returns a
-/// retriable error instead.
+/// Returns the errors of unauthorized, unknown and read-only partitions. The latter would also reject the marker.
 fn rejected(
     broker: &Broker,
     context: &RequestContext,
@@ -162,10 +161,14 @@ fn rejected(
                 |index: &i32| ((name.clone(), *index), ErrorCode::TopicAuthorizationFailed);
             rejected.extend(partitions.iter().map(denied));
         } else if let Some(topic) = image.topics.by_name(name)
-            && read_only(&image, topic.id).is_some_and(|reason| !reason.is_temporary)
+            && let Some(reason) = read_only(&image, topic.id)
         {
-            let denied = |index: &i32| ((name.clone(), *index), ErrorCode::PolicyViolation);
-            rejected.extend(partitions.iter().map(denied));
+            let error = if reason.is_temporary {
+                ErrorCode::ConcurrentTransactions
+            } else {
+                ErrorCode::PolicyViolation
+            };
+            rejected.extend(partitions.iter().map(|index| ((name.clone(), *index), error)));
         }
     }
     rejected

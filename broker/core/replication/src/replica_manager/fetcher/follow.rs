@@ -33,8 +33,8 @@ pub(crate) enum Followup {
     Truncate {
         to: Offset,
     },
-    /// The records below this offset are only in tiered storage, so the log needs a [`Bootstrap`].
-    Bootstrap(Offset),
+    /// The next records are only in tiered storage, so the log needs a [`Bootstrap`].
+    Bootstrap,
 }
 
 /// The state of the leader's log in one response.
@@ -130,10 +130,7 @@ impl Partition {
                 offset,
                 "no local record is known to match the leader's log",
             ),
-            FollowerAction::Bootstrap => leader
-                .tags
-                .local_start
-                .map_or(Followup::Backoff(RETRY_BACKOFF), Followup::Bootstrap),
+            FollowerAction::Bootstrap => Followup::Bootstrap,
             FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
                 Followup::Backoff(RETRY_BACKOFF)
             }
