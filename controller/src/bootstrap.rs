@@ -6,7 +6,8 @@
 //! any existing cluster. No cluster is created while a node has partition logs, because they show that a cluster existed
 //! and that its metadata is missing.
 //!
-//! A node whose metadata is corrupt discards it when it joins, so it waits until other voters have every committed entry.
+//! A voter whose metadata is corrupt or missing joins with an empty log, so it waits until other voters have every
+//! committed entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub struct PeerInfo {
     pub cluster_id: Option<Arc<str>>,
     /// The cluster according to the node's metadata, or `None` if it has no metadata.
     pub membership: Option<ClusterMembership>,
-    /// Whether the node's log directories held partitions at startup.
+    /// Whether the node knows of partition logs, from its log directories at startup or from its metadata.
     pub has_logs: bool,
     /// The node's [`BootstrapNode::initial_voters`], with -1 for an ID that it does not know yet. Empty if the node
     /// expects no particular creator.
@@ -55,6 +56,8 @@ pub struct BootstrapNode {
     pub has_logs: bool,
     /// Whether the node has metadata that it cannot read.
     pub is_corrupt: bool,
+    /// Whether the metadata directory is formatted. Otherwise the node has never voted with its directory ID.
+    pub is_formatted: bool,
 }
 
 /// The next action of a [`BootstrapNode`].
@@ -103,9 +106,9 @@ pub enum BootstrapError {
     )]
     SimilarDirectoryIds(BrokerId, BrokerId),
     #[error(
-        "its metadata is corrupt, and only the voters {intact:?} have reported intact metadata. They may \
-         lack committed changes, so this node keeps its files. Start the other controllers. If their \
-         metadata is corrupt too, see \"Corrupt metadata\" in docs/reference/file-formats.md"
+        "its metadata is corrupt or missing, and only the voters {intact:?} have reported intact metadata. They \
+         may lack committed changes, so this node keeps its files. Start the other controllers. If they \
+         have lost their metadata too, see \"Corrupt metadata\" in docs/reference/file-formats.md"
     )]
     TooFewCopies { intact: Vec<BrokerId> },
 }
@@ -157,7 +160,7 @@ impl BootstrapNode {
         }
     }
 
-    /// Fails on a corrupt node, unless every majority of the `voters` includes one with intact metadata.
+    /// Fails on a node that has lost its metadata, unless every majority of the `voters` includes an intact copy.
     fn check_copies(
         &self,
         voters: &[Voter],
@@ -167,7 +170,12 @@ impl BootstrapNode {
         let intact: Vec<_> =
             peers.values().filter(has_copy).map(|peer| peer.from.node_id).collect();
         let majority = voters.len() / 2 + 1;
-        if self.is_corrupt && (intact.is_empty() || intact.len() + majority <= voters.len()) {
+        // The voters of a new cluster have no metadata either, but no partition exists before a majority has it.
+        let has_logs = self.has_logs || peers.values().any(|peer| peer.has_logs);
+        let is_wiped = self.is_formatted && voters.contains(&self.local) && has_logs;
+        if (self.is_corrupt || is_wiped)
+            && (intact.is_empty() || intact.len() + majority <= voters.len())
+        {
             return Err(BootstrapError::TooFewCopies { intact });
         }
         Ok(())

@@ -42,6 +42,8 @@ pub struct ControllerConfig {
     pub device: BlockDevice,
     /// A snapshot is taken after this many bytes of log entries since the last one.
     pub snapshot_bytes: u64,
+    /// `metadata.log.max.snapshot.interval.ms`: a snapshot is also taken at this interval, unless it is 0.
+    pub snapshot_interval_ms: u64,
 }
 
 impl ControllerConfig {
@@ -74,6 +76,7 @@ impl ControllerConfig {
             disk_hang_timeout_ms: Self::DISK_HANG_TIMEOUT_MS_DEFAULT,
             device: BlockDevice::default(),
             snapshot_bytes: Self::SNAPSHOT_BYTES_DEFAULT,
+            snapshot_interval_ms: 0,
         }
     }
 

@@ -173,8 +173,14 @@ impl MembershipView {
     pub fn next_step(&self) -> Option<MembershipStep> {
         let members = &self.members;
         // An outgoing voter can win an election, and then commits its own removal.
-        if self.is_removed(&self.local) || !members.voters.contains(&self.local) {
-            return self.successor().map(MembershipStep::TransferLeadership);
+        if !members.voters.contains(&self.local) {
+            // A voter that is being removed can still change the membership, unlike this node.
+            let successor = self.successor().or_else(|| self.available_voters().next());
+            return successor.map(MembershipStep::TransferLeadership);
+        }
+        let is_leaving = self.is_removed(&self.local);
+        if is_leaving && let Some(successor) = self.successor() {
+            return Some(MembershipStep::TransferLeadership(successor));
         }
         if !members.outgoing.is_empty() {
             // Leave joint consensus first. A previous leader may have entered it.
@@ -183,18 +189,24 @@ impl MembershipView {
                 ..VoterSet::clone(members)
             }));
         }
+        // A leader without a successor needs the votes of all others to replace a voter that has lost its directory.
         self.remove_voter()
+            .filter(|_| !is_leaving)
             .or_else(|| self.remove_learner())
             .or_else(|| self.add_learner())
             .or_else(|| self.promote())
             .map(MembershipStep::Change)
     }
 
-    /// Returns a remaining voter that can take over. A transfer blocks all commands, so it must not wait for a dead one.
+    /// Returns the voters that can take over. A transfer blocks all commands, so it must not wait for a dead one.
+    fn available_voters(&self) -> impl Iterator<Item = Voter> {
+        let voters = self.members.voters.iter().copied();
+        voters.filter(|voter| self.caught_up.contains(voter) && self.alive.contains(voter))
+    }
+
+    /// Returns a remaining voter that can take over.
     fn successor(&self) -> Option<Voter> {
-        self.members.voters.iter().copied().find(|voter| {
-            !self.is_removed(voter) && self.caught_up.contains(voter) && self.alive.contains(voter)
-        })
+        self.available_voters().find(|voter| !self.is_removed(voter))
     }
 
     fn remove_voter(&self) -> Option<VoterSet> {

@@ -4,6 +4,7 @@
 //!
 //! - A directory that is locked, has another [`format_version`], belongs to another cluster or node, or has data without
 //!   metadata is rejected unchanged.
+//! - A damaged or missing `meta.properties` is first repaired from its copy in the same directory.
 //! - An unusable directory (I/O error, not writable, not a directory) goes offline; the others stay in use.
 //! - If all directories are empty and there is no metadata, they are formatted. A new empty directory next to
 //!   formatted ones is formatted for the same cluster with its own directory ID. It never replaces a missing one,
@@ -15,6 +16,7 @@
 mod check;
 pub mod format_version;
 pub mod log_dir;
+mod meta_copy;
 pub(crate) mod reserve;
 mod reserved_id;
 #[cfg(test)]
@@ -35,6 +37,8 @@ use crate::random_id::random_uuid;
 use check::Contents;
 use format_version::FormatVersionError;
 use log_dir::LogDir;
+pub use meta_copy::META_COPY_FILE;
+use meta_copy::MetaCopy;
 
 /// The subdirectory of the metadata directory that holds Barnabas's metadata.
 pub const METADATA_FOLDER: &str = "__cluster_metadata-1";
@@ -152,6 +156,9 @@ struct OpenedDir {
     dir: PathBuf,
     contents: Contents,
     meta: Option<MetaProperties>,
+    meta_copy: MetaCopy,
+    /// `meta.properties` or its copy was damaged.
+    is_repaired: bool,
     clean_shutdown: Option<CleanShutdown>,
     lock: DirLock,
 }
@@ -233,6 +240,11 @@ impl LockedDirs {
     /// Returns whether the metadata directory has a `meta.properties`.
     pub fn is_metadata_dir_formatted(&self) -> bool {
         self.opened.iter().any(|entry| entry.dir == self.metadata_dir && entry.meta.is_some())
+    }
+
+    /// Returns whether this startup repairs a `meta.properties` or its copy.
+    pub fn is_repaired(&self) -> bool {
+        self.opened.iter().any(|entry| entry.is_repaired)
     }
 
     /// Returns whether any directory holds a partition.
@@ -358,7 +370,7 @@ impl DataDirs {
         Ok(())
     }
 
-    /// Creates or completes a directory's format version and `meta.properties`, and keeps its lock.
+    /// Creates or completes a directory's format version, `meta.properties` and its copy, and keeps its lock.
     fn format_dir(&mut self, fs: &dyn Fs, entry: OpenedDir) -> Result<DataDir, DataDirsError> {
         let is_new = entry.meta.is_none();
         let mut meta = entry.meta.unwrap_or_else(|| MetaProperties {
@@ -391,6 +403,12 @@ impl DataDirs {
                 id
             }
         };
+        if entry.meta_copy == MetaCopy::Damaged {
+            tracing::warn!(dir = %entry.dir.display(), "Repairing {META_COPY_FILE} from meta.properties");
+        }
+        if !matches!(entry.meta_copy, MetaCopy::Intact(_)) {
+            meta_copy::write(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+        }
         if entry.dir == self.metadata_dir {
             self.metadata_directory_id = directory_id;
         }
@@ -423,7 +441,16 @@ fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
     // The check before the locks accepts a directory that it cannot list.
     format_version::check_listing(dir, &entries)?;
     let contents = Contents::of(&entries);
-    let meta = match MetaProperties::read(fs, dir) {
+    let meta_copy = MetaCopy::read(fs, dir).map_err(failed)?;
+    let (meta, is_repaired) = match &meta_copy {
+        MetaCopy::Intact(bytes) => (
+            MetaProperties::decode(bytes).map(Some),
+            meta_copy::restore(fs, dir, bytes).map_err(failed)?,
+        ),
+        MetaCopy::Missing => (MetaProperties::read(fs, dir), false),
+        MetaCopy::Damaged => (MetaProperties::read(fs, dir), true),
+    };
+    let meta = match meta {
         Ok(meta) => meta,
         Err(MetaPropertiesError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {
             return Err(failed(error));
@@ -434,7 +461,15 @@ fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
         }
     };
     let clean_shutdown = clean_shutdown::read(fs, dir).map_err(failed)?;
-    Ok(OpenedDir { dir: dir.to_owned(), contents, meta, clean_shutdown, lock })
+    Ok(OpenedDir {
+        dir: dir.to_owned(),
+        contents,
+        meta,
+        meta_copy,
+        is_repaired,
+        clean_shutdown,
+        lock,
+    })
 }
 
 fn offline(dir: PathBuf, error: &DataDirsError) -> DataDir {

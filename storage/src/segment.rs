@@ -13,6 +13,7 @@ mod copied;
 pub(crate) mod health;
 pub(crate) mod index;
 pub(crate) mod index_checkpoint;
+pub(crate) mod index_checksums;
 mod indexes;
 pub(crate) mod lazy_files;
 pub(crate) mod open_files;
@@ -148,7 +149,7 @@ impl Segment {
         segment.size = AtomicU64::new(metadata.len);
         segment.has_file = AtomicBool::new(true);
         segment.set_indexes(Indexes::empty(base_offset, false));
-        segment.aborted = RwLock::new(TxnIndexState::OnDisk);
+        segment.aborted = RwLock::new(TxnIndexState::Unloaded(None));
         Ok(segment)
     }
 
@@ -205,7 +206,7 @@ impl Segment {
         indexes.offsets = indexes.offsets.to_memory().map_err(failed)?;
         indexes.times = indexes.times.to_memory().map_err(failed)?;
         drop(indexes);
-        self.pin_aborted(fs)
+        self.pin_aborted(fs).map_err(failed)
     }
 
     /// Prevents the files from being reopened, before they are renamed or removed. The segment must already be out of

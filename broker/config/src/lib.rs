@@ -357,6 +357,8 @@ pub struct ControllerConfig {
     pub metadata_log_dir: PathBuf,
     /// `None` uses the controller's own default, which keeps startup fast.
     pub metadata_log_max_record_bytes_between_snapshots: Option<u64>,
+    /// 0 disables periodic snapshots.
+    pub metadata_log_max_snapshot_interval_ms: u64,
     pub broker_heartbeat_interval_ms: u64,
     pub broker_session_timeout_ms: i64,
     /// `controlled.shutdown.enable`

@@ -473,6 +473,8 @@ impl<'a> Reader<'a> {
                 .layers
                 .get(SNAPSHOT_BYTES)
                 .map(|_| self.unsigned(SNAPSHOT_BYTES)),
+            metadata_log_max_snapshot_interval_ms: self
+                .unsigned("metadata.log.max.snapshot.interval.ms"),
             broker_heartbeat_interval_ms: self.unsigned("broker.heartbeat.interval.ms"),
             broker_session_timeout_ms: self.number("broker.session.timeout.ms"),
             controlled_shutdown: self.flag("controlled.shutdown.enable"),

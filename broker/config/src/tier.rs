@@ -25,6 +25,8 @@ pub struct TierConfig {
     pub cache_bytes: u64,
     /// How long a record may stay in the active segment of a tiered log. Negative for no limit.
     pub max_lag_ms: i64,
+    /// Whether a new or lagging follower skips the uploaded records that its leader still has (KIP-1023).
+    pub followers_skip_uploads: bool,
     /// How long an object must be unreferenced before it is deleted.
     pub gc_grace: Duration,
     /// The time between two rounds of garbage collection.
@@ -69,6 +71,7 @@ impl TierConfig {
             bucket,
             cache_bytes: unsigned("barnabas.tier.cache.bytes"),
             max_lag_ms: read.number("barnabas.tier.max.lag.ms"),
+            followers_skip_uploads: read.flag("follower.fetch.last.tiered.offset.enable"),
             gc_grace: read.millis("barnabas.tier.gc.grace.ms"),
             gc_interval: read.millis("barnabas.tier.gc.interval.ms"),
             backup_interval: read.millis("barnabas.tier.backup.interval.ms"),

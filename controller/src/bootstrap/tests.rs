@@ -55,6 +55,7 @@ impl SimulatedNodes {
             new_cluster_id: format!("new-of-{node_id}").into(),
             has_logs: self.by_id[&node_id].has_logs,
             is_corrupt: self.corrupt.contains(&node_id),
+            is_formatted: true,
         };
         let reachable = self.by_id.iter().filter(|(id, _)| self.up.contains(id));
         node.decide(&reachable.map(|(id, peer)| (BrokerId(*id), peer.clone())).collect())
@@ -224,6 +225,7 @@ fn reports_conflicting_clusters_and_duplicate_ids() {
         new_cluster_id: "new".into(),
         has_logs: false,
         is_corrupt: false,
+        is_formatted: false,
     };
     let peers = BTreeMap::from([(BrokerId(1), nodes.by_id[&1].clone())]);
     assert_eq!(
@@ -348,4 +350,18 @@ fn corrupt_node_joins_only_if_other_voters_have_all_committed_entries() {
     assert_eq!(nodes.decide(1), too_few(&[3]));
     corrupt(&mut nodes, 3);
     assert_eq!(nodes.decide(1), too_few(&[]));
+}
+
+#[test]
+fn majority_of_empty_voters_joins_only_a_new_cluster() {
+    let mut nodes = SimulatedNodes::new();
+    for node_id in 1..=3 {
+        nodes.start(node_id);
+    }
+    for node_id in 2..=3 {
+        nodes.by_id.get_mut(&node_id).unwrap().membership = None;
+    }
+    assert!(matches!(nodes.decide(2), Ok(BootstrapAction::Join(_))));
+    nodes.by_id.get_mut(&1).unwrap().has_logs = true;
+    assert_eq!(nodes.decide(2), Err(BootstrapError::TooFewCopies { intact: broker_ids(&[1]) }));
 }

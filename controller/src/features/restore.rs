@@ -51,7 +51,11 @@ pub enum RestoreStep {
     Abort,
     /// Replaces the pointers of a cluster that has lost its bucket, and creates the topics and partitions that it lacks.
     /// The configs are added to those of an existing topic.
-    Adopt(Vec<RestoredTopic>),
+    Adopt {
+        topics: Vec<RestoredTopic>,
+        /// The transactions of these topics that count as aborted. Their leaders would otherwise commit them.
+        incomplete: Vec<(PartitionId, IncompleteTransaction)>,
+    },
     /// Makes such a cluster the owner again.
     Resume,
 }
@@ -133,7 +137,9 @@ impl Decide for Restore {
                 out.push(MetadataRecord::Tier(TierRecord::Restoring(None)));
                 created
             }
-            RestoreStep::Adopt(topics) if is_reclaiming => adopt(image, topics, context, out),
+            RestoreStep::Adopt { topics, incomplete } if is_reclaiming => {
+                adopt(image, topics, incomplete, context, out)
+            }
             RestoreStep::Resume if is_reclaiming => {
                 let record = owner.map(|owner| TierRecord::Owner { owner, claimant: None });
                 out.extend(record.map(MetadataRecord::Tier));
@@ -149,7 +155,7 @@ impl Decide for Restore {
             }
             RestoreStep::Abort if !image.tier.is_attached() => Ok(()),
             RestoreStep::Abort
-            | RestoreStep::Adopt(_)
+            | RestoreStep::Adopt { .. }
             | RestoreStep::Resume
             | RestoreStep::Acls(_)
             | RestoreStep::Mirrors { .. }
@@ -231,6 +237,7 @@ fn create_topics(
 fn adopt(
     image: &MetadataImage,
     topics: &[RestoredTopic],
+    incomplete: &[(PartitionId, IncompleteTransaction)],
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
@@ -266,6 +273,9 @@ fn adopt(
             }));
         }
     }
+    let known = incomplete.iter().filter(|((id, _), _)| !image.topics.was_deleted(id));
+    let records = known.map(|(id, txn)| TierRecord::IncompleteTransaction(*id, *txn));
+    out.extend(records.map(MetadataRecord::Tier));
     Ok(())
 }
 

@@ -134,6 +134,34 @@ fn removed_leader_transfers_leadership_first() {
 }
 
 #[test]
+fn removed_leader_replaces_its_only_successor() {
+    let mut three = view(&[1, 2, 3], &[1, 2, 3]);
+    for node_id in [1, 2] {
+        set_override(&mut three, node_id, VoterOverride::Removed(voter(node_id, 0).directory_id));
+    }
+    three.joining = vec![voter(3, 1)];
+    three.alive = vec![voter(1, 0), voter(2, 0), voter(3, 1)];
+    three.caught_up = three.alive.clone();
+    while let Some(MembershipStep::Change(members)) = three.next_step() {
+        three.members = Arc::new(members);
+    }
+    assert_eq!(three.next_step(), Some(MembershipStep::TransferLeadership(voter(3, 1))));
+    three.local = voter(3, 1);
+    assert_eq!(converge(three).pop(), Some(VoterSet::new(vec![voter(3, 1)])));
+}
+
+#[test]
+fn leader_without_a_vote_falls_back_to_a_removed_voter() {
+    let mut three = view(&[2, 3, 4], &[2, 3, 4]);
+    for node_id in [2, 3] {
+        set_override(&mut three, node_id, VoterOverride::Removed(voter(node_id, 0).directory_id));
+    }
+    three.caught_up = voters(&[2, 3]);
+    three.alive = voters(&[2, 3]);
+    assert_eq!(three.next_step(), Some(MembershipStep::TransferLeadership(voter(2, 0))));
+}
+
+#[test]
 fn leader_without_a_vote_transfers_leadership() {
     for outgoing in [voters(&[1, 2, 3]), Vec::new()] {
         let mut two = view(&[2, 3], &[1, 2, 3]);

@@ -1,7 +1,7 @@
 //! The raft thread: drives a node with a bounded event queue, the clock and the snapshot writer, and passes its output
 //! to the publisher thread.
 //!
-//! With a single voter the thread sleeps until a command arrives, so there are no ticks, heartbeats or disk writes.
+//! With a single voter the thread sleeps until a command arrives or a snapshot is due, so there are no ticks.
 //! Commands that queue up during a write are batched into the next one.
 
 use std::any::Any;
@@ -75,6 +75,8 @@ pub(crate) struct RaftDriver {
     peers: Arc<dyn Peers>,
     seeds: SeedGenerator,
     snapshots: SnapshotThread,
+    /// The time of the next periodic snapshot, which replaces files that may have decayed with the image in memory.
+    next_snapshot: Option<Instant>,
 }
 
 impl RaftDriver {
@@ -87,7 +89,8 @@ impl RaftDriver {
     ) -> std::io::Result<Self> {
         let seeds = SeedGenerator::from_system()?;
         let snapshots = SnapshotThread::default();
-        Ok(RaftDriver { node, publisher, events, shared, peers, seeds, snapshots })
+        let next_snapshot = next_snapshot_time(&node);
+        Ok(RaftDriver { node, publisher, events, shared, peers, seeds, snapshots, next_snapshot })
     }
 
     /// Runs until shutdown, until the last handle is dropped or until the node fails, and then sets the final state.
@@ -122,8 +125,15 @@ impl RaftDriver {
         }
         loop {
             let ticks = self.node.needs_ticks();
-            let event = if ticks {
-                self.events.recv_timeout(next_tick.saturating_duration_since(Instant::now()))
+            let wake_at = if ticks {
+                Some(next_tick)
+            } else if self.snapshots.is_running() {
+                Some(Instant::now() + TICK)
+            } else {
+                self.next_snapshot
+            };
+            let event = if let Some(wake_at) = wake_at {
+                self.events.recv_timeout(wake_at.saturating_duration_since(Instant::now()))
             } else {
                 self.events.recv().map_err(|_| RecvTimeoutError::Disconnected)
             };
@@ -229,9 +239,14 @@ impl RaftDriver {
                 Err(error) => tracing::warn!(%error, "Cannot write a metadata snapshot"),
             }
         }
-        if !self.snapshots.is_running()
-            && let Some((image, writer)) = self.node.snapshot_due()
-        {
+        if self.snapshots.is_running() {
+            return Ok(());
+        }
+        let is_periodic = self.next_snapshot.is_some_and(|at| Instant::now() >= at);
+        if is_periodic {
+            self.next_snapshot = next_snapshot_time(&self.node);
+        }
+        if let Some((image, writer)) = self.node.snapshot_due(is_periodic) {
             self.snapshots.start(move || {
                 let bytes = super::snapshot::encode(&image);
                 writer.write(image.last_applied, &bytes)?;
@@ -242,7 +257,13 @@ impl RaftDriver {
     }
 }
 
-/// At most one thread that writes a snapshot. Its result is not urgent, and is collected with the next event.
+/// Returns the end of a snapshot interval that starts now, or `None` if periodic snapshots are disabled.
+fn next_snapshot_time(node: &RaftNode) -> Option<Instant> {
+    let interval = Duration::from_millis(node.config.snapshot_interval_ms);
+    Instant::now().checked_add(interval).filter(|_| !interval.is_zero())
+}
+
+/// At most one thread that writes a snapshot. Its result is collected with the next event or tick.
 #[derive(Debug, Default)]
 struct SnapshotThread {
     thread: Option<JoinHandle<SnapshotResult>>,

@@ -257,6 +257,7 @@ impl RaftNode {
         }
         self.contacts.record_message(message.from, from);
         self.check_history(message.term)?;
+        self.check_committed_entry(&message)?;
         self.detect_lost_entries(&message)?;
         self.await_slow_vote(&message);
         if !self.recovery.may_receive(&message) {
@@ -526,11 +527,16 @@ impl RaftNode {
     }
 
     /// Returns the image and a writer if a snapshot is due. The log must have grown by both the configured size and the
-    /// size of the last snapshot, so that a large cluster does not rewrite its state too often.
-    pub fn snapshot_due(&mut self) -> Option<(MetadataImage, Arc<dyn SnapshotWriter>)> {
+    /// size of the last snapshot, so that a large cluster does not rewrite its state too often. With
+    /// `is_periodic`, any metadata is written.
+    pub fn snapshot_due(
+        &mut self,
+        is_periodic: bool,
+    ) -> Option<(MetadataImage, Arc<dyn SnapshotWriter>)> {
         let grown =
             self.bytes_since_snapshot >= self.config.snapshot_bytes.max(self.snapshot_bytes);
-        let is_due = grown || self.raw.store().needs_newer_snapshot();
+        let is_old = is_periodic && self.image.last_applied.index > 0;
+        let is_due = grown || is_old || self.raw.store().needs_newer_snapshot();
         // Only the initial snapshot may exist before the first fsync of the log.
         if !is_due || self.raw.store().store.has_deferred_writes() {
             return None;

@@ -199,7 +199,23 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Adds the term of the committed entry to a heartbeat, for [`RaftNode::detect_lost_entries`].
+    /// Fails if the current leader has replaced an entry that this node has committed. That happens if a voter was
+    /// restored unnoticed, and then elected a leader without the entry. Raft would keep acknowledging the old entry.
+    pub(super) fn check_committed_entry(&self, message: &Message) -> Result<(), RaftNodeError> {
+        let raft = &self.raw.raft;
+        // A term is 0 if the entry has been compacted.
+        let differs = |term| term != 0 && message.commit_term != 0 && term != message.commit_term;
+        if message.get_msg_type() == MessageType::MsgHeartbeat
+            && message.term >= raft.term
+            && message.commit <= raft.raft_log.committed
+            && raft.raft_log.term(message.commit).is_ok_and(differs)
+        {
+            return Err(RaftNodeError::Diverged);
+        }
+        Ok(())
+    }
+
+    /// Adds the term of the committed entry to a heartbeat, so that the follower can compare it with its own.
     pub(super) fn with_commit_term(&self, mut message: Message) -> Message {
         if message.get_msg_type() == MessageType::MsgHeartbeat {
             message.commit_term = self.raw.raft.raft_log.term(message.commit).unwrap_or(0);

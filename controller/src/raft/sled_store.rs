@@ -120,12 +120,13 @@ impl SledStore {
         })
     }
 
-    /// Removes the files and the part of the second copy that the newest snapshot has made obsolete.
+    /// Removes the files that the newest snapshot has made obsolete, and starts the second copy with that snapshot.
     fn remove_obsolete(&mut self) -> Result<(), StoreError> {
         self.snapshots.remove_older()?;
         damaged::expire(&self.path);
+        let is_rewritten = self.snapshots.take_rewritten();
         match self.snapshots.newest() {
-            Some(at) if !self.copy.starts_at(at) => self.replace_copy(),
+            Some(at) if is_rewritten || !self.copy.starts_at(at) => self.replace_copy(),
             Some(_) | None => Ok(()),
         }
     }

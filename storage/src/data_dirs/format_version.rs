@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use super::METADATA_FOLDER;
 use super::reserved_id::RESERVED_ID_FILE;
+use super::{META_COPY_FILE, METADATA_FOLDER};
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::fs::{DirEntry, Fs, OpenMode};
 
@@ -25,7 +25,8 @@ const OWN_FILE_PREFIX: &str = "barnabas-";
 pub enum FormatVersionError {
     #[error(
         "{} was written by a development build of Barnabas, because it has {found} but no {FORMAT_FILE}. This release \
-         cannot read it, and has changed nothing. Use an empty directory, or start that build again to copy the records",
+         cannot read it, and has changed nothing. Use an empty directory, or start that build again to copy the records. \
+         If {FORMAT_FILE} was deleted by mistake, create it again as an empty file",
         dir.display()
     )]
     DevelopmentBuild { dir: PathBuf, found: String },
@@ -56,7 +57,8 @@ pub(crate) fn check_listing(dir: &Path, entries: &[DirEntry]) -> Result<(), Form
     {
         return Err(FormatVersionError::Newer { dir: dir.to_owned(), found: found.to_owned() });
     }
-    if has(FORMAT_FILE) || !has(META_PROPERTIES_FILE) {
+    // No development build wrote the copy, so a directory with it has merely lost the file.
+    if has(FORMAT_FILE) || has(META_COPY_FILE) || !has(META_PROPERTIES_FILE) {
         return Ok(());
     }
     let own_file = files()
@@ -96,6 +98,7 @@ mod tests {
         for names in [
             ".lock barnabas-directory-id",
             "meta.properties barnabas-directory-id",
+            "meta.properties barnabas-meta-copy barnabas-journal",
             "meta.properties __cluster_metadata-0/ barnabas-journal-0/ barnabas-format.v2-0/",
             "meta.properties barnabas-format.v1 barnabas-journal __cluster_metadata-1/",
         ] {

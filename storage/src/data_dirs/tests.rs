@@ -1,7 +1,7 @@
 //! Tests of formatting, validation and offline directories.
 
 use super::*;
-use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, RealFs};
+use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, RealFs, read_file, replace_file};
 
 const A: &str = "/a";
 const B: &str = "/b";
@@ -303,8 +303,48 @@ fn a_directory_in_use_is_rejected() {
 }
 
 #[test]
-fn reports_corrupt_meta_properties() {
+fn meta_properties_and_its_copy_repair_each_other() {
+    let (fs, first) = used(&[A]);
+    for name in ["meta.properties", META_COPY_FILE] {
+        let path = Path::new(A).join(name);
+        let good = read_file(&fs, &path, u64::MAX).unwrap();
+        let flips = (0..good.len() * 8).map(|bit| {
+            let mut bytes = good.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            Some(bytes)
+        });
+        let truncations = (0..good.len()).map(|len| Some(good[..len].to_vec()));
+        for damaged in flips.chain(truncations).chain([None]) {
+            match &damaged {
+                Some(bytes) => replace_file(&fs, &path, bytes).unwrap(),
+                None => fs.remove_file(&path).unwrap(),
+            }
+            let again = open(&fs, &[A]).unwrap();
+            assert_eq!(again.cluster_id, first.cluster_id);
+            assert_eq!(again.metadata_directory_id, first.metadata_directory_id);
+            assert_eq!(read_file(&fs, &path, u64::MAX).unwrap(), good, "{damaged:?}");
+        }
+    }
+}
+
+#[test]
+fn a_foreign_directory_is_rejected_without_its_meta_properties() {
     let (fs, _) = used(&[A]);
+    let open_without_file = |config: DataDirsConfig| {
+        fs.remove_file(Path::new("/a/meta.properties")).unwrap();
+        DataDirs::open(&config, &fs)
+    };
+    let other_node = open_without_file(DataDirsConfig { node_id: BrokerId(2), ..config(&[A]) });
+    assert!(matches!(other_node, Err(DataDirsError::ForeignNode { .. })));
+    let other_cluster =
+        open_without_file(DataDirsConfig { cluster_id: Some("other".to_owned()), ..config(&[A]) });
+    assert!(matches!(other_cluster, Err(DataDirsError::ForeignCluster { .. })));
+}
+
+#[test]
+fn reports_corrupt_meta_properties_without_a_copy() {
+    let (fs, _) = used(&[A]);
+    fs.remove_file(&Path::new(A).join(META_COPY_FILE)).unwrap();
     let file = fs.open(Path::new("/a/meta.properties"), OpenMode::ReadWrite).unwrap();
     file.set_len(3).unwrap();
     let text = message(open(&fs, &[A]));

@@ -13,7 +13,8 @@
 //! of the directory. File systems that can be rolled back in place, such as ZFS and NFS, get no marker.
 //!
 //! The kernel can drop the pages of a failed writeback, so the file system must also have had no write error. `syncfs`
-//! reports one even if an fsync has already returned it, or if the file has left the cache.
+//! reports one even if an fsync has already returned it, or if the file has left the cache. It misses an error that
+//! another `syncfs` has returned, so the caller also ignores the marker if recovery finds that writes were lost.
 //!
 //! The marker is only an optimization. Without a valid one the controller compares the logs of the replicas
 //! (KIP-966), so every error here means "not proven" and the file is never fsynced. It describes the real file

@@ -131,26 +131,35 @@ impl SealedChecksums {
         self.files.len() < before
     }
 
-    /// Returns the first segment that is missing between two of the sorted `bases`. `size_of` returns the size of the
-    /// segment at an index, and is called only for one that precedes a missing segment.
+    /// Returns the first segment that is missing between two of the sorted `bases`, although it has an entry or an index
+    /// among the file `names`. `size_of` returns the size of the segment at an index, and is called only for one that
+    /// precedes a missing segment.
     ///
     /// An entry counts only if the previous segment still has its recorded size. Otherwise the entries may be older than a
     /// compaction that has merged both segments.
     pub(crate) fn find_lost_segment(
         &self,
+        names: &[impl AsRef<str>],
         bases: &[Offset],
         log_start: Offset,
         size_of: impl Fn(usize) -> Option<u64>,
     ) -> Option<LostSegment> {
-        self.iter().find_map(|(name, checksum)| {
-            let base = base_offset(name, LOG_SUFFIX)?;
+        let locate = |base: Offset| {
             let index = bases.binary_search(&base).err()?.checked_sub(1)?;
-            let (previous, next) = (*bases.get(index)?, *bases.get(index + 1)?);
-            let previous_bytes = self.get(&format!("{previous:020}{LOG_SUFFIX}"))?.bytes;
-            let is_lost =
-                checksum.bytes > 0 && next > log_start && size_of(index) == Some(previous_bytes);
-            is_lost.then_some(LostSegment { base, previous, previous_bytes })
-        })
+            bases.get(index + 1).filter(|next| **next > log_start)?;
+            Some(LostSegment {
+                base,
+                previous: *bases.get(index)?,
+                previous_bytes: size_of(index)?,
+            })
+        };
+        let recorded = self.iter().filter(|(_, it)| it.bytes > 0).filter_map(|(name, _)| {
+            let lost = locate(base_offset(name, LOG_SUFFIX)?)?;
+            let previous = self.get(&format!("{:020}{LOG_SUFFIX}", lost.previous))?;
+            (previous.bytes == lost.previous_bytes).then_some(lost)
+        });
+        let indexed = names.iter().filter_map(|name| locate(segment_of(name.as_ref())?));
+        recorded.chain(indexed).min_by_key(|lost| lost.base)
     }
 
     /// Returns the contents of the file.
@@ -369,7 +378,12 @@ mod tests {
         }
         let lost = |bases: [i64; 2], start: i64, size: u64| {
             checksums
-                .find_lost_segment(&bases.map(Offset), Offset(start), |_| Some(size))
+                .find_lost_segment(
+                    &[SEALED_CHECKSUMS_FILE],
+                    &bases.map(Offset),
+                    Offset(start),
+                    |_| Some(size),
+                )
                 .map(|lost| lost.base.0)
         };
         assert_eq!(lost([0, 20], 19, 5), Some(10));

@@ -22,7 +22,7 @@ use std::time::Duration;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
-use crate::files::names::{SEGMENT_SUFFIXES, path};
+use crate::files::names::{SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX, path};
 use crate::files::sealed_checksums::{
     FileChecksum, SealedChecksums, checksum_file, checksum_segment, checksum_segment_with,
 };
@@ -172,6 +172,7 @@ impl ScrubWorker {
     }
 
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
+        log.scrub_snapshot(next_base);
         let truncations = segment.truncations();
         let found = scrub_segment(&self.throttled(log), log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
@@ -206,7 +207,6 @@ fn report_corruption(log: &Log, corruption: &Corruption) {
         tracing::error!(
             file = %corruption.file.display(),
             position = corruption.position,
-            remedy = %corruption.remedy,
             "Corrupt file in a sealed segment: {}",
             corruption.description
         );
@@ -290,7 +290,9 @@ fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
     for (segment, _, files) in unchanged {
         match files {
             Ok(files) => {
-                files.iter().for_each(|(name, checksum)| checksums.set(name.clone(), *checksum))
+                files.iter().for_each(|(name, checksum)| checksums.set(name.clone(), *checksum));
+                let txn_index = name(dir, segment.base_offset(), TXN_INDEX_SUFFIX);
+                segment.expect_aborted(checksums.get(&txn_index));
             }
             Err(error) => {
                 tracing::warn!(%segment, %error, "Failed to checksum the files of a sealed segment");

@@ -155,12 +155,23 @@ fn pending(
             pending
         }
         Err(error) => {
-            let position = match &error {
-                JournalError::Corrupt { position, .. } => Some(*position),
-                JournalError::Io { .. } | JournalError::UnsupportedVersion { .. } => None,
-            };
+            // The report names the file and the position itself.
             let file = log_dir.join(JOURNAL_FILE);
-            report.add_corruption(&file, position, Remedy::RestoreJournal, error.to_string());
+            let (position, message) = match error {
+                JournalError::Corrupt { position, .. } => {
+                    let message =
+                        "it is corrupt, and may hold the only copy of acknowledged records";
+                    (Some(position), message.to_owned())
+                }
+                JournalError::Io { path, source } if path == file => (None, source.to_string()),
+                JournalError::Io { path, source } => {
+                    (None, format!("{}: {source}", path.display()))
+                }
+                JournalError::UnsupportedVersion { version, .. } => {
+                    (None, format!("it has format {version}, written by a newer release"))
+                }
+            };
+            report.add_corruption(&file, position, Remedy::RestoreJournal, message);
             ReplayView::unchanged(fs)
         }
     }

@@ -38,8 +38,7 @@ impl Log {
         if self.is_on_disk(&writer) {
             self.write_last_snapshot(&writer);
             let failed = |source| CloseError::Io { log: self.topic_partition.to_string(), source };
-            let indexes = writer.active.write_indexes(self.fs()).map_err(failed)?;
-            for file in indexes.into_iter().flatten() {
+            for file in writer.active.write_last_indexes(self.fs()).map_err(failed)? {
                 file.sync_data().map_err(failed)?;
             }
             self.fs().sync_dir(self.path()).map_err(failed)?;
@@ -77,7 +76,7 @@ impl Log {
             writer.durability.take_unwritten_epochs();
         }
         self.write_last_snapshot(writer);
-        writer.active.write_indexes(self.fs()).map(drop)
+        writer.active.write_last_indexes(self.fs()).map(drop)
     }
 
     /// The second phase, after the written files have become durable.

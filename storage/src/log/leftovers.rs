@@ -8,7 +8,7 @@
 //! | a `.swap` that is not a segment file | the log fails to open |
 //! | any other `.swap` | the segments that it replaces are deleted, then it is renamed |
 //! | `.log.tail` | renamed if no earlier segment exists, and otherwise deleted (`split.rs`) |
-//! | an index without a segment | deleted |
+//! | an index without a segment | deleted, unless it lies between two segments and so reveals a lost one |
 //!
 //! Every step can be interrupted and repeated.
 
@@ -70,8 +70,11 @@ pub(super) fn clean_up(
     if names.iter().any(|name| name.ends_with(TAIL_SUFFIX)) {
         names = cleanup.finish_split(&names)?;
     }
-    let (orphans, names): (Vec<String>, Vec<String>) =
-        names.iter().cloned().partition(|name| is_orphan(name, &names));
+    let bases = || names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX));
+    let inside = bases().next()..bases().next_back();
+    let is_leftover =
+        |name: &String| is_orphan(name, &names) && !inside.contains(&any_base_offset(name));
+    let (orphans, names): (Vec<String>, Vec<String>) = names.iter().cloned().partition(is_leftover);
     cleanup.remove(&orphans)?;
     Ok(names)
 }
@@ -115,11 +118,12 @@ impl DirCleanup<'_> {
             let bases = names.iter().filter_map(|name| any_base_offset(name));
             replaced.extend(bases.filter(|at| *at == base || (base..next_offset).contains(at)));
         }
-        let old: Vec<String> = names
-            .iter()
-            .filter(|name| any_base_offset(name).is_some_and(|base| replaced.contains(&base)))
-            .cloned()
-            .collect();
+        // Without the swap file, the index of a deleted segment would look like that of a lost one.
+        let is_old = |name: &&String| {
+            any_base_offset(name).is_some_and(|base| replaced.contains(&base))
+                || is_orphan(name, names)
+        };
+        let old: Vec<String> = names.iter().filter(is_old).cloned().collect();
         self.remove(&old)?;
         // A replaced segment must not reappear next to its replacement after a crash.
         self.sync()?;

@@ -114,6 +114,21 @@ impl Log {
         })
     }
 
+    /// Returns whether the first marker of a producer at or after `from` is a commit, or may have been deleted.
+    ///
+    /// # Errors
+    /// Fails on an I/O error or corruption.
+    pub fn may_commit_from(
+        &self,
+        from: Offset,
+        producer_id: ProducerId,
+    ) -> Result<bool, SegmentError> {
+        let aborted = UploadedTransaction { producer_id, first_offset: from, is_committed: false };
+        Ok(self.stored_start_offset().max(self.removal_offset()) > from
+            || from < self.log_end_offset()
+                && self.first_contradiction(from, &[aborted])?.is_some())
+    }
+
     /// Returns the offset of the first marker that ends one of the `transactions` with the opposite outcome.
     fn first_contradiction(
         &self,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::records::header::NO_PRODUCER_ID;
 use storage_types::AbortedTxn;
 
 use super::transactions::producer_marker;
@@ -34,6 +35,23 @@ impl Log {
     pub(super) fn write_last_snapshot(&self, writer: &Writer) {
         if !writer.producers.is_empty() || self.size() > REPLAYED_BYTES_MAX {
             self.write_producer_snapshot(writer);
+        }
+    }
+
+    /// Deletes the snapshot at `offset` if it is corrupt. It is rebuilt when it is needed.
+    pub(crate) fn scrub_snapshot(&self, offset: Offset) {
+        let path = names::path(self.path(), offset, SNAPSHOT_SUFFIX);
+        let is_corrupt =
+            || read(self.fs(), &path).is_err_and(|it| it.kind() == io::ErrorKind::InvalidData);
+        if !is_corrupt() {
+            return;
+        }
+        // The file may have been incomplete, because snapshots are overwritten in place under one of these locks.
+        let _maintenance = self.maintenance_lock.lock();
+        let writer = self.lock_to_write();
+        if writer.is_ok() && is_corrupt() {
+            tracing::warn!(path = %path.display(), "The scrubber is deleting a corrupt producer snapshot");
+            remove(self.fs(), &path);
         }
     }
 
@@ -184,7 +202,8 @@ pub(super) fn remove(fs: &dyn Fs, path: &Path) {
     }
 }
 
-/// Applies the batches that begin at `offsets` to `producers`, calling `on_abort` for each aborted transaction.
+/// Applies the batches within `offsets` to `producers`, calling `on_abort` for each aborted transaction. It verifies the
+/// batches of producers, because a later repair of a batch would not correct the state.
 pub(super) fn replay(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
@@ -194,15 +213,22 @@ pub(super) fn replay(
 ) -> Result<(), SegmentError> {
     let from = offsets.start;
     let first = segments.partition_point(|segment| segment.base_offset() <= from);
+    let mut buffer = Vec::new();
     for segment in &segments[first.saturating_sub(1)..] {
-        if segment.size() == 0 {
+        if segment.size() == 0 || from.max(segment.base_offset()) >= offsets.end {
             continue;
         }
         let position = segment.position_before(fs, from)?;
         let mut scan = segment.scan_in_bulk(fs, position)?;
         while let Some(at) = scan.next()? {
-            if offsets.contains(&Offset(at.header.base_offset)) {
+            let next_offset = Offset(at.header.next_offset());
+            let is_within = Offset(at.header.base_offset) >= from && next_offset <= offsets.end;
+            if is_within && at.header.producer_id != NO_PRODUCER_ID {
+                scan.verify(&at, &mut buffer)?;
                 replay_batch(fs, segment, &at, producers, on_abort)?;
+            }
+            if next_offset >= offsets.end {
+                break;
             }
         }
     }

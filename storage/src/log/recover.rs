@@ -44,6 +44,7 @@ use crate::files::names::{self, LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE, SealedChecksums};
 use crate::fs::{Fs, read_file};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
+use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 
@@ -59,6 +60,8 @@ pub struct OpenLogParams {
     pub config: Arc<LogConfig>,
     /// From `log-start-offset-checkpoint`; 0 if there is none.
     pub log_start_offset: Offset,
+    /// From `barnabas-confirmed-start-checkpoint`; 0 if there is none.
+    pub confirmed_start: Offset,
     /// From `recovery-point-offset-checkpoint`; 0 if there is none.
     pub recovery_point: Offset,
     /// Records below this offset are known to have been acknowledged as durable. Those between the recovery point and
@@ -109,16 +112,17 @@ pub enum OpenLogError {
     DurableDataCorrupt { corruption: SegmentError, durable_end: Offset, log_dir: PathBuf },
     /// All segments are missing, although the log had durable data.
     #[error(
-        "{} holds no segments, but all records before offset {durable_end} were durable: restore \
-         its files, or run `barnabas storage repair {}` to restart the log at that offset",
+        "{} holds no segments, but all records before offset {durable_end} were durable: if no other \
+         replica repairs it, restore its files, or run `barnabas storage repair {}` to restart \
+         the log at that offset",
         path.display(),
         log_dir.display()
     )]
     NoSegments { path: PathBuf, durable_end: Offset, log_dir: PathBuf },
     /// The journal was corrupt after an unclean shutdown.
     #[error(
-        "{} may lack acknowledged records, because the journal was corrupt: run `barnabas storage \
-         repair {}` to continue with the data in the segment files",
+        "{} may lack acknowledged records, because the journal was corrupt: if no other replica \
+         repairs it, run `barnabas storage repair {}` to continue with the data in the segment files",
         path.display(),
         log_dir.display()
     )]
@@ -165,25 +169,14 @@ impl Log {
         let context: Arc<LogContext> = context.into();
         let path: Arc<Path> = Arc::from(open.path.as_path());
         let (fs, log_dir) = (Arc::clone(&context.fs), Arc::clone(&context.dir));
-        let mut loader = LogLoader {
-            fs: &*fs,
-            log_dir: &log_dir,
-            open,
-            segment_dir: context.segment_dir(&path),
-            path: Arc::clone(&path),
-            segments: Vec::new(),
-            epochs: LeaderEpochCache::new(),
-            epoch_file: Vec::new(),
-            epochs_changed: false,
-            epochs_lost: false,
-            recovery: LogRecovery::default(),
-        };
+        let mut loader = LogLoader::new(&*fs, &log_dir, open, context.segment_dir(&path));
         let names = leftovers::file_names(&*fs, &path)?;
         // This rejects a newer format, so it precedes every change.
-        let stored_offsets = start_file::load(&*fs, open, &names)?;
+        let (stored_offsets, is_copy_lost) = start_file::load(&*fs, open, &names)?;
         let names = leftovers::clean_up(&*fs, &log_dir, &path, names)?;
         loader.find_segments(&names)?;
         let checksums = loader.check_no_file_is_lost(&names)?;
+        loader.verify_last_indexes(&names)?;
         loader.read_epochs()?;
         let next_offset = loader.next_offset()?;
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
@@ -208,7 +201,8 @@ impl Log {
         };
         let segments = if segments.is_empty() { vec![Arc::clone(&active)] } else { segments };
         // Records above the high watermark may still be truncated to match the leader.
-        let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
+        let high_watermark =
+            open.high_watermark.max(open.start_offset(next_offset)).max(start_offset);
         let mut writer =
             Writer::new(active, next_offset, high_watermark.min(next_offset), DirState::Existing);
         *writer.producers = producers;
@@ -223,6 +217,9 @@ impl Log {
             Arc::new(Self::assemble(context, partition, segment_dir, config, segments, writer));
         log.start_at(open)?;
         log.start.update(|offsets| offsets.load(stored_offsets, log.log_end_offset()));
+        if is_copy_lost {
+            log.write_removal_offset();
+        }
         log.record_opened_position();
         Ok((log, recovery))
     }
@@ -241,14 +238,19 @@ impl Log {
                 log_end_offset = self.log_end_offset().0,
                 "Log ends before its start offset; restarting it there"
             );
-            return self.truncate_fully(log_start_offset, None).map_err(|error| {
+            self.truncate_fully(log_start_offset, None).map_err(|error| {
                 let source = io::Error::other(error);
                 OpenLogError::Io { path: self.path().to_owned(), source }
-            });
+            })?;
+            self.confirm_start(open.confirmed_start);
+            return Ok(());
         }
         let first_base_offset = self.stored_start_offset();
-        let start = first_base_offset.max(log_start_offset);
+        let start = first_base_offset.max(open.start_offset(self.log_end_offset()));
         self.start.update(|offsets| {
+            // If the two checkpoints disagree, either may be outdated, so the other replicas must confirm the difference.
+            offsets.advance_local(log_start_offset);
+            offsets.confirm(open.confirmed_start);
             offsets.advance_local(start);
             offsets.on_checkpointed(start);
         });
@@ -263,7 +265,28 @@ impl Log {
     }
 }
 
-impl LogLoader<'_> {
+impl<'a> LogLoader<'a> {
+    fn new(
+        fs: &'a dyn Fs,
+        log_dir: &'a LogDir,
+        open: &'a OpenLogParams,
+        segment_dir: Arc<SegmentDir>,
+    ) -> Self {
+        Self {
+            fs,
+            log_dir,
+            open,
+            path: Arc::clone(segment_dir.path()),
+            segment_dir,
+            segments: Vec::new(),
+            epochs: LeaderEpochCache::new(),
+            epoch_file: Vec::new(),
+            epochs_changed: false,
+            epochs_lost: false,
+            recovery: LogRecovery::default(),
+        }
+    }
+
     fn io_error(&self, path: &Path, source: io::Error) -> OpenLogError {
         OpenLogError::Io { path: path.to_owned(), source }
     }
@@ -286,11 +309,12 @@ impl LogLoader<'_> {
             return Err(OpenLogError::JournalLost { path, log_dir: self.open.log_dir() });
         }
         if !names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
-            return Ok(SealedChecksums::default());
+            let none = SealedChecksums::default();
+            return self.check_no_segment_is_lost(names, &none).map(|()| none);
         }
         // The invalidation reports an unreadable or invalid file.
         let checksums = SealedChecksums::read(self.fs, &self.path).unwrap_or_default();
-        self.check_no_segment_is_lost(&checksums)?;
+        self.check_no_segment_is_lost(names, &checksums)?;
         // The last segment becomes active, even if it was sealed.
         self.invalidate_checksums_from(self.segments.len().saturating_sub(1))?;
         Ok(checksums)
@@ -319,10 +343,15 @@ impl LogLoader<'_> {
     }
 
     /// Fails if a sealed segment is missing from the middle of the log.
-    fn check_no_segment_is_lost(&self, checksums: &SealedChecksums) -> Result<(), OpenLogError> {
+    fn check_no_segment_is_lost(
+        &self,
+        names: &[String],
+        checksums: &SealedChecksums,
+    ) -> Result<(), OpenLogError> {
         let bases: Vec<_> = self.segments.iter().map(|segment| segment.base_offset()).collect();
         let size_of = |index: usize| self.segments.get(index).map(|segment| segment.size());
-        let Some(lost) = checksums.find_lost_segment(&bases, self.open.log_start_offset, size_of)
+        let Some(lost) =
+            checksums.find_lost_segment(names, &bases, self.open.log_start_offset, size_of)
         else {
             return Ok(());
         };
@@ -331,6 +360,15 @@ impl LogLoader<'_> {
             position: lost.previous_bytes,
             reason: lost.to_string(),
         }))
+    }
+
+    /// Discards damaged indexes of the active segment. After an unclean shutdown, the scan rebuilds them in any case.
+    fn verify_last_indexes(&self, names: &[String]) -> Result<(), SegmentError> {
+        let has_checksums = names.iter().any(|name| name == INDEX_CHECKSUMS_FILE);
+        let last = self.segments.last().filter(|_| self.open.clean_shutdown && has_checksums);
+        last.map_or(Ok(()), |last| {
+            last.verify_last_indexes(self.fs).map_err(|it| last.io_error(it))
+        })
     }
 
     /// Reads the leader epochs. If the file is missing or corrupt, the scan rebuilds them from the batches.
@@ -365,7 +403,7 @@ impl LogLoader<'_> {
         let Some((first, entry)) = self.segments.first().zip(epochs.entries().first()) else {
             return true;
         };
-        let start = first.base_offset().max(self.open.log_start_offset);
+        let start = first.base_offset().max(self.open.start_offset(Offset::MAX));
         let is_empty = self.segments.iter().all(|segment| segment.size() == 0);
         is_empty || entry.start_offset <= start
     }
@@ -475,6 +513,13 @@ impl LogLoader<'_> {
 }
 
 impl OpenLogParams {
+    /// Returns the offset below which the checkpoints hide the records of a log that ends at `end`. The confirmed start
+    /// offset is higher than the log start offset if Kafka's checkpoint is lost or outdated.
+    fn start_offset(&self, end: Offset) -> Offset {
+        let confirmed = Some(self.confirmed_start).filter(|confirmed| *confirmed <= end);
+        self.log_start_offset.max(confirmed.unwrap_or_default())
+    }
+
     /// Returns the higher of the durable end offset and the recovery point.
     fn durable_end(&self) -> Offset {
         self.durable_end.max(self.recovery_point)

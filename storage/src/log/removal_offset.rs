@@ -11,7 +11,7 @@ use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::job::LogJob;
-use super::start::file::{START_OFFSETS_FILE, StoredOffsets};
+use super::start::file::{START_OFFSETS_FILE, START_OFFSETS_FILES, StoredOffsets};
 use super::truncate::TruncateError;
 use crate::fs::replace_file;
 use crate::segment::SegmentError;
@@ -55,8 +55,15 @@ impl Log {
         if self.view().is_replicated
             && self.lock_to_write().is_ok()
             && !self.fs().exists(&path).unwrap_or(false)
-            && let Err(error) = self.raise_removal_offset(Offset::ZERO)
         {
+            self.write_removal_offset();
+        }
+    }
+
+    /// Writes both files with the current value. The caller holds `maintenance_lock`, or is opening the log.
+    pub(super) fn write_removal_offset(&self) {
+        if let Err(error) = self.raise_removal_offset(Offset::ZERO) {
+            let path = self.path().join(START_OFFSETS_FILE);
             self.dir().handle_write_error(&error, &format!("write of {}", path.display()));
         }
     }
@@ -64,7 +71,9 @@ impl Log {
     /// Durably raises the removal offset. The caller holds `maintenance_lock`, which excludes a move and the deletion.
     pub(super) fn raise_removal_offset(&self, offset: Offset) -> io::Result<()> {
         let stored = StoredOffsets { removal: offset.max(self.removal_offset()) };
-        replace_file(self.fs(), &self.path().join(START_OFFSETS_FILE), &stored.encode())?;
+        for name in START_OFFSETS_FILES {
+            replace_file(self.fs(), &self.path().join(name), &stored.encode())?;
+        }
         self.start.update(|offsets| offsets.raise_removal(stored.removal));
         Ok(())
     }

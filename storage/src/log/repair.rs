@@ -27,7 +27,7 @@ use thiserror::Error;
 use super::read::with_next_base;
 use super::{Log, Unwritable};
 use crate::files::damaged;
-use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES};
+use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, TXN_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums, checksum_file};
 use crate::segment::health::{Damage, DamageKind};
 use crate::segment::{Segment, SegmentError};
@@ -232,6 +232,7 @@ pub(super) fn compare_with_checksums(
         segment.set_damage(None);
         let recorded = recorded_checksum(checksums, segment, LOG_SUFFIX);
         let Some((recorded, next_base)) = recorded.zip(next_base) else { continue };
+        segment.expect_aborted(recorded_checksum(checksums, segment, TXN_INDEX_SUFFIX));
         let lacks_file = SEGMENT_SUFFIXES.into_iter().any(|suffix| {
             let name = format!("{:020}{suffix}", segment.base_offset());
             checksums.get(&name).is_some() && names.binary_search(&name).is_err()
@@ -241,8 +242,6 @@ pub(super) fn compare_with_checksums(
             segment.set_damage(Some(Damage::unlocated(recorded.bytes, offsets)));
             segment.request_inspection();
         } else if lacks_file {
-            // A missing transaction index would count as an empty one.
-            segment.reset_aborted(true);
             segment.request_inspection();
         }
     }

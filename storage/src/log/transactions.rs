@@ -4,8 +4,8 @@
 //! lists those aborted by a marker in it. An entry is added before the last stable offset passes its marker, so a read
 //! up to that offset finds all relevant entries.
 //!
-//! An index is rebuilt from the log if it is corrupt, if it is missing together with the other indexes, or if recovery
-//! has scanned its segment.
+//! An index is rebuilt from the log if it is corrupt, if it is missing although it has a checksum or together with the
+//! other indexes, or if recovery has scanned its segment.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -121,9 +121,13 @@ impl Log {
             {
                 return Err(damage.to_error(segment));
             }
-            self.ensure_txn_index(segments, number)?;
-            let collected = segment.collect_aborted(from, to);
-            let collected = collected.map_err(|error| segment.io_error(error))?;
+            let collected = loop {
+                self.ensure_txn_index(segments, number)?;
+                let collected = segment.collect_aborted(from, to);
+                if let Some(collected) = collected.map_err(|error| segment.io_error(error))? {
+                    break collected;
+                }
+            };
             aborted.extend(collected.aborted);
             if collected.complete {
                 break;

@@ -27,6 +27,7 @@ use crate::files::checkpoint::offsets::{
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::log::producer_state::ProducerStateManager;
 use crate::log::producer_state::snapshot::SnapshotError;
 use crate::segment::{Segment, SegmentError};
 
@@ -85,8 +86,7 @@ impl LogJob<'_> {
             drop(file_guard);
             drop(sync_lock);
             drop(maintenance);
-            self.truncate_fully_and_start_at(offset, leader_epoch)?;
-            return Ok(true);
+            return self.restart_copy(offset, offset, leader_epoch).map(|()| true);
         }
         let kept = segments.partition_point(|segment| segment.base_offset() <= offset);
         let (kept, removed) = segments.split_at(kept);
@@ -94,6 +94,8 @@ impl LogJob<'_> {
 
         let number = kept.len() - 1;
         self.ensure_txn_index(&segments, number)?;
+        // A damaged batch must postpone the truncation until its repair, and not interrupt it.
+        let producers = producers::state_before(self.fs(), self.path(), kept, offset)?;
         // Lower the end that readers see before the bytes are removed.
         let position = self.position_of(last, offset)?;
         self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
@@ -101,16 +103,21 @@ impl LogJob<'_> {
         self.check_truncation(offset, end).map_err(|violation| self.reject_writes(&violation))?;
         last.truncate_aborted(end).map_err(|error| last.io_error(error))?;
         last.set_size(position);
+        let checkpointed = self.first_dirty_offset().max(Some(self.stored_start_offset()));
         self.start.update(|offsets| offsets.truncate_to(end));
         writer.active = Arc::clone(last);
         self.segments.store(Arc::new(kept.to_vec()));
         writer.has_stale_producers = true;
         self.set_end(&mut writer, end);
-        let done = self.remove_truncated(&mut writer, last, removed, position, loss.as_mut());
+        let done = self.remove_truncated(&mut writer, last, removed, producers, loss.as_mut());
         self.report_loss(loss, Some(leader_epoch));
         done.map_err(|error| self.truncate_error(error))?;
         writer.has_stale_producers = false;
         self.publish_high_watermark(&mut writer);
+        drop(writer);
+        if checkpointed > Some(end) {
+            self.lower_checkpoints(end)?;
+        }
         Ok(true)
     }
 
@@ -126,7 +133,11 @@ impl LogJob<'_> {
         leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
         self.restart_at(offset, lost_from, Some(leader_epoch), None)?;
-        // After a crash, the old entries would hide the new copy, or declare it compacted.
+        self.lower_checkpoints(offset)
+    }
+
+    /// After a crash, entries above `offset` would hide the records that follow a truncation, or declare them compacted.
+    fn lower_checkpoints(&self, offset: Offset) -> Result<(), TruncateError> {
         for name in [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT, CLEANER_CHECKPOINT] {
             self.dir().write_checkpoint(self.fs(), name, |current| {
                 let mut offsets = current.clone();
@@ -295,7 +306,7 @@ impl Log {
         writer: &mut WriterGuard<'_>,
         last: &Arc<Segment>,
         removed: &[Arc<Segment>],
-        position: u64,
+        mut producers: ProducerStateManager,
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         let offset = writer.next_offset;
@@ -305,19 +316,14 @@ impl Log {
         }
         if last.has_file() {
             let file = last.open(self.fs())?;
-            file.set_len(position)?;
+            file.set_len(last.size())?;
             file.sync_data()?;
         }
         if !self.fs().exists(self.path())? {
             return Ok(());
         }
         last.remove_index_files(self.fs())?;
-        let snapshots = producers::remove_beyond(self.fs(), self.path(), Some(offset))?;
-        let segments = self.segments.load();
-        let (fs, dir) = (self.fs(), self.path());
-        // Producer expiry needs the current time and runs separately.
-        let loaded = producers::load(fs, dir, snapshots, &segments, offset, 0, i64::MAX);
-        let mut producers = loaded.map_err(io::Error::other)?;
+        producers::remove_beyond(self.fs(), self.path(), Some(offset))?;
         // A snapshot does not record unreplicated markers.
         producers.inherit_unreplicated(&writer.producers, offset);
         producers.inherit_charges(&writer.producers);

@@ -160,7 +160,7 @@ impl LogManager {
                 dir.removals.lock().push(PendingRemoval { path: path.clone(), delay });
             }
             Disposal::Stray => {
-                tracing::warn!(%partition, path = %path.display(), "Renamed the log of an unknown topic as a stray");
+                tracing::warn!(%partition, path = %path.display(), "Renamed a log as a stray; delete it to free its space");
             }
         }
         if is_unsynced {

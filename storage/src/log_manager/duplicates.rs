@@ -43,6 +43,11 @@ impl LogManager {
         }
     }
 
+    /// Returns whether `partition` is offline because it has several logs.
+    pub fn has_duplicates(&self, partition: &TopicPartition) -> bool {
+        self.logs.read().duplicates.contains_key(partition)
+    }
+
     /// Renames `other` as a stray, and registers `kept` if that succeeds.
     fn discard_duplicate(&self, topic_id: Uuid, [kept, other]: [LogEntry; 2]) {
         let partition = other.log.topic_partition();

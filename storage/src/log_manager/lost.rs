@@ -101,8 +101,8 @@ impl LogManager {
         let reason = match claim {
             Some(CheckpointedOffset { checkpoint, end }) => format!(
                 "the directory is missing, but {checkpoint} shows that the records before offset \
-                 {end} were durable: restore the directory, or run `barnabas storage repair \
-                 {log_dir}` to restart the log at offset 0"
+                 {end} were durable: if no other replica repairs it, restore the directory, or run \
+                 `barnabas storage repair {log_dir}` to restart the log at offset 0"
             ),
             None => "the log has moved to a log directory that is offline or not configured, and \
                      this copy lacks later records: restore that log directory and restart the broker"

@@ -74,6 +74,8 @@ impl LogManager {
         }
         let opened = OpenedLogs::default();
         open_logs(&loaders, &config, now_ms, progress, &opened);
+        report.has_lost_writes =
+            loaders.iter().any(|it| it.has_lost_writes.load(Ordering::Relaxed));
         let lost: Vec<_> = loaders.into_iter().flat_map(DirLoader::into_lost).collect();
 
         let mut logs = build_log_table(opened.into_inner(), &dirs);

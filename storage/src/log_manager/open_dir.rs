@@ -28,7 +28,7 @@ use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::isolate::isolated;
 use crate::journal::PartitionKey;
 use crate::log::Log;
-use crate::log::recover::{OpenLogError, OpenLogParams};
+use crate::log::recover::{LogRecovery, OpenLogError, OpenLogParams};
 use crate::segment::SegmentError;
 
 /// The state of loading one log directory.
@@ -49,6 +49,8 @@ pub(super) struct DirLoader<'a> {
     done: AtomicUsize,
     /// Set on the first I/O error, so that the remaining logs are skipped.
     stopped: AtomicBool,
+    /// See [`RecoveryReport::has_lost_writes`].
+    pub(super) has_lost_writes: AtomicBool,
 }
 
 pub(super) type OpenedLogs = Mutex<Vec<(TopicPartition, Result<LogEntry, FailedLog>)>>;
@@ -85,12 +87,8 @@ impl ManagedDir {
             }
         }
         let recovery_points = self.read_checkpoint(RECOVERY_POINT_CHECKPOINT)?;
-        let mut log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
+        let log_starts = self.read_checkpoint(LOG_START_CHECKPOINT)?;
         let confirmed_starts = self.read_checkpoint(CONFIRMED_START_CHECKPOINT)?;
-        if log_starts.is_empty() && offsets::is_lost(self.fs(), path, LOG_START_CHECKPOINT) {
-            // Every deletion that ends inside a segment is confirmed, or its offset is in the metadata.
-            log_starts.clone_from(&confirmed_starts);
-        }
         let clean_points = self.read_checkpoint(CLEANER_CHECKPOINT)?;
         let high_watermarks = self.read_checkpoint(REPLICATION_CHECKPOINT)?;
         let checkpoints = [
@@ -121,6 +119,7 @@ impl ManagedDir {
             partition_dirs: Mutex::new(partition_dirs),
             done: AtomicUsize::new(0),
             stopped: AtomicBool::new(false),
+            has_lost_writes: AtomicBool::new(false),
         })
     }
 
@@ -234,6 +233,7 @@ impl DirLoader<'_> {
             StoredTopicId::Present(topic_id) => Some(topic_id),
             // A recovery point proves that the file was once fsynced, so it is missing for another reason.
             StoredTopicId::Missing if !self.is_clean && recovery_point == Offset::ZERO => {
+                self.has_lost_writes.store(true, Ordering::Relaxed);
                 let renamed = self.dir.mark_stray_without_id(partition, path, now_ms);
                 return renamed.map(|()| None).map_err(|error| failed(None, error.to_string()));
             }
@@ -244,6 +244,7 @@ impl DirLoader<'_> {
             path: path.to_owned(),
             config: config.clone(),
             log_start_offset: self.log_start_offsets.get(partition).copied().unwrap_or_default(),
+            confirmed_start: self.confirmed_starts.get(partition).copied().unwrap_or_default(),
             recovery_point,
             durable_end: self.durable_end(partition, topic_id).max(recovery_point),
             first_dirty_offset: self.cleaner_offsets.get(partition).copied(),
@@ -257,9 +258,6 @@ impl DirLoader<'_> {
                 if let Some(topic_id) = topic_id {
                     log.set_topic_id(topic_id);
                 }
-                log.confirm_start(
-                    self.confirmed_starts.get(partition).copied().unwrap_or_default(),
-                );
                 match open.first_dirty_offset {
                     Some(clean_point) if clean_point <= log.log_end_offset() => {
                         log.set_first_dirty_offset(clean_point);
@@ -272,9 +270,7 @@ impl DirLoader<'_> {
                     ),
                     None => {}
                 }
-                if recovery.segments_scanned > 0 {
-                    tracing::debug!(%partition, ?recovery, "Recovered a log");
-                }
+                self.note_recovery(&log, &open, recovery);
                 Ok(Some(LogEntry { log, topic_id, dir: self.dir_index, is_claimed: false }))
             }
             Err(error) => {
@@ -286,6 +282,15 @@ impl DirLoader<'_> {
                     ..failed(topic_id, error.to_string())
                 })
             }
+        }
+    }
+
+    fn note_recovery(&self, log: &Log, open: &OpenLogParams, recovery: LogRecovery) {
+        if recovery.segments_scanned > 0 {
+            tracing::debug!(partition = %open.topic_partition, ?recovery, "Recovered a log");
+        }
+        if recovery.bytes_truncated > 0 || log.log_end_offset() < open.high_watermark {
+            self.has_lost_writes.store(true, Ordering::Relaxed);
         }
     }
 

@@ -127,9 +127,6 @@ impl LogManager {
         };
         let log = opened.inspect_err(|error| dir.handle_open_error(error))?;
         log.set_topic_id(*topic_id);
-        log.confirm_start(
-            dir.checkpointed(CONFIRMED_START_CHECKPOINT, partition).unwrap_or_default(),
-        );
         if let Some(offset) = open.first_dirty_offset {
             log.set_first_dirty_offset(offset.min(log.log_end_offset()));
         }
@@ -186,6 +183,7 @@ impl ManagedDir {
             path: self.log_dir().path().join(partition.dir_name()),
             config: Arc::clone(&request.config),
             log_start_offset: offset(LOG_START_CHECKPOINT),
+            confirmed_start: offset(CONFIRMED_START_CHECKPOINT),
             recovery_point: offset(RECOVERY_POINT_CHECKPOINT),
             durable_end: self.durable_ends.get(&key).copied().unwrap_or_default(),
             first_dirty_offset: self.checkpointed(CLEANER_CHECKPOINT, partition),

@@ -42,6 +42,9 @@ pub struct RecoveryReport {
     /// A log directory is offline, or is new on an existing node. A known partition without a log may then have been in
     /// the unavailable directory.
     pub may_miss_logs: bool,
+    /// A log lacks data that was written but not fsynced: it was truncated, ends before its checkpointed high watermark,
+    /// or has no topic ID.
+    pub has_lost_writes: bool,
     /// Logs that could not be opened.
     pub failed: Vec<(TopicPartition, FailedLog)>,
     /// The number of corrupt journals that were set aside.

@@ -200,6 +200,10 @@ impl File for PoweredFile {
         self.power.change(&self.path, || self.inner.sync_data())
     }
 
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        self.inner.evict_clean_pages()
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.power.change(&self.path, || self.inner.set_len(len))
     }

@@ -3,32 +3,51 @@
 //! The transaction index is loaded lazily, so logs without transactions pay nothing. The active segment keeps its
 //! entries in memory and writes them with the other indexes. A sealed segment reads them from the file.
 //!
-//! An index is unloaded, stale or loaded. The log rebuilds a stale index, because that needs the producer state.
+//! A consumer cannot detect a wrong entry, so the file is verified when it is loaded, and each block again when it is
+//! read. A mismatch makes the index stale. The log rebuilds a stale index, because that needs the producer state.
 
 use std::io;
 use std::sync::Arc;
 
 use protocol_codec::Offset;
+use protocol_codec::records::crc32c;
 use storage_types::AbortedTxn;
 
 use super::{Segment, SegmentError};
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
+use crate::files::sealed_checksums::FileChecksum;
 use crate::fs::watch::{Latency, lock_shared, run_blocking};
-use crate::fs::{File, Fs};
-use crate::segment::index::Index;
+use crate::fs::{File, Fs, OpenMode, read_exact_at, write_whole};
+use crate::segment::index::IndexEntry;
+
+/// The number of entries that one read returns, which is about a page.
+const BLOCK_ENTRIES: usize = 120;
 
 /// The state of a segment's transaction index.
 #[derive(Debug)]
 pub(crate) enum TxnIndexState {
-    /// Not loaded yet. The file is trusted if it passes validation.
-    OnDisk,
+    /// The file is trusted if it passes validation, and has this checksum if one is known.
+    Unloaded(Option<FileChecksum>),
     /// The file, if any, cannot be trusted.
     Stale,
-    Loaded(Index<AbortedTxn>),
+    Memory(Vec<AbortedTxn>),
+    Disk(TxnIndexFile),
 }
 
-impl TxnIndexState {
-    pub(crate) const NONE: Self = Self::Loaded(Index::EMPTY);
+/// The transaction index of a sealed segment.
+#[derive(Debug)]
+pub(crate) struct TxnIndexFile {
+    file: Arc<dyn File>,
+    blocks: Box<[Block]>,
+}
+
+/// Up to [`BLOCK_ENTRIES`] consecutive entries.
+#[derive(Debug)]
+struct Block {
+    /// The offset of the last marker.
+    last_offset: Offset,
+    entries: usize,
+    crc: u32,
 }
 
 /// The aborted transactions that a segment has for an offset range.
@@ -39,84 +58,171 @@ pub(crate) struct AbortedTxnSearch {
     pub(crate) complete: bool,
 }
 
+impl TxnIndexState {
+    pub(crate) const NONE: Self = Self::Memory(Vec::new());
+}
+
+impl AbortedTxnSearch {
+    /// Adds the `entries` that overlap `from..to`.
+    fn add(&mut self, entries: &[AbortedTxn], from: Offset, to: Offset) {
+        for txn in entries.iter().skip(entries.partition_point(|txn| txn.last_offset < from)) {
+            if txn.first_offset < to {
+                self.aborted.push(*txn);
+            }
+            if txn.last_stable_offset >= to {
+                self.complete = true;
+                return;
+            }
+        }
+    }
+}
+
+impl TxnIndexFile {
+    fn new(file: Arc<dyn File>, entries: &[AbortedTxn]) -> Self {
+        let block = |entries: &[AbortedTxn]| Block {
+            last_offset: entries.last().map_or(Offset::ZERO, |last| last.last_offset),
+            entries: entries.len(),
+            crc: crc32c(&encode(entries)),
+        };
+        Self { file, blocks: entries.chunks(BLOCK_ENTRIES).map(block).collect() }
+    }
+
+    /// Returns the transactions that overlap `from..to`, or `None` if the file has changed or is gone.
+    fn search(&self, from: Offset, to: Offset) -> io::Result<Option<AbortedTxnSearch>> {
+        let mut found = AbortedTxnSearch::default();
+        let first = self.blocks.partition_point(|block| block.last_offset < from);
+        for (number, block) in self.blocks.iter().enumerate().skip(first) {
+            let mut bytes = vec![0; block.entries * AbortedTxn::BYTES];
+            let position = (number * BLOCK_ENTRIES * AbortedTxn::BYTES) as u64;
+            match read_exact_at(&*self.file, &mut bytes, position) {
+                Ok(()) if crc32c(&bytes) == block.crc => found.add(&decode(&bytes), from, to),
+                Err(error) if !is_lost(&error) => return Err(error),
+                _ => return Ok(None),
+            }
+            if found.complete {
+                break;
+            }
+        }
+        Ok(Some(found))
+    }
+}
+
+fn is_lost(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+}
+
+fn encode(entries: &[AbortedTxn]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(entries.len() * AbortedTxn::BYTES);
+    entries.iter().for_each(|entry| entry.encode(&mut bytes));
+    bytes
+}
+
+fn decode(bytes: &[u8]) -> Vec<AbortedTxn> {
+    bytes.chunks_exact(AbortedTxn::BYTES).map(AbortedTxn::decode).collect()
+}
+
 impl Segment {
     /// Returns whether the log must rebuild the transaction index before using it.
     pub(crate) fn is_aborted_stale(&self) -> bool {
         matches!(*self.aborted.read(), TxnIndexState::Stale)
     }
 
+    /// Sets the checksum that the file must have when it is loaded.
+    pub(crate) fn expect_aborted(&self, checksum: Option<FileChecksum>) {
+        if let TxnIndexState::Unloaded(expected) = &mut *self.aborted.write() {
+            *expected = checksum;
+        }
+    }
+
     /// Loads the transaction index, or calls `rebuild` if the file is unusable.
-    ///
-    /// A missing file means that no transaction was aborted, unless the other indexes are missing too or the time
-    /// index, which is written last, is empty.
     pub(crate) fn load_aborted(
         &self,
         fs: &dyn Fs,
         rebuild: impl FnOnce() -> Result<Vec<AbortedTxn>, SegmentError>,
     ) -> Result<(), SegmentError> {
-        if matches!(*lock_shared(&self.aborted), TxnIndexState::Loaded(_)) {
+        if matches!(*lock_shared(&self.aborted), TxnIndexState::Memory(_) | TxnIndexState::Disk(_))
+        {
             return Ok(());
         }
         run_blocking(Latency::Long, || {
             let mut aborted = self.aborted.write();
-            let found = match *aborted {
-                TxnIndexState::Loaded(_) => return Ok(()),
-                TxnIndexState::Stale => None,
-                TxnIndexState::OnDisk => self.read_aborted(fs)?,
-            };
-            *aborted = TxnIndexState::Loaded(match found {
-                Some(found) => found,
-                None => Index::Memory(rebuild()?),
-            });
+            if let TxnIndexState::Unloaded(expected) = *aborted {
+                *aborted = self.read_aborted(fs, expected).map_err(|error| self.io_error(error))?;
+            }
+            if matches!(*aborted, TxnIndexState::Stale) {
+                *aborted = TxnIndexState::Memory(rebuild()?);
+            }
             Ok(())
         })
     }
 
-    /// Reads the index file. Returns `None` if it cannot be trusted.
-    fn read_aborted(&self, fs: &dyn Fs) -> Result<Option<Index<AbortedTxn>>, SegmentError> {
+    /// Reads and verifies the index file.
+    fn read_aborted(
+        &self,
+        fs: &dyn Fs,
+        expected: Option<FileChecksum>,
+    ) -> io::Result<TxnIndexState> {
         if self.size() == 0 {
-            return Ok(Some(Index::EMPTY));
+            return Ok(TxnIndexState::NONE);
         }
-        let path = self.path(TXN_INDEX_SUFFIX);
-        let failed = |error| self.io_error(error);
-        let index = match Index::<AbortedTxn>::open(self.lazy_file(TXN_INDEX_SUFFIX), &path) {
-            Ok(index) => index,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let sealed = fs.exists(&self.path(OFFSET_INDEX_SUFFIX)).map_err(failed)?
-                    && match fs.metadata(&self.path(TIME_INDEX_SUFFIX)) {
-                        Ok(times) => times.len > 0,
-                        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-                        Err(error) => return Err(failed(error)),
-                    };
-                return Ok(sealed.then_some(Index::EMPTY));
-            }
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::warn!(%error, "Rebuilding a transaction index");
-                return Ok(None);
-            }
-            Err(error) => return Err(failed(error)),
+        let file = self.lazy_file(TXN_INDEX_SUFFIX);
+        let len = match file.len() {
+            Ok(len) => len,
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Err(_) if expected.is_some() => return Ok(self.on_damaged_aborted()),
+            // A segment without aborted transactions has no file.
+            Err(_) if self.has_index_files(fs)? => return Ok(TxnIndexState::NONE),
+            Err(_) => return Ok(TxnIndexState::Stale),
         };
+        // Each entry is smaller than its marker.
+        let mut bytes = vec![0; len.min(self.size()) as usize];
+        read_exact_at(&*file, &mut bytes, 0)?;
+        let entries = decode(&bytes);
         let mut before = None;
-        for at in 0..index.len() {
-            let Some(entry) = index.get(at).map_err(failed)? else { break };
-            if !entry.is_plausible(self.base_offset, before) {
-                let path = path.display();
-                tracing::warn!(%path, at, "Rebuilding a transaction index: an entry is corrupt");
-                return Ok(None);
-            }
-            before = Some(entry.last_offset);
+        let is_valid = len == (entries.len() * AbortedTxn::BYTES) as u64
+            && expected.is_none_or(|it| it == FileChecksum { bytes: len, crc: crc32c(&bytes) })
+            && entries
+                .iter()
+                .all(|txn| txn.is_plausible(self.base_offset, before.replace(txn.last_offset)));
+        if !is_valid {
+            return Ok(self.on_damaged_aborted());
         }
-        Ok(Some(index))
+        Ok(TxnIndexState::Disk(TxnIndexFile::new(file, &entries)))
+    }
+
+    /// Returns whether the indexes have been written completely. The time index is written last.
+    fn has_index_files(&self, fs: &dyn Fs) -> io::Result<bool> {
+        match fs.metadata(&self.path(TIME_INDEX_SUFFIX)) {
+            Ok(times) => Ok(times.len > 0 && fs.exists(&self.path(OFFSET_INDEX_SUFFIX))?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Requests the repair of the file, and returns the new state.
+    fn on_damaged_aborted(&self) -> TxnIndexState {
+        let path = self.path(TXN_INDEX_SUFFIX);
+        tracing::warn!(path = %path.display(), "Rebuilding a transaction index that is missing or corrupt");
+        self.suspect();
+        TxnIndexState::Stale
     }
 
     /// Loads the entries into memory before the file is renamed. A stale index is rebuilt from the `.log` file later.
-    pub(super) fn pin_aborted(&self, fs: &dyn Fs) -> Result<(), SegmentError> {
+    pub(super) fn pin_aborted(&self, fs: &dyn Fs) -> io::Result<()> {
         let mut aborted = self.aborted.write();
-        if let TxnIndexState::OnDisk = *aborted {
-            *aborted = self.read_aborted(fs)?.map_or(TxnIndexState::Stale, TxnIndexState::Loaded);
+        if let TxnIndexState::Unloaded(expected) = *aborted {
+            *aborted = self.read_aborted(fs, expected)?;
         }
-        if let TxnIndexState::Loaded(index) = &mut *aborted {
-            *index = index.to_memory().map_err(|error| self.io_error(error))?;
+        self.move_to_memory(&mut aborted)
+    }
+
+    /// Replaces an index on disk with its entries, or makes it stale if the file is damaged.
+    fn move_to_memory(&self, aborted: &mut TxnIndexState) -> io::Result<()> {
+        if let TxnIndexState::Disk(index) = aborted {
+            *aborted = match index.search(Offset::ZERO, Offset::MAX)? {
+                Some(all) => TxnIndexState::Memory(all.aborted),
+                None => self.on_damaged_aborted(),
+            };
         }
         Ok(())
     }
@@ -134,61 +240,83 @@ impl Segment {
 
     /// Adds a transaction whose marker was just written. Call [`Segment::make_aborted_writable`] first.
     pub(crate) fn push_aborted(&self, txn: AbortedTxn) {
-        if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
-            index.push(txn);
+        if let TxnIndexState::Memory(entries) = &mut *self.aborted.write() {
+            entries.push(txn);
         }
     }
 
     /// Removes the transactions whose markers are at or after `end_offset`. The index must be loaded. It moves into
-    /// memory, because the segment becomes active again.
+    /// memory, because the segment becomes active again. If the file turns out to be damaged, this fails, and the next
+    /// load rebuilds the index.
     pub(crate) fn truncate_aborted(&self, end_offset: Offset) -> io::Result<()> {
-        if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
-            if let Index::Disk { .. } = index {
-                *index = index.to_memory()?;
-            }
-            index.retain_front(|txn| txn.last_offset < end_offset);
-        }
+        let mut aborted = self.aborted.write();
+        self.move_to_memory(&mut aborted)?;
+        let TxnIndexState::Memory(entries) = &mut *aborted else {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the transaction index is corrupt",
+            ));
+        };
+        entries.truncate(entries.partition_point(|txn| txn.last_offset < end_offset));
         Ok(())
     }
 
-    /// Returns this segment's aborted transactions that overlap `from..to`. The index must be loaded.
-    pub(crate) fn collect_aborted(&self, from: Offset, to: Offset) -> io::Result<AbortedTxnSearch> {
-        let aborted = self.aborted.read();
-        let TxnIndexState::Loaded(index) = &*aborted else {
-            return Ok(AbortedTxnSearch::default());
+    /// Returns this segment's aborted transactions that overlap `from..to`, or `None` if the index must be loaded again.
+    pub(crate) fn collect_aborted(
+        &self,
+        from: Offset,
+        to: Offset,
+    ) -> io::Result<Option<AbortedTxnSearch>> {
+        let found = match &*self.aborted.read() {
+            TxnIndexState::Unloaded(_) | TxnIndexState::Stale => return Ok(None),
+            TxnIndexState::Disk(index) => index.search(from, to)?,
+            TxnIndexState::Memory(entries) => {
+                let mut found = AbortedTxnSearch::default();
+                found.add(entries, from, to);
+                Some(found)
+            }
         };
-        let mut collected = AbortedTxnSearch::default();
-        for at in index.search(|txn| txn.last_offset < from)?.count..index.len() {
-            let Some(txn) = index.get(at)? else { break };
-            if txn.first_offset < to {
-                collected.aborted.push(txn);
-            }
-            if txn.last_stable_offset >= to {
-                collected.complete = true;
-                break;
-            }
+        if found.is_none() {
+            self.move_to_memory(&mut self.aborted.write())?;
         }
-        Ok(collected)
+        Ok(found)
+    }
+
+    /// Returns the state for the copy of this segment in another log directory.
+    pub(super) fn copy_aborted(&self, is_sealed: bool) -> io::Result<TxnIndexState> {
+        let mut aborted = self.aborted.write();
+        if !is_sealed {
+            self.move_to_memory(&mut aborted)?;
+        }
+        Ok(match &*aborted {
+            TxnIndexState::Unloaded(expected) if is_sealed => TxnIndexState::Unloaded(*expected),
+            _ if is_sealed => TxnIndexState::Unloaded(None),
+            TxnIndexState::Memory(entries) => TxnIndexState::Memory(entries.clone()),
+            _ => TxnIndexState::Stale,
+        })
     }
 
     /// Returns `false` only if the index is loaded and empty.
     pub(super) fn may_have_aborted(&self) -> bool {
-        !matches!(&*self.aborted.read(), TxnIndexState::Loaded(index) if index.len() == 0)
+        !matches!(&*self.aborted.read(), TxnIndexState::Memory(entries) if entries.is_empty())
     }
 
     /// Returns the number of entries of a loaded index, for the roll decision.
     pub(super) fn aborted_len(&self) -> usize {
         match &*self.aborted.read() {
-            TxnIndexState::Loaded(index) => index.len(),
-            TxnIndexState::OnDisk | TxnIndexState::Stale => 0,
+            TxnIndexState::Memory(entries) => entries.len(),
+            TxnIndexState::Disk(index) => index.blocks.iter().map(|block| block.entries).sum(),
+            TxnIndexState::Unloaded(_) | TxnIndexState::Stale => 0,
         }
     }
 
     /// Writes the in-memory entries, if any, without an fsync.
     pub(super) fn write_aborted(&self, fs: &dyn Fs) -> io::Result<Option<Arc<dyn File>>> {
         match &*self.aborted.read() {
-            TxnIndexState::Loaded(index) if index.len() > 0 => {
-                index.write_out(fs, &self.path(TXN_INDEX_SUFFIX))
+            TxnIndexState::Memory(entries) if !entries.is_empty() => {
+                let file = fs.open(&self.path(TXN_INDEX_SUFFIX), OpenMode::Create)?;
+                write_whole(&*file, &encode(entries))?;
+                Ok(Some(file))
             }
             _ => Ok(None),
         }
@@ -196,8 +324,9 @@ impl Segment {
 
     /// Drops the in-memory entries and reads them from `file` from now on.
     pub(super) fn seal_aborted(&self, file: Arc<dyn File>) {
-        if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
-            index.seal(file);
+        let mut aborted = self.aborted.write();
+        if let TxnIndexState::Memory(entries) = &*aborted {
+            *aborted = TxnIndexState::Disk(TxnIndexFile::new(file, entries));
         }
     }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
-use super::aborted::TxnIndexState;
 use super::lazy_files::SegmentDir;
 use super::{Indexes, Segment, SegmentError};
 use crate::fs::Fs;
@@ -23,12 +22,12 @@ impl Segment {
         copy.size = AtomicU64::new(self.size());
         copy.has_file = AtomicBool::new(self.has_file());
         copy.created_ms = AtomicI64::new(self.created_ms.load(Ordering::Relaxed));
+        let failed = |error| self.io_error(error);
+        copy.aborted = RwLock::new(self.copy_aborted(is_sealed).map_err(failed)?);
         if is_sealed {
             copy.set_indexes(Indexes::empty(self.base_offset, false));
-            copy.aborted = RwLock::new(TxnIndexState::OnDisk);
             return Ok(copy);
         }
-        let failed = |error| self.io_error(error);
         let indexes = self.indexes(fs)?;
         copy.set_indexes(Indexes {
             loaded: true,
@@ -37,13 +36,6 @@ impl Segment {
             bytes_since_entry: indexes.bytes_since_entry,
             max_timestamp: indexes.max_timestamp,
             first_timestamp: indexes.first_timestamp,
-        });
-        drop(indexes);
-        copy.aborted = RwLock::new(match &*self.aborted.read() {
-            TxnIndexState::Loaded(index) => {
-                TxnIndexState::Loaded(index.to_memory().map_err(failed)?)
-            }
-            TxnIndexState::OnDisk | TxnIndexState::Stale => TxnIndexState::Stale,
         });
         Ok(copy)
     }

@@ -184,9 +184,21 @@ impl Segment {
             Err(error) => {
                 let (path, reason) = (self.path(OFFSET_INDEX_SUFFIX), error.to_string());
                 tracing::warn!(path = %path.display(), reason, "Rebuilding the indexes of a segment");
+                if matches!(error, InvalidIndex::BeyondEnd { .. }) {
+                    // The segment may have lost its last batches.
+                    self.suspect();
+                }
                 self.rebuild_indexes(fs)
             }
         }
+    }
+
+    /// Returns whether the index files have an entry at or after `offset`.
+    pub(crate) fn is_indexed_from(&self, offset: Offset) -> bool {
+        let Ok(indexes) = self.read_indexes() else { return false };
+        let by_offset = indexes.offsets.last().ok().flatten().map(|last| last.relative_offset);
+        let by_time = indexes.times.last().ok().flatten().map(|last| last.relative_offset);
+        by_offset.max(by_time).is_some_and(|last| self.base_offset + i64::from(last) >= offset)
     }
 
     fn read_indexes(&self) -> io::Result<Indexes> {

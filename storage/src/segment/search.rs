@@ -33,12 +33,29 @@ impl Segment {
             return Ok(Some(batch));
         }
         let mut scan = self.scan(fs, start.min(limit), limit)?;
-        while let Some(batch) = scan.next()? {
-            if Offset(batch.header.last_offset()) >= offset {
-                return Ok(Some(batch));
-            }
+        let mut next = scan.next()?;
+        if before.is_some_and(|entry| self.skips_records(entry, next.as_ref())) {
+            scan = self.scan(fs, 0, limit)?;
+            next = scan.next()?;
         }
-        Ok(None)
+        while next.is_some_and(|batch| Offset(batch.header.last_offset()) < offset) {
+            next = scan.next()?;
+        }
+        Ok(next)
+    }
+
+    /// Returns whether `entry`, which points to `batch`, lies after its own offset, and then requests a repair. To a
+    /// consumer, the skipped records would look compacted.
+    fn skips_records(&self, entry: OffsetEntry, batch: Option<&BatchAt>) -> bool {
+        let offset = self.base_offset + i64::from(entry.relative_offset);
+        let is_wrong = match batch {
+            Some(batch) => Offset(batch.header.base_offset) > offset,
+            None => u64::from(entry.position) > self.size(),
+        };
+        if is_wrong {
+            self.suspect();
+        }
+        is_wrong
     }
 
     /// Returns the position from which to scan for a record at or after `offset_min` with at least `timestamp`.
@@ -60,7 +77,9 @@ impl Segment {
 
     /// Returns the position from which to scan for `offset`: that of an indexed batch that ends at or before it, or 0.
     pub(crate) fn position_before(&self, fs: &dyn Fs, offset: Offset) -> Result<u64, SegmentError> {
-        Ok(self.entries_around(fs, offset)?.before.map_or(0, |entry| u64::from(entry.position)))
+        let Some(entry) = self.entries_around(fs, offset)?.before else { return Ok(0) };
+        let batch = self.header_at(fs, entry.position.into(), self.size())?;
+        Ok(if self.skips_records(entry, batch.as_ref()) { 0 } else { entry.position.into() })
     }
 
     /// Returns the last batch boundary at or before `position`.

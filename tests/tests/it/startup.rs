@@ -56,7 +56,7 @@ fn logs_the_lines_that_scripts_wait_for() {
 /// Checks the order too, because each file and its name must be durable before the next step depends on them.
 #[test]
 #[ignore = "needs strace; run ./test full"]
-fn first_startup_needs_nine_fsyncs() {
+fn first_startup_needs_ten_fsyncs() {
     let node = Node::new();
     let trace = node.scratch().join("trace").display().to_string();
     // With -D, the broker remains the direct child, so that the test stops it instead of strace.
@@ -79,11 +79,12 @@ fn first_startup_needs_nine_fsyncs() {
         .filter(|line| !line.contains("write(") && line.split(' ').next() != clock_thread);
     let mut paths: Vec<_> = fsyncs.filter_map(synced_path).collect();
     // The last two run concurrently.
-    paths[7..].sort();
+    paths[8..].sort();
     let expected = [
         "data/meta.properties.tmp",
         "data",
         "",
+        "data/barnabas-meta-copy",
         "data/__cluster_metadata-1/00000000000000000001-0000000001.checkpoint.tmp",
         "data/__cluster_metadata-1",
         "data/__cluster_metadata-1/raft",

@@ -77,9 +77,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("metadata.log.max.record.bytes.between.snapshots").default("20971520").min(1).implemented(
         "A metadata snapshot is written after this many bytes of new metadata. The threshold is 1 \
          MiB unless this key is set."),
-    long("metadata.log.max.snapshot.interval.ms").default("3600000").min(0)
-        .not_applicable(reasons::SNAPSHOT_INTERVAL,
-        "The longest time between two metadata snapshots while the metadata changes."),
+    long("metadata.log.max.snapshot.interval.ms").default("3600000").min(0).implemented(
+        "A metadata snapshot is written at this interval, also without changes, so that damaged \
+         metadata files are replaced. 0 disables this."),
     int("metadata.log.segment.bytes").default("1073741824").min(8_388_608)
         .not_applicable(reasons::METADATA_SEGMENTS,
         "The maximum segment size of Kafka's metadata log."),

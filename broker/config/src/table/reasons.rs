@@ -53,8 +53,6 @@ pub(super) const RAFT_FETCH: &str = "Barnabas does not use KRaft's Fetch and Fet
     metadata entries in messages of about 1 MiB.";
 pub(super) const METADATA_SEGMENTS: &str =
     "The metadata log is not stored in Kafka segments. It is truncated after each snapshot.";
-pub(super) const SNAPSHOT_INTERVAL: &str = "Snapshots are triggered by size, by default after 1 MiB, which already keeps the replay at \
-    startup short.";
 pub(super) const IDLE_RECORDS: &str =
     "An idle controller writes no records. Raft heartbeats show that it is alive.";
 pub(super) const CONTROLLER_EVENTS: &str = "This key tunes the logging of the event queue of Kafka's controller, which Barnabas does \
@@ -73,6 +71,4 @@ pub(super) const TIER_INDEXES: &str =
 pub(super) const TIER_QUOTA: &str =
     "Uploads and remote reads are paced by the configured rate, without sample windows.";
 pub(super) const TIER_JITTER: &str = "The jitter of this backoff is not configurable.";
-pub(super) const TIER_FOLLOWER: &str =
-    "A new follower always starts at the end of the remote part of the log.";
 pub(super) const WARMUP_TASKS: &str = "As in Kafka 4.4, the coordinator assigns no warm-up tasks.";

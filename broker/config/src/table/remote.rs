@@ -20,8 +20,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "How long a record of a tiered topic can stay in the active segment before the segment is rolled \
          and can be uploaded. It limits the records that a restore loses. -1 sets no limit."),
     boolean("follower.fetch.last.tiered.offset.enable").default("false").cluster_wide()
-        .not_applicable(reasons::TIER_FOLLOWER,
-        "Whether a new follower starts from the end of the tiered part of the log."),
+        .implemented(
+        "Whether a new or lagging follower skips all uploaded records instead of copying the leader's local \
+         log. Disabling tiering loses the records that all replicas have skipped."),
     long("log.local.retention.bytes").default("-2").min(-2).cluster_wide()
         .relieves_disks().implemented(
         "How many bytes of a tiered log are retained locally. -2 uses log.retention.bytes."),

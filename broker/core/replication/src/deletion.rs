@@ -1,4 +1,4 @@
-//! A delayed DeleteRecords. It waits until all in-sync replicas have durably deleted the records, because a new leader could
+//! A delayed DeleteRecords. It waits until the ISR and the ELR have durably deleted the records, because a new leader could
 //! otherwise bring them back. The log start offset of a tiered partition is in the metadata instead, so the request
 //! waits until the controller has committed it.
 
@@ -42,20 +42,18 @@ impl DelayedDeleteRecords {
         Some(StartAdvance { partition, leader_epoch: self.tiered?.0, start_offset: self.offset })
     }
 
-    /// Returns the low watermark and the error code, which is `RequestTimedOut` until all in-sync replicas have
-    /// deleted.
+    /// Returns the low watermark and the error code, which is `RequestTimedOut` until all replicas that could be
+    /// elected have deleted the records.
     pub fn outcome(&self) -> (Option<Offset>, ErrorCode) {
         match self.partition.leader_log(None) {
             Err(error) => (None, error.error_code()),
             Ok((log, _)) => match self.tiered {
                 Some((_, ErrorCode::None)) => (Some(log.log_start_offset()), ErrorCode::None),
                 Some((_, error)) => (None, error),
-                None => {
-                    match self.partition.low_watermark(log).min(Some(log.durable_start_offset())) {
-                        low if low >= Some(self.offset) => (low, ErrorCode::None),
-                        low => (low, ErrorCode::RequestTimedOut),
-                    }
-                }
+                None => match self.partition.lowest_electable_start(log) {
+                    low if low >= Some(self.offset) => (low, ErrorCode::None),
+                    low => (low, ErrorCode::RequestTimedOut),
+                },
             },
         }
     }

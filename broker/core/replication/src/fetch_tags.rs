@@ -34,6 +34,8 @@ pub struct LeaderTags {
     /// The removal offset, if it is above the fetch offset.
     pub removal_offset: Option<Offset>,
     pub is_tiered: bool,
+    /// The local log start offset, if it is above the fetch offset.
+    pub local_start: Option<Offset>,
     /// The follower must discard its log and copy it again. The response has the error `OFFSET_OUT_OF_RANGE`.
     pub must_recopy: bool,
 }
@@ -87,6 +89,7 @@ impl LeaderTags {
             removal_offset: Offset::from_wire(data.barnabas_removal_offset),
             log_bytes: u64::try_from(data.barnabas_log_bytes).unwrap_or(0),
             is_tiered: data.barnabas_tiered,
+            local_start: Offset::from_wire(data.barnabas_local_start),
             must_recopy: data.barnabas_recopy,
         }
     }
@@ -98,6 +101,7 @@ impl LeaderTags {
         data.barnabas_log_bytes =
             i64::try_from(self.log_bytes).ok().filter(|bytes| *bytes > 0).unwrap_or(-1);
         data.barnabas_tiered = self.is_tiered;
+        data.barnabas_local_start = Offset::to_wire(self.local_start);
         data.barnabas_recopy = self.must_recopy;
     }
 }

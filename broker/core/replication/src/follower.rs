@@ -35,7 +35,7 @@ pub(crate) enum FollowerAction {
     /// Remove all records and restart at the leader's log start offset, because no local record is known to match the
     /// leader's log. The offset ranges of the two logs may overlap.
     StartAt(Offset),
-    /// Restart the log at the committed end offset, because the next records are only in tiered storage (KIP-405).
+    /// Restart the log within the leader's local log, because the next records are only in tiered storage (KIP-405).
     Bootstrap,
     /// Back off and retry.
     Wait(WaitReason),

@@ -1,10 +1,10 @@
-//! The interface through which a replica starts its log after the records in remote storage (KIP-1023).
+//! The interface through which a replica starts its log after records in remote storage (KIP-405, KIP-1023).
 
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol_codec::{LeaderEpoch, Uuid};
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::Log;
 
 /// Storage outside the brokers that holds the older records of partitions. A `key` is a topic ID and a partition index.
@@ -18,7 +18,7 @@ pub trait RemoteLog: Debug + Send + Sync {
     fn bootstrap(self: Arc<Self>, key: (Uuid, i32)) -> Box<dyn Bootstrap>;
 }
 
-/// Resets the log of one replica to the end of the remote log. Dropping it cancels its download.
+/// Resets the log of one replica to the end of a remote segment. Dropping it cancels its download.
 pub trait Bootstrap: Debug + Send + Sync {
     /// Records that the replica cannot continue without the bootstrap.
     fn require(&mut self, role: BootstrapRole);
@@ -31,8 +31,8 @@ pub trait Bootstrap: Debug + Send + Sync {
 /// The role of a replica that requires a bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BootstrapRole {
-    /// Its leader no longer has the next records.
-    Follower,
+    /// Its leader no longer has the records below this offset.
+    Follower(Offset),
     /// It is about to lead, but its log does not continue the remote log or may lack the markers of its transactions.
     Leader,
 }

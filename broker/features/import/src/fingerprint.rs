@@ -5,22 +5,25 @@
 //! ```text
 //! 1
 //! 00000000000000000000.log 104857
+//! crc32c CRC
 //! ```
 //!
-//! The first line is the format version, and each other line has a name and a size. A running Kafka appends to its
-//! metadata log twice a second, so every run is detected. If Kafka's metadata folder has been deleted, the check
-//! passes.
+//! The first line is the format version, the last one has the checksum of all others, and each line in between has a
+//! name and a size. A running Kafka appends to its metadata log twice a second, so every run is detected. If Kafka's
+//! metadata folder has been deleted or the file is damaged, the check passes.
 
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use protocol_codec::records::crc32c;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use storage::fs::{Fs, read_file};
 
 pub(super) const FINGERPRINT_FILE: &str = "taken-over";
 
 const FORMAT: &str = "1";
+const CHECKSUM_PREFIX: &str = "crc32c ";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const SUFFIXES: [&str; 2] = [".log", ".checkpoint"];
 
@@ -52,7 +55,11 @@ pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
             let _ = writeln!(text, "{} {size}", entry.name);
         }
     }
-    Ok(text)
+    Ok(with_checksum(&text))
+}
+
+fn with_checksum(lines: &str) -> String {
+    format!("{lines}{CHECKSUM_PREFIX}{}\n", crc32c(lines.as_bytes()))
 }
 
 /// Checks that Kafka's metadata is unchanged since the import. Succeeds if there was no import.
@@ -67,6 +74,17 @@ pub fn check(fs: &dyn Fs, metadata_dir: &Path) -> Result<(), FingerprintError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(io(error)),
     };
+    if recorded
+        .rsplit_once(CHECKSUM_PREFIX)
+        .is_none_or(|(lines, _)| with_checksum(lines) != recorded)
+    {
+        tracing::warn!(
+            path = %path.display(),
+            "Ignoring a damaged file, so this node cannot detect whether Kafka has run since the import. \
+             Delete the file to stop this warning"
+        );
+        return Ok(());
+    }
     match recorded.lines().next().unwrap_or_default() {
         FORMAT => {}
         found => return Err(FingerprintError::NewerFormat { found: found.to_owned(), path }),
@@ -103,7 +121,7 @@ mod tests {
         write(&fs, LOG, b"records");
         write(&fs, "/d/__cluster_metadata-0/quorum-state", b"{}");
         let text = describe(&fs, Path::new("/d")).unwrap();
-        assert_eq!(text, "1\n00000000000000000000.log 7\n");
+        assert_eq!(text, with_checksum("1\n00000000000000000000.log 7\n"));
         write(&fs, "/d/__cluster_metadata-1/taken-over", text.as_bytes());
         fs
     }
@@ -128,9 +146,23 @@ mod tests {
     }
 
     #[test]
+    fn damage_is_not_mistaken_for_a_run_of_kafka_or_a_newer_format() {
+        let fs = imported();
+        let good = describe(&fs, Path::new("/d")).unwrap().into_bytes();
+        for at in 0..good.len() {
+            let mut flipped = good.clone();
+            flipped[at] ^= 2;
+            for damaged in [&flipped[..], &good[..at]] {
+                write(&fs, "/d/__cluster_metadata-1/taken-over", damaged);
+                check(&fs, Path::new("/d")).unwrap();
+            }
+        }
+    }
+
+    #[test]
     fn rejects_a_newer_format() {
         let fs = imported();
-        write(&fs, "/d/__cluster_metadata-1/taken-over", b"2\n");
+        write(&fs, "/d/__cluster_metadata-1/taken-over", with_checksum("2\n").as_bytes());
         let error = check(&fs, Path::new("/d"));
         assert!(matches!(error, Err(FingerprintError::NewerFormat { .. })), "{error:?}");
     }

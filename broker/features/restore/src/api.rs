@@ -18,6 +18,7 @@ use crate::offsets::commit_offsets;
 use crate::restore::{abort, restore};
 use crate::schedule_backup::prune_copies;
 use crate::schedules::is_schedule_restored;
+use crate::transactions::has_commit_marker;
 
 /// The Tier API of any broker. It has no [`Node`] if the broker has no bucket.
 #[derive(Debug)]
@@ -37,6 +38,7 @@ impl JsonApi for TierApi<'_> {
             TierRequest::RestoreOffsets(_)
             | TierRequest::StoreBackup(_)
             | TierRequest::BeginScheduleBackup { .. }
+            | TierRequest::HasCommitMarker { .. }
             | TierRequest::IsScheduleRestored { .. } => Operation::ClusterAction,
         })
     }
@@ -87,6 +89,10 @@ impl JsonApi for TierApi<'_> {
             TierRequest::IsScheduleRestored { topic, partition } => {
                 let result = is_schedule_restored(node.scheduler, &topic, partition);
                 encode_body(&result.map_err(invalid)?)
+            }
+            TierRequest::HasCommitMarker { topic_id, partition, producer_id, offset } => {
+                let result = has_commit_marker(tier, (topic_id, partition), producer_id, offset);
+                encode_body(&result.await.map_err(invalid)?)
             }
             TierRequest::RestoreOffsets(commits) => {
                 encode_body(&commit_offsets(node, &commits).await)

@@ -88,6 +88,11 @@ pub enum RestoreError {
     Offsets { group: String, reason: String },
     #[error("the pending records of {partition} could not be restored: {reason}")]
     Schedule { partition: String, reason: String },
+    #[error(
+        "the last upload of {partition} ends inside a transaction, and its leader cannot report whether it has the \
+         rest: {reason}. Run the command again once the partition is available"
+    )]
+    UnknownOutcome { partition: String, reason: String },
     #[error("the {description} could not be restored: {reason}")]
     FeatureTopic { description: &'static str, reason: String },
     #[error(transparent)]

@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker_client::Client;
+use broker_client::json_api::tier::TierRequest;
+use broker_client::json_api::{decode_response, encode_request};
 use broker_component::TopicBackup;
 use broker_config::describe::{Overrides, topic_subset};
 use broker_coordinator::group::GroupCoordinator;
@@ -36,6 +38,17 @@ pub struct Node<'a> {
     pub change_share: Box<dyn Fn(ShareKey, StateRequest) -> ShareChange + Send + Sync + 'a>,
     /// Starts creating an internal topic.
     pub create_topic: Box<dyn Fn(&str) + Send + Sync + 'a>,
+}
+
+impl Node<'_> {
+    /// Sends a request with a boolean result to another broker.
+    pub(crate) async fn query(&self, id: BrokerId, request: &TierRequest) -> Result<bool, String> {
+        let client =
+            (self.client_for)(id).ok_or_else(|| format!("broker {id} is not registered"))?;
+        let request = encode_request(request).map_err(|error| error.to_string())?;
+        let response = client.call(0, &request).await.map_err(|error| error.to_string())?;
+        decode_response(&response).map_err(|error| error.to_string())
+    }
 }
 
 impl fmt::Debug for Node<'_> {

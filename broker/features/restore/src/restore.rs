@@ -46,7 +46,7 @@ pub(crate) async fn restore(
     check_url(tier, url)?;
     let dry_run = dry_run || mode == RestoreMode::CheckOwner;
     if request.reclaim {
-        let report = reclaim::restore(tier, request, dry_run).await?;
+        let report = reclaim::restore(node, request, dry_run).await?;
         if !dry_run {
             log(&report, operator);
         }
@@ -59,7 +59,7 @@ pub(crate) async fn restore(
         return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
     }
     // This rejects unusable segments before the previous cluster is fenced.
-    let mut report = preview(tier, &backup, request, operator).await?;
+    let mut report = preview(node, &backup, request, operator).await?;
     let shutdown = shutdown_warning(tier, &backup).await?.filter(|_| mode != RestoreMode::ReadOnly);
     if checks_owner(request) && before.tier.restoring.is_none() {
         check_owner_stopped(tier, &backup).await?;
@@ -169,11 +169,12 @@ async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), Restore
 }
 
 async fn preview(
-    tier: &Tier,
+    node: &Node<'_>,
     backup: &Backup,
     request: &RestoreRequest,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
+    let tier = node.tier;
     let manifests = &find_manifests(tier, backup, request).await?;
     let mut defaults = topic_defaults(tier);
     // The restore also sets the dynamic broker defaults, whose keys have the prefix `log.`.
@@ -187,8 +188,7 @@ async fn preview(
     let inputs = Inputs { backup, manifests, current, topic_defaults: &defaults, generation };
     let plan::Plan { topics, mut report, .. } = inputs.plan()?;
     let warnings = &mut report.warnings;
-    transactions::find_incomplete(tier.bucket(), &backup.image, &topics, manifests, warnings)
-        .await?;
+    transactions::find_incomplete(node, &backup.image, &topics, manifests, warnings).await?;
     schedules::correct_losses(tier.bucket(), &backup.image, &mut report).await?;
     for feature in &backup.feature_topics {
         feature_topics::read(tier.bucket(), backup, &**feature, &mut report).await?;
@@ -225,8 +225,7 @@ async fn execute(
     let plan::Plan { topics, groups, mut report } = inputs.plan()?;
     let warnings = &mut report.warnings;
     let incomplete =
-        transactions::find_incomplete(tier.bucket(), &backup.image, &topics, manifests, warnings)
-            .await?;
+        transactions::find_incomplete(node, &backup.image, &topics, manifests, warnings).await?;
     if backup.image.mirrors.records().next().is_some() {
         let mirrors = backup.image.mirrors.by_name.values().cloned().collect();
         let shared_producer_ids_end = backup.image.mirrors.shared_producer_ids_end;

@@ -79,7 +79,7 @@ async fn run(tier: Arc<Tier>, scheduler: Arc<Scheduler>, peers: Peers) {
     }
 }
 
-/// Returns the schedule partitions that this broker leads and that have committed records.
+/// Returns the schedule partitions that this broker leads and that have committed records or no records at all.
 fn led_partitions(tier: &Tier, scheduler: &Scheduler) -> Vec<LedPartition> {
     let image = tier.image();
     let led = scheduler.partitions().into_iter().filter_map(|partition| {
@@ -87,7 +87,11 @@ fn led_partitions(tier: &Tier, scheduler: &Scheduler) -> Vec<LedPartition> {
         let topic = image.topics.by_name(&name.topic).filter(|it| image.is_schedule(&it.name))?;
         tier.led_partition(&image, (topic.id, name.partition))
     });
-    led.filter(|led| led.is_active() && led.log.last_stable_offset() > Offset::ZERO).collect()
+    // A new leader may not know yet that its records are committed.
+    let is_known = |led: &LedPartition| {
+        led.log.last_stable_offset() > Offset::ZERO || led.log.log_end_offset() == Offset::ZERO
+    };
+    led.filter(|led| led.is_active() && is_known(led)).collect()
 }
 
 async fn back_up(
@@ -107,6 +111,10 @@ async fn back_up(
         Some(copy) => copy,
         None => begin(tier, peers, led).await?,
     };
+    // An empty log is uploaded only to replace the copy of a partition that a restore has lost, and that was added again.
+    if copy.next.copy.sequence == 0 && led.log.log_end_offset() == Offset::ZERO {
+        return Ok(copy);
+    }
     copy.passes += 1;
     loop {
         let (batches, is_complete) = copy.cursor.read(scheduler, &led.log, PART_BYTES).await?;
@@ -115,7 +123,7 @@ async fn back_up(
         if !led.is_active() {
             return Err(TierError::NotLeader.into());
         }
-        let end_offset = if is_complete { copy.cursor.end.0 } else { 0 };
+        let end_offset = is_complete.then_some(copy.cursor.end.0);
         let key = ScheduleKey { end_offset, ..copy.next }.to_string();
         if let Err(error) = put(tier, &key, bytes.clone()).await {
             let request = relay::store_request(key, &bytes, false);
@@ -177,7 +185,7 @@ async fn begin(tier: &Tier, peers: &Peers, led: &LedPartition) -> Result<LogCopy
     };
     let copy = CopyId { leader_epoch, sequence, random: tier.random() };
     Ok(LogCopy {
-        next: ScheduleKey { partition: led.key, copy, part: 0, end_offset: 0 },
+        next: ScheduleKey { partition: led.key, copy, part: 0, end_offset: None },
         cursor: BackupCursor::new(&led.log),
         first_dirty_offset: led.log.first_dirty_offset(),
         passes: 0,

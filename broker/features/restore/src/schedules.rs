@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use broker_bucket::Bucket;
 use broker_client::json_api::tier::{RestoreReport, TierRequest};
-use broker_client::json_api::{decode_response, encode_request};
 use broker_schedule::format::Progress;
 use broker_schedule::{BeforeDelivery, Host, Replay, SchedulePartition, Scheduler};
 use broker_tier::backup::schedule::ScheduleKey;
@@ -158,12 +157,7 @@ async fn query_leader(node: &Node<'_>, topic: &str, partition: i32) -> Result<bo
     if id == node.tier.node_id() {
         return is_schedule_restored(node.scheduler, topic, partition);
     }
-    let client = (node.client_for)(id).ok_or_else(|| format!("broker {id} is not registered"))?;
-    let request =
-        encode_request(&TierRequest::IsScheduleRestored { topic: topic.to_owned(), partition });
-    let request = request.map_err(|error| error.to_string())?;
-    let response = client.call(0, &request).await.map_err(|error| error.to_string())?;
-    decode_response(&response).map_err(|error| error.to_string())
+    node.query(id, &TierRequest::IsScheduleRestored { topic: topic.to_owned(), partition }).await
 }
 
 /// Removes the offsets that the backups of schedule partitions cover from the losses in `report`.
@@ -177,8 +171,10 @@ pub(crate) async fn correct_losses(
             && backup.is_schedule(&topic.name)
         {
             let keys = ScheduleKey::list(bucket, (topic.id, lost.partition)).await?;
-            lost.start_offset =
-                ScheduleKey::newest_complete(&keys).last().map_or(0, |key| key.end_offset);
+            lost.start_offset = ScheduleKey::newest_complete(&keys)
+                .last()
+                .and_then(|key| key.end_offset)
+                .unwrap_or(0);
         }
     }
     report.lost.retain(|lost| lost.start_offset < lost.end_offset);

@@ -1,18 +1,22 @@
 //! Finds the transactions in which the last upload of a partition ends.
 //!
 //! The bucket does not show whether such a transaction had more records, so it counts as aborted. That is recorded in
-//! the metadata, which changes no object and keeps the other records after its first offset.
+//! the metadata, which changes no object and keeps the other records after its first offset. A cluster that reclaims
+//! its bucket may have the rest of the transaction on its disks, which then stays committed.
 
 use broker_bucket::Bucket;
+use broker_client::json_api::tier::TierRequest;
+use broker_tier::Tier;
 use broker_tier::read::{SegmentLocation, read_open_transactions};
 use controller::MetadataImage;
 use controller::command::RestoredTopic;
 use controller::features::tier::image::{IncompleteTransaction, ManifestPointer, PartitionId};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use protocol_codec::{Offset, ProducerId};
 use storage::remote::Manifest;
 
 use crate::error::RestoreError;
-use crate::node::CONCURRENT_REQUESTS_MAX;
+use crate::node::{CONCURRENT_REQUESTS_MAX, Node};
 use crate::plan::list_warning;
 use crate::source::Manifests;
 
@@ -21,12 +25,13 @@ type Open = Option<Vec<IncompleteTransaction>>;
 
 /// Returns the transactions to abort, including those of earlier restores, and adds the new ones to `warnings`.
 pub(crate) async fn find_incomplete(
-    bucket: &Bucket,
+    node: &Node<'_>,
     backup: &MetadataImage,
     topics: &[RestoredTopic],
     manifests: &Manifests,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<(PartitionId, IncompleteTransaction)>, RestoreError> {
+    let bucket = node.tier.bucket();
     let (mut incomplete, mut lookups) = (Vec::new(), Vec::new());
     for topic in topics {
         for (index, partition) in (0..).zip(&topic.partitions) {
@@ -47,6 +52,10 @@ pub(crate) async fn find_incomplete(
     while let Some((id, name, open)) = lookups.try_next().await? {
         unchecked.extend(open.is_none().then(|| name.clone()));
         for txn in open.unwrap_or_default() {
+            let unknown = |reason| RestoreError::UnknownOutcome { partition: name.clone(), reason };
+            if is_on_disks(node, id, txn).await.map_err(unknown)? {
+                continue;
+            }
             aborted.push(format!("{name} at offset {}", txn.first_offset));
             incomplete.push((id, txn));
         }
@@ -60,6 +69,41 @@ pub(crate) async fn find_incomplete(
         unchecked,
     ));
     Ok(incomplete)
+}
+
+/// Returns whether this cluster has the rest of a transaction.
+async fn is_on_disks(
+    node: &Node<'_>,
+    id: PartitionId,
+    txn: IncompleteTransaction,
+) -> Result<bool, String> {
+    let image = node.tier.image();
+    let topic = image.topics.by_id(&id.0).filter(|it| !image.tier.restored_topics.contains(&it.id));
+    let Some(state) = topic.and_then(|topic| topic.partition(id.1)) else { return Ok(false) };
+    let leader = state.leader.ok_or("it has no leader")?;
+    let (producer_id, offset) = (txn.producer_id.0, txn.end_offset.0);
+    if leader == node.tier.node_id() {
+        return has_commit_marker(node.tier, id, producer_id, offset).await;
+    }
+    let request =
+        TierRequest::HasCommitMarker { topic_id: id.0, partition: id.1, producer_id, offset };
+    node.query(leader, &request).await
+}
+
+/// Returns whether the log of this leader commits the transaction that a producer has open at `offset`.
+///
+/// # Errors
+/// This broker does not lead the partition, or cannot read its log.
+pub(crate) async fn has_commit_marker(
+    tier: &Tier,
+    id: PartitionId,
+    producer_id: i64,
+    offset: i64,
+) -> Result<bool, String> {
+    let led = tier.led_partition(&tier.image(), id).filter(|led| !led.log.is_hung());
+    let log = led.ok_or("its leader has changed, or its disk does not respond")?.log;
+    let read = move || log.may_commit_from(Offset(offset), ProducerId(producer_id));
+    tier.blocking(read).await.map_err(|error| error.to_string())
 }
 
 async fn read_open(

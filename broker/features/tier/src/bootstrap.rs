@@ -1,12 +1,16 @@
-//! Starts a replica's log at the committed end offset, with the leader epochs and the producer state of the bucket.
+//! Starts a replica's log at the end of a remote segment, with the leader epochs and the producer state of the bucket.
 //!
-//! The replica downloads the manifest and the producer snapshot of the last remote segment, and resets its log to
+//! The replica downloads the manifest and the producer snapshot of that segment, and resets its log to
 //! their state. The download runs in its own task. The fetcher calls [`Bootstrap::advance`] between two
 //! fetches, so no response to an earlier fetch offset can follow the reset.
 //!
 //! A bootstrap is *required* after `OFFSET_MOVED_TO_TIERED_STORAGE`, and for a new leader whose log does not continue the
-//! bucket. It is *optional* for an out-of-sync follower that is empty or far behind (KIP-1023), which fetches from the
-//! leader while the object store is slow or unavailable.
+//! bucket. A follower uses the first segment that reaches its leader's local log, because disabling tiering keeps only the
+//! local records. A leader uses the last one.
+//!
+//! With `follower.fetch.last.tiered.offset.enable` (KIP-1023), a follower uses the last one too. A bootstrap is then
+//! *optional* for an out-of-sync follower that is empty or far behind, which fetches from the leader while the object store
+//! is slow or unavailable.
 //!
 //! Transactions that are open in the snapshot stay open. A follower fetches their markers, and a leader writes them.
 //!
@@ -71,7 +75,7 @@ struct ReplicaBootstrap {
     retry_at: Instant,
 }
 
-/// The state of a log at the committed end offset.
+/// The state of a log at the end of a remote segment.
 #[derive(Debug)]
 struct RemoteState {
     end_offset: Offset,
@@ -85,7 +89,8 @@ struct RemoteState {
 
 impl RemoteLog for Tier {
     fn should_skip(&self, key: PartitionKey, log: &Log) -> bool {
-        is_worthwhile(&self.image().tier.pointer(key), log.log_end_offset(), log.size() == 0)
+        self.tier_config().followers_skip_uploads
+            && is_worthwhile(&self.image().tier.pointer(key), log.log_end_offset(), log.size() == 0)
     }
 
     fn bootstrap(self: Arc<Self>, key: PartitionKey) -> Box<dyn Bootstrap> {
@@ -120,7 +125,7 @@ impl Bootstrap for ReplicaBootstrap {
         let now = Instant::now();
         let downloaded = match self.download.as_mut().map(oneshot::Receiver::try_recv) {
             None if now >= self.retry_at && is_current => {
-                self.download = Some(start_download(tier, self.key));
+                self.download = Some(start_download(tier, self.key, self.earliest_start()));
                 None
             }
             None | Some(Err(TryRecvError::Empty)) => None,
@@ -150,6 +155,15 @@ impl Bootstrap for ReplicaBootstrap {
 }
 
 impl ReplicaBootstrap {
+    /// Returns the lowest offset at which the log may start, or `Offset::MAX` for the committed end offset.
+    fn earliest_start(&self) -> Offset {
+        let skips_uploads = self.tier.tier_config().followers_skip_uploads;
+        match self.required_by {
+            Some(BootstrapRole::Follower(leader_start)) if !skips_uploads => leader_start,
+            _ => Offset::MAX,
+        }
+    }
+
     /// Resets the log if it does not continue the bucket, and ends the uploaded transactions.
     fn start_leader(
         &self,
@@ -209,22 +223,27 @@ fn pending_step(is_required: bool, has_failed: bool, elapsed: Duration) -> Boots
 fn start_download(
     tier: &Arc<Tier>,
     key: PartitionKey,
+    from: Offset,
 ) -> oneshot::Receiver<Result<RemoteState, String>> {
     let ((mut sender, receiver), own) = (oneshot::channel(), Arc::clone(tier));
     tier.spawn(async move {
         let result = tokio::select! {
             biased;
             () = sender.closed() => return,
-            result = download(&own, key) => result,
+            result = download(&own, key, from) => result,
         };
         let _cancelled = sender.send(result);
     });
     receiver
 }
 
-async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, String> {
+async fn download(
+    tier: &Arc<Tier>,
+    key: PartitionKey,
+    from: Offset,
+) -> Result<RemoteState, String> {
     let slot = tier.bootstrap_slots.0.acquire().await;
-    let mut state = read_state(tier, key).await?;
+    let mut state = read_state(tier, key, from).await?;
     drop(slot);
     // A restore aborts the open transactions in a step that follows the creation of their topic.
     loop {
@@ -242,7 +261,12 @@ async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, St
     }
 }
 
-async fn read_state(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, String> {
+/// Reads the state after the first intact segment that ends at or after `from`, or after the last segment.
+async fn read_state(
+    tier: &Arc<Tier>,
+    key: PartitionKey,
+    from: Offset,
+) -> Result<RemoteState, String> {
     let pointer = tier.image().tier.pointer(key);
     let id = pointer.manifest.ok_or("the partition no longer has remote segments")?;
     let end_offset = pointer.end_offset;
@@ -263,15 +287,23 @@ async fn read_state(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, 
         Err(error) => return Err(error.to_string()),
     };
     state.epochs.clone_from(&manifest.epochs);
-    let Some(&segment) = manifest.segments.last() else { return Ok(state) };
-    let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
-    match read_producers(tier.bucket(), &location).await {
-        Ok((snapshot, open_transactions)) => {
-            Ok(RemoteState { producer_snapshot: Some(snapshot), open_transactions, ..state })
+    for &segment in manifest.segments_from(from.min(end_offset) - 1) {
+        let location = SegmentLocation { topic_id: key.0, partition: key.1, segment };
+        match read_producers(tier.bucket(), &location).await {
+            Ok((snapshot, open_transactions)) => {
+                return Ok(RemoteState {
+                    end_offset: segment.end_offset,
+                    epochs: state.epochs,
+                    producer_snapshot: Some(snapshot),
+                    open_transactions,
+                    damage: None,
+                });
+            }
+            Err(error) if error.is_transient() => return Err(error.to_string()),
+            Err(error) => state.damage = Some(error.to_string()),
         }
-        Err(error) if error.is_transient() => Err(error.to_string()),
-        Err(error) => Ok(RemoteState { damage: Some(error.to_string()), ..state }),
     }
+    Ok(state)
 }
 
 /// Resets the log, unless it has reached the end offset in the meantime.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use controller::MetadataImage;
 use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -43,6 +44,8 @@ type Committed = (PartitionKey, Result<(), TierError>);
 struct Uploader {
     tier: Arc<Tier>,
     tracked: BTreeMap<PartitionKey, Tracked>,
+    /// The partitions from before the startup that this broker has not [listed](JobState::must_list) yet.
+    unlisted: BTreeSet<PartitionKey>,
     queue: VecDeque<PartitionKey>,
     retries: BTreeSet<(Instant, PartitionKey)>,
     uploads: JoinSet<Option<Uploaded>>,
@@ -52,9 +55,15 @@ struct Uploader {
 
 /// Runs the uploader.
 pub(crate) async fn run(tier: Arc<Tier>) {
-    tier.wait_for_owner().await;
+    let owner = tier.wait_for_owner().await;
+    let mut unlisted = BTreeSet::new();
+    // No earlier process has uploaded under a claim that this one has seen begin.
+    if tier.initial_owner.get() == Some(&Some(owner)) {
+        unlisted = tiered_partitions(&tier.image());
+    }
     let mut uploader = Uploader {
         tier,
+        unlisted,
         tracked: BTreeMap::new(),
         queue: VecDeque::new(),
         retries: BTreeSet::new(),
@@ -86,6 +95,11 @@ pub(crate) async fn run(tier: Arc<Tier>) {
     }
 }
 
+fn tiered_partitions(image: &MetadataImage) -> BTreeSet<PartitionKey> {
+    let topics = image.topics.iter().filter(|topic| image.is_tiered(&topic.name));
+    topics.flat_map(|topic| (0..topic.partition_count()).map(|index| (topic.id, index))).collect()
+}
+
 /// Turns a panic of `step` into an error.
 async fn isolated<T>(step: impl Future<Output = Result<T, TierError>>) -> Result<T, TierError> {
     let result = AssertUnwindSafe(step).catch_unwind().await;
@@ -114,7 +128,9 @@ impl Uploader {
     fn queue_if_due(&mut self, partition: &LedPartition) {
         let key = partition.key;
         let state = self.tracked.get(&key).map_or_else(JobState::default, |tracked| tracked.state);
-        if state.has_work(partition, &self.tier.image().tier.pointer(key)) {
+        if self.unlisted.contains(&key)
+            || state.has_work(partition, &self.tier.image().tier.pointer(key))
+        {
             let tracked = self.tracked.entry(key).or_default();
             if !std::mem::replace(&mut tracked.is_busy, true) {
                 self.queue.push_back(key);
@@ -132,6 +148,7 @@ impl Uploader {
             && let Some(key) = self.queue.pop_front()
         {
             let (tier, mut state) = (self.tier.clone(), self.tracked.entry(key).or_default().state);
+            state.must_list = self.unlisted.contains(&key);
             self.uploads.spawn(self.tier.until_stopped(async move {
                 let result = isolated(job::prepare(&tier, key, &mut state)).await;
                 (key, state, result)
@@ -141,6 +158,9 @@ impl Uploader {
 
     fn start_commit(&mut self, (key, state, result): Uploaded) {
         self.tracked.entry(key).or_default().state = state;
+        if !state.must_list {
+            self.unlisted.remove(&key);
+        }
         match result {
             Ok(Some(prepared)) => {
                 let commit = async move { (key, isolated(prepared.commit()).await) };

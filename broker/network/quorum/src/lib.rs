@@ -9,6 +9,7 @@ pub mod metrics;
 pub mod peers;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
@@ -29,8 +30,8 @@ pub struct QuorumIdentity {
     local: Voter,
     /// The cluster ID from the directories or the configuration, used until the cluster is found.
     expected: Option<Arc<str>>,
-    /// Whether the log directories held partitions at startup.
-    has_logs: bool,
+    /// See [`PeerInfo::has_logs`].
+    has_logs: AtomicBool,
     cluster_id: OnceLock<Arc<str>>,
     /// The cluster membership according to this node's metadata.
     membership: ArcSwapOption<ClusterMembership>,
@@ -50,7 +51,7 @@ impl QuorumIdentity {
         Self {
             local,
             expected,
-            has_logs: false,
+            has_logs: AtomicBool::new(false),
             cluster_id: OnceLock::new(),
             membership: ArcSwapOption::empty(),
             addresses: Mutex::default(),
@@ -63,7 +64,7 @@ impl QuorumIdentity {
     /// Sets whether the log directories hold partitions.
     #[must_use]
     pub fn with_logs(self, has_logs: bool) -> Self {
-        Self { has_logs, ..self }
+        Self { has_logs: AtomicBool::new(has_logs), ..self }
     }
 
     /// Returns this node's ID and metadata directory ID.
@@ -93,6 +94,7 @@ impl QuorumIdentity {
             Some((controller.id, Address { host: at.host.clone(), port: at.port }))
         });
         self.addresses.lock().extend(registered);
+        self.has_logs.fetch_or(!image.topics.is_empty(), Ordering::Relaxed);
         let Some(cluster_id) = &image.cluster_id else { return };
         let known = self.membership.load();
         let is_known = known.as_ref().is_some_and(|known| known.voters == image.voters.voters);
@@ -143,7 +145,7 @@ impl QuorumIdentity {
             from: self.local,
             cluster_id,
             membership,
-            has_logs: self.has_logs,
+            has_logs: self.has_logs.load(Ordering::Relaxed),
             initial_voters: self.initial_voters.lock().clone(),
         }
     }

@@ -148,7 +148,8 @@ fn results(
     topics.into_iter().map(of_topic).collect()
 }
 
-/// Returns the errors of unauthorized, unknown and read-only partitions. The latter would also reject the marker.
+/// Returns the errors of unauthorized, unknown and read-only partitions. During a cutover, the coordinator returns a
+/// retriable error instead.
 fn rejected(
     broker: &Broker,
     context: &RequestContext,
@@ -161,14 +162,10 @@ fn rejected(
                 |index: &i32| ((name.clone(), *index), ErrorCode::TopicAuthorizationFailed);
             rejected.extend(partitions.iter().map(denied));
         } else if let Some(topic) = image.topics.by_name(name)
-            && let Some(reason) = read_only(&image, topic.id)
+            && read_only(&image, topic.id).is_some_and(|reason| !reason.is_temporary)
         {
-            let error = if reason.is_temporary {
-                ErrorCode::ConcurrentTransactions
-            } else {
-                ErrorCode::PolicyViolation
-            };
-            rejected.extend(partitions.iter().map(|index| ((name.clone(), *index), error)));
+            let denied = |index: &i32| ((name.clone(), *index), ErrorCode::PolicyViolation);
+            rejected.extend(partitions.iter().map(denied));
         }
     }
     rejected

@@ -222,6 +222,7 @@ pub(super) async fn start(
     };
     let discovered =
         RegistrationDeadline::start(&config).limit(search.run(&locked, &*host)).await?;
+    let has_repaired_dirs = locked.is_repaired();
     let data_dirs = logs::format_dirs(locked, &config, discovered.as_ref(), &*fs)?;
     let mut quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
@@ -230,7 +231,8 @@ pub(super) async fn start(
     let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
     let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
-    let is_intact = recovery.failed.is_empty() && !recovery.may_miss_logs;
+    let is_intact =
+        recovery.failed.is_empty() && !recovery.may_miss_logs && !recovery.has_lost_writes;
     let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_intact));
 
     let (node_id, config) = (config.node_id, Arc::new(LiveConfig::new(config)));
@@ -261,7 +263,7 @@ pub(super) async fn start(
     let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
     let controller =
         quorum.start_controller(&*host, &metadata_dir, &config, format.features, follow)?;
-    if quorum.has_repaired_metadata {
+    if has_repaired_dirs || quorum.has_repaired_metadata {
         replicas.context().repairs.record(RepairKind::Metadata);
     }
     let parts = BrokerParts {

@@ -8,6 +8,7 @@ use broker_import::format::{self, FormatOptions};
 use broker_server::run::settings;
 use clap::{Args, Parser, Subcommand};
 use node_common::sort::OrderBy as _;
+use storage::data_dirs::META_COPY_FILE;
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::RealFs;
 use storage::random_id::random_uuid;
@@ -109,16 +110,15 @@ impl Format {
         let dirs = directories(&config);
         let mut new = Vec::new();
         for dir in &dirs {
-            match read_meta_properties(dir)? {
-                Some(_) if !self.ignore_formatted => {
-                    return Err(Failure::new(format!(
-                        "Log directory {} is already formatted. Use --ignore-formatted to ignore this \
-                         directory and format the others.",
-                        dir.display()
-                    )));
-                }
-                Some(_) => {}
-                None => new.push(dir),
+            // Start scripts run this command each time, and the node then repairs the file from its copy.
+            if !dir.join(META_COPY_FILE).exists() && read_meta_properties(dir)?.is_none() {
+                new.push(dir);
+            } else if !self.ignore_formatted {
+                return Err(Failure::new(format!(
+                    "Log directory {} is already formatted. Use --ignore-formatted to ignore this \
+                     directory and format the others.",
+                    dir.display()
+                )));
             }
         }
         if new.is_empty() {

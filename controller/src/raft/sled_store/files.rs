@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use storage_fs::fs::{Fs, OpenMode, RealFs, read_at_most, rewrite_at};
@@ -28,12 +29,17 @@ const REWRITE_BYTES: usize = 256 << 10;
 pub(super) struct SnapshotFiles {
     dir: PathBuf,
     newest: Mutex<Option<LogPosition>>,
+    is_rewritten: AtomicBool,
 }
 
 impl SnapshotFiles {
     /// Finds the newest snapshot and removes the temporary files of interrupted writes.
     pub(super) fn open(dir: &Path) -> Result<SnapshotFiles, StoreError> {
-        let files = SnapshotFiles { dir: dir.to_owned(), newest: Mutex::new(None) };
+        let files = SnapshotFiles {
+            dir: dir.to_owned(),
+            newest: Mutex::new(None),
+            is_rewritten: AtomicBool::new(false),
+        };
         let mut newest = None;
         for name in names(dir)? {
             if name.ends_with(TEMPORARY_SUFFIX) {
@@ -48,6 +54,11 @@ impl SnapshotFiles {
 
     pub(super) fn newest(&self) -> Option<LogPosition> {
         *self.newest.lock()
+    }
+
+    /// Returns whether the newest snapshot has been written again since the last call.
+    pub(super) fn take_rewritten(&self) -> bool {
+        self.is_rewritten.swap(false, Ordering::Relaxed)
     }
 
     /// Reads and validates the newest snapshot.
@@ -113,6 +124,7 @@ impl SnapshotWriter for SnapshotFiles {
         fs::rename(&temporary, &path).map_err(io("rename", &temporary))?;
         sync_dir(&self.dir)?;
         let mut newest = self.newest.lock();
+        self.is_rewritten.fetch_or(*newest == Some(at), Ordering::Relaxed);
         *newest = (*newest).max(Some(at));
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::members::{ready_leader, three_voters};
 use super::world::QuorumSimulation;
+use crate::raft::node::RaftNodeError;
 
 /// Commits one entry on the leader.
 fn commit(world: &mut QuorumSimulation) {
@@ -55,6 +56,30 @@ fn a_restored_voter_does_not_elect_a_leader_that_lacks_a_committed_entry() {
     world.start(leader, Vec::new());
     world.run_until("equal logs", QuorumSimulation::has_converged);
     assert_eq!(world.newest().configs.iter().count(), 1);
+}
+
+/// Nothing reveals a restored volume snapshot while the only other voter with the last entry is unreachable.
+#[test]
+fn a_voter_stops_if_the_quorum_has_lost_an_entry_that_it_has_committed() {
+    let mut world = three_voters();
+    let leader = ready_leader(&mut world);
+    let (restored, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    world.back_up(restored);
+    world.kill(lagging);
+    commit(&mut world);
+    world.blocked =
+        [(leader, restored), (restored, leader), (leader, lagging), (lagging, leader)].into();
+    world.snapshot_bytes = u64::MAX;
+    world.restore(restored, false);
+    world.start(lagging, Vec::new());
+    world.forget_history();
+    world.run_until("another leader", |world| {
+        !world.node(leader).is_ready() && world.leader().is_some()
+    });
+    (0..3).for_each(|_| commit(&mut world));
+    world.blocked.clear();
+    world.run_until("the former leader stops", |world| world.failed.contains_key(&leader));
+    assert!(matches!(world.failed[&leader], RaftNodeError::Diverged));
 }
 
 #[test]

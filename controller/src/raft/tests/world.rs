@@ -150,6 +150,11 @@ impl QuorumSimulation {
         self.history.clear();
     }
 
+    /// Discards the recorded history, after a fault that can lose committed entries.
+    pub(super) fn forget_history(&mut self) {
+        self.history.clear();
+    }
+
     /// Starts a machine. `voters` is needed only for the node that bootstraps a cluster.
     pub(super) fn start(&mut self, node_id: i32, voters: Vec<Voter>) {
         let configured_voters = self.machines.keys().copied().map(BrokerId).collect();
@@ -260,7 +265,7 @@ impl QuorumSimulation {
         let (local, node) = (machine.voter.raft_id(), machine.node.as_mut().unwrap());
         node.process(0).unwrap();
         node.take_publication().send_replies();
-        if let Some((image, writer)) = node.snapshot_due() {
+        if let Some((image, writer)) = node.snapshot_due(false) {
             let bytes = snapshot::encode(&image);
             writer.write(image.last_applied, &bytes).unwrap();
             node.snapshot_written(image.last_applied, bytes.len()).unwrap();

@@ -163,6 +163,11 @@ pub trait File: Debug + Send + Sync + 'static {
     fn write_back_step(&self) -> io::Result<bool> {
         Ok(false)
     }
+    /// Removes the clean pages from the page cache, so that reads return the contents of the disk. Fails with
+    /// `Unsupported` if that is not possible.
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Returns the size in bytes.

@@ -169,6 +169,12 @@ pub(crate) fn write_back_range(
     linux_or!(linux::write_back_range(file, position, bytes, mode), unsupported())
 }
 
+/// Removes the clean pages of `file` from the page cache. Fails with `Unsupported` if [`is_portable`].
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn evict_clean_pages(file: &File) -> io::Result<()> {
+    linux_or!(Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?), unsupported())
+}
+
 /// Returns the boot ID, and an ID that changes whenever the file system of `dir` is mounted again. Fails with
 /// `Unsupported` if there are no such IDs, or if the file system can be rolled back in place.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]

@@ -1,7 +1,7 @@
 //! Offset checkpoint files of a log directory, with one `topic partition offset` line per partition.
 //!
-//! The checkpoints of start offsets end with a checksum of their entries, because a changed digit would delete or revive
-//! records. It has the form of an entry, which Kafka ignores, and drops when it rewrites the file.
+//! A file with entries ends with their checksum, because a changed digit would skip recovery or compaction, or would delete,
+//! revive or commit records. The checksum has the form of an entry, which Kafka ignores, and drops when it rewrites the file.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -41,7 +41,8 @@ pub enum ReadCheckpointError {
 }
 
 /// Serializes `offsets` as a checkpoint file.
-fn encode(offsets: &BTreeMap<TopicPartition, Offset>, has_checksum: bool) -> Vec<u8> {
+fn encode(offsets: &BTreeMap<TopicPartition, Offset>) -> Vec<u8> {
+    let has_checksum = !offsets.is_empty();
     let mut writer = CheckpointWriter::new(offsets.len() + usize::from(has_checksum));
     let mut crc = 0;
     for (partition, offset) in offsets {
@@ -107,12 +108,6 @@ pub fn read(
     }
 }
 
-/// Returns whether the checkpoint `name` is missing, empty, unreadable or corrupt.
-pub(crate) fn is_lost(fs: &dyn Fs, dir: &Path, name: &str) -> bool {
-    !read_file(fs, &dir.join(name), FILE_BYTES_MAX)
-        .is_ok_and(|bytes| !bytes.is_empty() && decode(&bytes).is_ok())
-}
-
 /// Atomically and durably replaces the checkpoint `name` in the log directory `dir`.
 ///
 /// # Errors
@@ -123,8 +118,7 @@ pub fn write(
     name: &str,
     offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> io::Result<()> {
-    let has_checksum = [LOG_START_CHECKPOINT, CONFIRMED_START_CHECKPOINT].contains(&name);
-    replace_file(fs, &dir.join(name), &encode(offsets, has_checksum && !offsets.is_empty()))
+    replace_file(fs, &dir.join(name), &encode(offsets))
 }
 
 #[cfg(test)]
@@ -139,11 +133,24 @@ mod tests {
     #[test]
     fn matches_kafka_format() {
         let some = offsets(&[("orders", 0, 42), ("__consumer_offsets", 49, i64::MAX)]);
-        let text = format!("0\n2\n__consumer_offsets 49 {}\norders 0 42\n", i64::MAX);
-        assert_eq!(encode(&some, false), text.as_bytes());
+        let lines = format!("__consumer_offsets 49 {}\norders 0 42\n", i64::MAX);
+        assert!(encode(&some).starts_with(format!("0\n3\n{lines}{CHECKSUM_PREFIX}").as_bytes()));
+        let text = format!("0\n2\n{lines}");
         assert_eq!(decode(text.as_bytes()).unwrap(), some.into_iter().collect());
-        assert_eq!(encode(&BTreeMap::new(), false), b"0\n0\n");
+        assert_eq!(encode(&BTreeMap::new()), b"0\n0\n");
         assert_eq!(decode(b"").unwrap(), HashMap::new(), "Kafka creates empty files");
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_an_offset() {
+        let intact = encode(&offsets(&[("orders", 0, 42)]));
+        for bit in 0..intact.len() * 8 {
+            let mut bytes = intact.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            if let Ok(found) = decode(&bytes) {
+                assert_eq!(found[&TopicPartition::new("orders", 0)], Offset(42), "bit {bit}");
+            }
+        }
     }
 
     #[test]

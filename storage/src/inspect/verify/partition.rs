@@ -195,7 +195,10 @@ fn missing_logs(
     let size_of =
         |index: usize| Some(fs.metadata(&path(dir, *bases.get(index)?, LOG_SUFFIX)).ok()?.len);
     let start = checkpointed.log_start.unwrap_or_default();
-    let lost = checksums.find_lost_segment(bases, start, size_of);
+    // Startup removes the indexes that an interrupted compaction has left.
+    let is_swapping = names.iter().any(|name| name.ends_with(SWAP_SUFFIX));
+    let evidence = if is_swapping { &[] } else { names };
+    let lost = checksums.find_lost_segment(evidence, bases, start, size_of);
     if let Some(lost) = lost {
         let file = path(dir, lost.previous, LOG_SUFFIX);
         report.add_corruption(

@@ -71,8 +71,9 @@ impl fmt::Display for Remedy {
         f.write_str(match self {
             Self::NextStart => "the next startup recovers the log and truncates it here; no durably acknowledged record is lost",
             Self::RepairLog => {
-                "restore the partition from a backup, or preview a repair with 'barnabas storage \
-                 repair --dry-run'"
+                "the broker copies the records from another replica when it finds the damage; if \
+                 there is none, restore the partition from a backup, or preview a repair with \
+                 'barnabas storage repair --dry-run'"
             }
             Self::DeleteIndex => "stop the broker and delete the file: it is rebuilt from the log",
             Self::DeleteIndexes => {

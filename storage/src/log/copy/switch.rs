@@ -18,7 +18,7 @@ use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::log::location::Locations;
 use crate::log::producers::SNAPSHOT_SUFFIX;
 use crate::log::recover::saved_tail::CUT_INFIX;
-use crate::log::start::file::{START_OFFSETS_FILE, StoredOffsets};
+use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
 use crate::log::writer::WriterGuard;
 use crate::log::{Log, Unwritable};
 use crate::segment::{Segment, SegmentError};
@@ -158,7 +158,9 @@ impl LogCopy {
         self.future.write_small(LEADER_EPOCH_CHECKPOINT, writer.encode_epochs())?;
         let stored = log.start.get().stored();
         if stored != StoredOffsets::NONE {
-            self.future.write_small(START_OFFSETS_FILE, stored.encode())?;
+            for name in START_OFFSETS_FILES {
+                self.future.write_small(name, stored.encode())?;
+            }
         }
         self.future.sync_names()?;
         let mut segments = Vec::with_capacity(self.pass.segments.len());

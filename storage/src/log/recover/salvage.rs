@@ -72,7 +72,7 @@ impl Log {
         for name in [JOURNAL_LOST_FILE, INDEX_CHECKPOINT_FILE] {
             remove_if_exists(fs, &open.path.join(name)).map_err(failed)?;
         }
-        let bases = remove_untrusted_tail(context, &open.path, segment_bases(&before))?;
+        let bases = remove_untrusted_tail(context, &open.path, &before)?;
         let mut open = OpenLogParams { durable_end: Offset::ZERO, ..open.clone() };
         if open.log_start_offset > open.recovery_point {
             // The checkpoint may be the damaged file. The leader sends the confirmed start offset again.
@@ -114,12 +114,14 @@ pub(super) fn first_lost_state(
     })
 }
 
-/// Removes the records that recovery would accept although they follow a damage. Returns the remaining `bases`.
+/// Removes the records that recovery would accept although they follow a damage. `names` are the files in `dir`.
+/// Returns the base offsets of the remaining segments.
 fn remove_untrusted_tail(
     context: &LogContext,
     dir: &Path,
-    mut bases: Vec<Offset>,
+    names: &[String],
 ) -> Result<Vec<Offset>, OpenLogError> {
+    let mut bases = segment_bases(names);
     let fs = &*context.fs;
     let failed = |source| OpenLogError::Io { path: dir.to_owned(), source };
     let segment_dir = context.segment_dir(&Arc::from(dir));
@@ -128,7 +130,12 @@ fn remove_untrusted_tail(
     let mut segments: Vec<_> =
         bases.iter().map(existing).collect::<io::Result<_>>().map_err(failed)?;
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
-    if let Some(short) = first_lost_state(fs, dir, &segments, &checksums) {
+    let size_of = |index: usize| segments.get(index).map(|segment| segment.size());
+    let lost = checksums.find_lost_segment(names, &bases, Offset::ZERO, size_of);
+    let before_lost = lost.and_then(|lost| bases.binary_search(&lost.previous).ok());
+    let last_trusted =
+        first_lost_state(fs, dir, &segments, &checksums).into_iter().chain(before_lost);
+    if let Some(short) = last_trusted.min() {
         bases.truncate(short + 1);
         for later in segments.drain(short + 1..).rev() {
             SavedTail::unlimited()

@@ -131,13 +131,16 @@ impl Log {
             self.verify_batches(segment, 0..size, base, &|_| !self.is_closed())?;
         let is_compacted = self.may_be_compacted();
         let missing = || format!("the offsets from {next_offset} to {end_offset} are missing");
+        // Compaction writes new indexes, so an entry for a missing offset proves a loss too.
+        let was_longer = || match recorded_bytes {
+            Some(bytes) => bytes > size,
+            None => segment.is_indexed_from(next_offset),
+        };
         let (kind, reason) = match problem {
             Some(problem) => problem,
             // The log has been closed.
             None if position < size => return Ok(None),
-            None if next_offset < end_offset && recorded_bytes > Some(size) => {
-                (DamageKind::Invalid, missing())
-            }
+            None if next_offset < end_offset && was_longer() => (DamageKind::Invalid, missing()),
             None if next_offset < end_offset && !is_compacted => (DamageKind::Gap, missing()),
             // Without compaction, the checks above cover every byte, so the checksum is outdated.
             None if differs && is_compacted => {

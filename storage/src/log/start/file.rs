@@ -1,6 +1,7 @@
 //! The file `barnabas-start-offsets`, with the offsets that must be durable before a log relies on them.
 //!
 //! docs/reference/file-formats.md specifies the format. A value that is too high only causes copying or remote reads.
+//! Nothing else reveals a value that is too low, so the file exists twice.
 
 use std::io;
 use std::path::Path;
@@ -12,6 +13,10 @@ use crate::log::recover::{OpenLogError, OpenLogParams};
 
 /// The name of the file. A log that was never compacted has none.
 pub(crate) const START_OFFSETS_FILE: &str = "barnabas-start-offsets";
+
+/// The file and its copy. Both are durable before the log relies on their contents.
+pub(crate) const START_OFFSETS_FILES: [&str; 2] =
+    [START_OFFSETS_FILE, "barnabas-start-offsets-copy"];
 
 const VERSION: u32 = 1;
 
@@ -27,7 +32,7 @@ pub(crate) struct StoredOffsets {
 
 /// An error reading [`START_OFFSETS_FILE`].
 #[derive(Debug)]
-pub(crate) enum ReadError {
+enum ReadError {
     Io(io::Error),
     Corrupt,
     NewerVersion(u32),
@@ -46,9 +51,8 @@ impl StoredOffsets {
         with_checksum(&format!("{START_OFFSETS_FILE} {VERSION}\nremoval {removal}\n"))
     }
 
-    /// Reads the file in the partition directory `dir`.
-    pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, ReadError> {
-        match read_file(fs, &dir.join(START_OFFSETS_FILE), FILE_BYTES_MAX) {
+    fn read(fs: &dyn Fs, path: &Path) -> Result<Self, ReadError> {
+        match read_file(fs, path, FILE_BYTES_MAX) {
             Ok(bytes) => Self::decode(&bytes),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(ReadError::Corrupt),
             Err(error) => Err(ReadError::Io(error)),
@@ -80,33 +84,33 @@ fn with_checksum(lines: &str) -> Vec<u8> {
     format!("{lines}crc {:08x}\n", crc32c::crc32c(lines.as_bytes())).into_bytes()
 }
 
-/// Returns the offsets of a log that is being opened, and whose directory has the files `names`.
+/// Returns the offsets of a log that is being opened, and whose directory has the files `names`. The second value is
+/// true if one of the two files is missing, corrupt or outdated.
 pub(in crate::log) fn load(
     fs: &dyn Fs,
     open: &OpenLogParams,
     names: &[String],
-) -> Result<StoredOffsets, OpenLogError> {
-    if !names.iter().any(|name| name == START_OFFSETS_FILE) {
-        // Kafka removes tombstones without writing the file.
-        let removal = open.first_dirty_offset.unwrap_or_default();
-        return Ok(StoredOffsets { removal });
-    }
-    let path = open.path.join(START_OFFSETS_FILE);
-    match StoredOffsets::read(fs, &open.path) {
-        Ok(stored) => Ok(stored),
-        Err(ReadError::Corrupt) => {
-            tracing::warn!(
-                path = %path.display(),
-                "The file is corrupt, so the whole log counts as compacted, and any uploaded records are read \
-                 from tiered storage"
-            );
-            Ok(StoredOffsets::UNKNOWN)
+) -> Result<(StoredOffsets, bool), OpenLogError> {
+    let mut valid = Vec::new();
+    // Kafka removes tombstones without writing the files.
+    let mut fallback =
+        (StoredOffsets { removal: open.first_dirty_offset.unwrap_or_default() }, false);
+    for name in names.iter().filter(|name| START_OFFSETS_FILES.contains(&name.as_str())) {
+        let path = open.path.join(name);
+        match StoredOffsets::read(fs, &path) {
+            Ok(stored) => valid.push(stored),
+            Err(ReadError::Corrupt) => {
+                tracing::warn!(path = %path.display(), "Replacing a corrupt file of start offsets");
+                fallback = (StoredOffsets::UNKNOWN, true);
+            }
+            Err(ReadError::NewerVersion(version)) => {
+                return Err(OpenLogError::NewerFormat { path, version, supported: VERSION });
+            }
+            Err(ReadError::Io(source)) => return Err(OpenLogError::Io { path, source }),
         }
-        Err(ReadError::NewerVersion(version)) => {
-            Err(OpenLogError::NewerFormat { path, version, supported: VERSION })
-        }
-        Err(ReadError::Io(source)) => Err(OpenLogError::Io { path, source }),
     }
+    let highest = valid.iter().copied().max_by_key(|stored| stored.removal);
+    Ok(highest.map_or(fallback, |highest| (highest, valid != [highest; 2])))
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! In-place repair of a replicated log from another replica.
 
 use super::*;
-use crate::files::names::{self, LOG_SUFFIX};
+use crate::files::names::{self, LOG_SUFFIX, OFFSET_INDEX_SUFFIX};
 use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{read_file, replace_file};
+use crate::log::start::file::{START_OFFSETS_FILES, StoredOffsets};
 
 /// Returns a replicated log with two batches in each of two segments.
 fn replica(disk: &TestDisk) -> Arc<Log> {
@@ -154,4 +155,86 @@ fn producer_state_is_never_replayed_across_lost_batches() {
     let log = Log::open_truncated(&Arc::new(disk.context()), &open).unwrap();
     assert_eq!(log.log_end_offset(), Offset(1));
     assert!(disk.names().contains(&format!("{:020}.log.cut-0.damaged", 2)), "{:?}", disk.names());
+}
+
+#[test]
+fn the_removal_offset_survives_damage_to_either_of_its_files() {
+    let disk = TestDisk::new();
+    replica(&disk).raise_removal_offset(Offset(6)).unwrap();
+    let outdated = StoredOffsets { removal: Offset(2) }.encode();
+    for path in START_OFFSETS_FILES.map(|name| TestDisk::path().join(name)) {
+        for damaged in [None, Some(&outdated[..]), Some(&outdated[..9])] {
+            match damaged {
+                Some(bytes) => replace_file(&disk.mem, &path, bytes).unwrap(),
+                None => disk.mem.remove_file(&path).unwrap(),
+            }
+            assert_eq!(disk.open().removal_offset(), Offset(6), "{path:?}: {damaged:?}");
+        }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_an_offset_index_skips_no_record() {
+    let disk = TestDisk::new();
+    let log = disk.create();
+    for timestamp in 0..20 {
+        append(&log, &batch(1, timestamp));
+    }
+    log.roll().unwrap();
+    log.flush().unwrap();
+    let path = names::path(TestDisk::path(), Offset::ZERO, OFFSET_INDEX_SUFFIX);
+    let intact = read_file(&disk.mem, &path, 1 << 20).unwrap();
+    let file = disk.mem.open(&path, OpenMode::ReadWrite).unwrap();
+    assert!(intact.len() >= 24);
+    for bit in 0..intact.len() * 8 {
+        let mut bytes = intact.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        crate::fs::write_whole(&*file, &bytes).unwrap();
+        for offset in 0..20 {
+            // A position inside a batch is an error.
+            if let Ok(slices) = log.read(Offset(offset), 1, Offset::MAX, true) {
+                let first = split_batches(slices.to_bytes().unwrap()).next();
+                let first = first.map(|batch| batch.unwrap().header().base_offset);
+                assert_eq!(first, Some(offset), "bit {bit}");
+            }
+        }
+    }
+}
+
+#[test]
+fn producer_state_is_never_read_from_a_damaged_batch() {
+    let (mut disk, intact) = (TestDisk::new(), TestDisk::new());
+    let [log, source] = [&disk, &intact].map(|disk| {
+        let log = disk.create();
+        log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+        for sequence in 0..3 {
+            append(&log, &idempotent(1, sequence, 1));
+        }
+        log.flush().unwrap();
+        log
+    });
+    let sequence_bit = 8 * 56;
+    flip(&disk, 0, sequence_bit);
+    disk.recovery_point = log.recovery_point();
+    assert!(disk.try_open().unwrap_err().is_damage());
+
+    log.force_truncate_to(1).unwrap_err();
+    repair(&log, &source);
+    log.force_truncate_to(1).unwrap();
+    assert_eq!(append(&log, &idempotent(1, 0, 1)).base_offset, Offset::ZERO, "a retry");
+}
+
+#[test]
+fn the_indexes_reveal_the_lost_batches_of_a_segment_without_a_checksum() {
+    let (disk, intact) = (TestDisk::new(), TestDisk::new());
+    let source = replica(&intact);
+    replica(&disk).close().unwrap();
+    let bytes = file_of(&disk, 0);
+    let path = names::path(TestDisk::path(), Offset::ZERO, LOG_SUFFIX);
+    replace_file(&disk.mem, &path, &bytes[..bytes.len() / 2]).unwrap();
+    let log = TestDisk { recovery_point: Offset(8), clean: true, ..disk }.open();
+    log.set_view(ReplicationView { is_replicated: true, ..log.view() });
+    assert_eq!(read_checked(&log, Offset::ZERO).len(), bytes.len() / 2);
+    repair(&log, &source);
+    assert_eq!(read_checked(&log, Offset::ZERO), read_checked(&source, Offset::ZERO));
 }

@@ -1,5 +1,7 @@
 //! Tests of transactions in one log: the last stable offset, aborted transactions and their index.
 
+mod index_files;
+
 use proptest::prelude::*;
 use protocol_codec::records::control::EndTransactionMarker;
 use storage_types::AbortedTxn;

@@ -146,7 +146,9 @@ fn damage_to_one_start_checkpoint_neither_hides_nor_revives_records() {
             Some(bytes)
         };
         let truncated = (0..intact.len()).map(|length| Some(intact[..length].to_vec()));
-        for damaged in (0..intact.len() * 8).map(flip).chain(truncated).chain([None]) {
+        let outdated = ["0\n0\n", "0\n1\norders 0 2\n"].map(|text| Some(text.as_bytes().to_vec()));
+        let others = truncated.chain(outdated).chain([None]);
+        for damaged in (0..intact.len() * 8).map(flip).chain(others) {
             let mem = machine.mem.copy();
             match &damaged {
                 Some(bytes) => crate::fs::replace_file(&mem, &path, bytes).unwrap(),
@@ -238,4 +240,19 @@ fn a_follower_remembers_that_it_fetched_compacted_records() {
     let slices = leader.read(Offset(5), usize::MAX, Offset(10), true).unwrap();
     follower.append_as_follower(&slices.to_bytes().unwrap(), LeaderEpoch(1), 0).unwrap();
     assert_eq!(first_dirty(3), Some(Offset(3)), "the offset must not precede the log start");
+}
+
+/// After an unclean election, a replica stores new records at offsets that it had deleted.
+#[test]
+fn a_truncation_below_the_start_offset_hides_no_later_record_after_a_crash() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = create(&manager, 0);
+    (0..3).for_each(|_| append_durably(&log, 3));
+    log.delete_records_before(Offset(7)).unwrap();
+    manager.checkpoint_log_start_offsets();
+    log.force_truncate_to(3).unwrap();
+    append_durably(&log, 9);
+    machine.crash(manager);
+    assert_eq!(machine.start().0.get(&partition(0)).unwrap().log_start_offset(), Offset(3));
 }

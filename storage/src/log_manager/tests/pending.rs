@@ -143,6 +143,7 @@ fn verify_reports_corrupt_journal_and_checks_files_without_it() {
     journal.unwrap().write_at(&[std::io::IoSlice::new(b"!")], 20).unwrap();
     let corruption = single_corruption(&machine);
     assert_eq!((corruption.position, corruption.remedy), (Some(0), Remedy::RestoreJournal));
+    assert_eq!(corruption.to_string().matches("barnabas-journal").count(), 1, "{corruption}");
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
     let message = Repair::plan(&fs, Path::new("/a")).unwrap_err().to_string();
     assert!(message.contains("barnabas-journal is corrupt at position 0"), "{message}");

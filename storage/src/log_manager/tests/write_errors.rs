@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::fs::read_file;
+use crate::fs::{Fault, FaultRule, Op, read_file};
 
 /// Kills the process, and fails the writeback of everything that it has not fsynced.
 fn kill_with_write_error(machine: &Machine, manager: Arc<LogManager>) {
@@ -39,6 +39,33 @@ fn recovered_files_are_on_the_disk() {
     }
 }
 
+/// A full copy-on-write file system also rejects overwrites.
+#[test]
+fn a_full_disk_recovers_only_the_records_that_it_has() {
+    for has_write_error in [false, true] {
+        let machine = Machine::new(&["/a"]);
+        let (manager, _) = machine.start();
+        let log = create(&manager, 0);
+        append_durably(&log, 1);
+        append(&log, 3);
+        drop(log);
+        if has_write_error {
+            kill_with_write_error(&machine, manager);
+        } else {
+            drop(manager);
+        }
+        let rule = FaultRule::next(Op::Write, usize::MAX, Fault::NoSpace);
+        machine.faulty.add(FaultRule { path_contains: ".log".to_owned(), ..rule });
+        assert_eq!(machine.try_start().is_err(), has_write_error);
+
+        let (manager, _) = machine.start();
+        let expected = Offset(if has_write_error { 1 } else { 4 });
+        assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), expected);
+        machine.crash(manager);
+        assert_eq!(machine.start().0.get(&partition(0)).unwrap().log_end_offset(), expected);
+    }
+}
+
 #[test]
 fn recovery_does_not_write_durable_records_again() {
     let machine = Machine::new(&["/a"]);
@@ -49,10 +76,10 @@ fn recovery_does_not_write_durable_records_again() {
 
     let (manager, _) = machine.start();
     drop(manager);
-    let writes = machine.faulty.count(crate::fs::Op::Write);
+    let writes = machine.faulty.count(Op::Write);
     let (_manager, report) = machine.start();
     assert_eq!(report.recovered_dirs.len(), 1);
-    assert_eq!(machine.faulty.count(crate::fs::Op::Write), writes);
+    assert_eq!(machine.faulty.count(Op::Write), writes);
 }
 
 #[test]

@@ -252,6 +252,10 @@ impl File for DiskFile {
         self.disk.fsync(|| self.inner.sync_data())?
     }
 
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        self.inner.evict_clean_pages()
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.disk.change()?;
         self.disk.faults.lock().free_bytes += self.inner.len()?.saturating_sub(len);

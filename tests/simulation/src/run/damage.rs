@@ -6,8 +6,9 @@ use std::cell::RefCell;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use protocol_codec::records::{BATCH_OVERHEAD, split_batches};
+use protocol_codec::records::{BATCH_OVERHEAD, crc32c, split_batches};
 use storage::TopicPartition;
+use storage::data_dirs::META_COPY_FILE;
 use storage::fs::{Fs, MemFs, read_file, replace_file};
 
 use super::node::Node;
@@ -31,6 +32,16 @@ enum Fault {
 }
 
 const LOSSES: [Fault; 3] = [Fault::Truncation, Fault::Deletion, Fault::OldVersion];
+
+const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
+
+const DIRECTORY_FILES: [&str; 5] = [
+    "replication-offset-checkpoint",
+    "log-start-offset-checkpoint",
+    "cleaner-offset-checkpoint",
+    "barnabas-confirmed-start-checkpoint",
+    "barnabas-clock",
+];
 
 /// Returns whether `bytes` contain a batch with a flipped bit. A client would notice its CRC and fetch again.
 pub(super) fn has_flipped_batch(bytes: &[u8]) -> bool {
@@ -75,7 +86,8 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
     let can_recopy = (plan.replication_factor, plan.min_insync_replicas) == (3, 2)
         && !plan.has(Feature::Reassign);
     let any_fault = if one_in(3) { Fault::Flip } else { pick(&LOSSES) };
-    let (path, fault) = match fastrand::u8(..10) {
+    let no_old_version = pick(&[Fault::Flip, Fault::Truncation, Fault::Deletion]);
+    let (path, fault) = match fastrand::u8(..15) {
         0..=3 if can_recopy => (sealed?, any_fault),
         4 if can_recopy => (active, Fault::Flip),
         0..=5 => (active, pick(&LOSSES)),
@@ -84,13 +96,44 @@ fn choose(plan: &Plan, files: &MemFs, log_dir: &Path) -> Option<(PathBuf, Fault)
             log_dir.join(pick(&["barnabas-journal", "recovery-point-offset-checkpoint"])),
             any_fault,
         ),
-        8 => (sealed?.with_extension(pick(&["index", "timeindex", "txnindex"])), Fault::Deletion),
+        // The offsets in an old checkpoint may belong to a deleted topic.
+        8 if plan.has(Feature::RecreateTopic) => {
+            (log_dir.join(pick(&DIRECTORY_FILES)), no_old_version)
+        }
+        8 => (log_dir.join(pick(&DIRECTORY_FILES)), any_fault),
+        9 => (sealed?.with_extension(pick(&INDEXES)), any_fault),
+        10 => (active.with_extension(pick(&INDEXES)), no_old_version),
+        11 => {
+            (dir.join(pick(&["barnabas-start-offsets", "barnabas-start-offsets-copy"])), any_fault)
+        }
+        12 => {
+            let hints = ["barnabas-sealed", "barnabas-active", "barnabas-active-checksums"];
+            // An earlier snapshot can be the only record of a producer whose batches were deleted.
+            let is_newest = |path: &PathBuf| {
+                *path > active.with_extension("snapshot")
+                    && path.extension().is_some_and(|extension| extension == "snapshot")
+            };
+            let paths = files.list(&dir).ok()?.into_iter().map(|entry| dir.join(entry.name));
+            let paths =
+                paths.filter(|it| is_newest(it) || hints.iter().any(|name| it.ends_with(name)));
+            (sample(paths, 1).pop()?, no_old_version)
+        }
+        // A full disk may have had no space for one of the two files.
+        13 if has_both_meta_files(files, log_dir) => {
+            (log_dir.join(pick(&["meta.properties", META_COPY_FILE])), any_fault)
+        }
         _ => {
-            let name = pick(&["leader-epoch-checkpoint", "barnabas-sealed", "partition.metadata"]);
+            let name = pick(&["leader-epoch-checkpoint", "partition.metadata"]);
             (dir.join(name), pick(&[Fault::Truncation, Fault::Deletion]))
         }
     };
     files.exists(&path).ok()?.then_some((path, fault))
+}
+
+fn has_both_meta_files(files: &MemFs, log_dir: &Path) -> bool {
+    let original = read(files, &log_dir.join("meta.properties"));
+    let header = format!("{META_COPY_FILE} 1 {}\n", crc32c(&original));
+    read(files, &log_dir.join(META_COPY_FILE)) == [header.into_bytes(), original].concat()
 }
 
 fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()> {
@@ -106,9 +149,12 @@ fn damage(files: &MemFs, path: &Path, fault: Fault, old: &[u8]) -> io::Result<()
         Fault::OldVersion if is_segment(path) && !bytes.starts_with(old) => bytes.clear(),
         Fault::OldVersion => bytes = old.to_vec(),
         Fault::Flip if is_segment(path) => flip_record(&mut bytes),
-        // The header of the journal is at its start.
         Fault::Flip => {
-            bytes.iter_mut().skip(fastrand::usize(..32)).take(1).for_each(|byte| *byte ^= 1)
+            // The header of the journal is at its start.
+            let end = if path.ends_with("barnabas-journal") { 32 } else { bytes.len().max(1) };
+            if let Some(byte) = bytes.get_mut(fastrand::usize(..end)) {
+                *byte ^= 1 << fastrand::u8(..8);
+            }
         }
     }
     replace_file(files, path, &bytes)

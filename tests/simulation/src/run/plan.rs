@@ -315,6 +315,9 @@ impl Plan {
             configs
                 .push(format!("barnabas.registry.listeners=http://{}:8081", kernel::address(id)));
         }
+        if self.has(Feature::Tiering) && is_last {
+            configs.push("follower.fetch.last.tiered.offset.enable=true".to_owned());
+        }
         let of_feature = |feature: &Feature| match feature {
             Feature::Tiering => TIERING,
             Feature::Settings => AUTHORIZER,

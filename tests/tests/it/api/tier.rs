@@ -45,6 +45,7 @@ fn checks_permissions_and_validates_requests() {
         r#"{"begin_schedule_backup":{"topic_id":"q6urq6urq6urq6urq6urqw","partition":0,"leader_epoch":0}}"#,
         r#"{"abort_restore":{"url":"file:///bucket","dry_run":true}}"#,
         r#"{"restore_offsets":[]}"#,
+        r#"{"has_commit_marker":{"topic_id":"q6urq6urq6urq6urq6urqw","partition":0,"producer_id":0,"offset":0}}"#,
         r#"{"is_schedule_restored":{"topic":"orders","partition":0}}"#,
     ] {
         assert_eq!(call(&mut alice, request).0, ErrorCode::ClusterAuthorizationFailed, "{request}");

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tests::barnabas::Node;
-use tests::cluster::{Cluster, NODES};
+use tests::cluster::{Cluster, NODES, wait_until};
 use tests::numbered::NumberedProducer;
 
 use super::{create_topic, others, wait_for_topic};
@@ -139,4 +139,126 @@ fn controller_that_has_lost_both_copies_waits_for_both_others() {
     cluster.wait_until_healthy();
     assert_reports_repair(&cluster.bootstrap_of(id));
     assert_rejoined(&mut cluster, id);
+}
+
+/// Returns all files of the metadata directory, in groups that do not contain both copies of anything.
+fn file_groups(data: &Path) -> [Vec<PathBuf>; 3] {
+    [
+        vec![data.join("meta.properties"), file(data, "raft/db"), file(data, "reserve")],
+        vec![data.join("barnabas-meta-copy"), file(data, "copy"), file(data, "origin")],
+        vec![data.join("barnabas-format.v1"), snapshot(data), file(data, "raft/conf")],
+    ]
+}
+
+/// Kills a node that `choose` selects and damages its files, once for each kind of damage and group of files.
+#[expect(clippy::print_stdout, reason = "a failure shows which damage caused it")]
+fn each_damage_heals(choose: fn(&Cluster) -> i32) {
+    let mut cluster = cluster_with_topic();
+    let mut load = NumberedProducer::new(&cluster.bootstrap(), "orders", 3);
+    load.produce_until_acked(10);
+    load.finish();
+    let damages: [fn(&Path, &[u8]); 4] = [
+        |path, _| {
+            let mut bytes = fs::read(path).unwrap();
+            let middle = bytes.len() / 2;
+            bytes.iter_mut().skip(middle).take(1).for_each(|byte| *byte ^= 1);
+            fs::write(path, bytes).unwrap();
+        },
+        |path, old| fs::write(path, &old[..old.len() / 2]).unwrap(),
+        |path, _| fs::remove_file(path).unwrap(),
+        |path, old| fs::write(path, old).unwrap(),
+    ];
+    for (kind, damage) in damages.into_iter().enumerate() {
+        for group in 0..4 {
+            let id = choose(&cluster);
+            let data = cluster.data_of(id);
+            let identity = fs::read(data.join("meta.properties")).unwrap();
+            // `durable` shows which copy is outdated, so it is damaged alone.
+            let paths = file_groups(&data).into_iter().nth(group);
+            let paths = paths.unwrap_or_else(|| vec![file(&data, "durable")]);
+            let old: Vec<_> = paths.iter().map(|path| fs::read(path).unwrap()).collect();
+            let topic = format!("before-{kind}-{group}");
+            create_topic(&cluster, id, &topic);
+            wait_for_topic(&cluster, id, &topic);
+            cluster.kill(id);
+            println!("damage {kind} of {paths:?}");
+            paths.iter().zip(&old).for_each(|(path, old)| damage(path, old));
+            cluster.start_all();
+            cluster.wait_until_healthy();
+            wait_for_topic(&cluster, id, &topic);
+            assert_eq!(fs::read(data.join("meta.properties")).unwrap(), identity);
+            wait_until("all voters have the same metadata log", || {
+                let voters = cluster.quorum(id)?.current_voters;
+                let is_equal = |end| voters.iter().all(|voter| voter.log_end_offset == end);
+                is_equal(voters.first()?.log_end_offset).then_some(())
+            });
+        }
+    }
+    load.check(&cluster.bootstrap());
+}
+
+#[test]
+fn damage_to_any_metadata_file_of_the_leader_heals() {
+    each_damage_heals(|cluster| cluster.active_controller(0));
+}
+
+#[test]
+fn damage_to_any_metadata_file_of_a_follower_heals() {
+    each_damage_heals(|cluster| others(cluster.active_controller(0))[0]);
+}
+
+#[test]
+fn single_node_repairs_its_meta_properties() {
+    let node = Node::new();
+    let bootstrap = node.bootstrap();
+    let broker = node.start();
+    let _ = run_cli(&bootstrap, "topic create orders").ok();
+    broker.stop();
+    // Without a valid key, the file looks like that of an old Kafka, which has no directory ID.
+    let path = node.data().join("meta.properties");
+    let original = fs::read(&path).unwrap();
+    flip(&path, "directory.id");
+
+    let mut broker = node.start();
+    assert_eq!(fs::read(&path).unwrap(), original);
+    let _ = broker.process().wait_for_line("Repairing meta.properties");
+    assert_reports_repair(&bootstrap);
+}
+
+/// The two nodes keep their directory IDs, so they could elect the third, which lacks a topic.
+#[test]
+fn two_controllers_without_metadata_do_not_elect_an_outdated_one() {
+    let mut cluster = cluster_with_topic();
+    cluster.stop(3);
+    let _ = run_cli(&cluster.bootstrap_of(1), "topic create later -r 2").ok();
+    cluster.stop_together(&[1, 2]);
+    for id in [1, 2] {
+        fs::remove_dir_all(file(&cluster.data_of(id), "")).unwrap();
+    }
+    NODES.into_iter().for_each(|id| cluster.launch(id));
+    for id in [1, 2] {
+        let waiting = "only the voters [3] have reported intact metadata";
+        let _ = cluster.broker(id).process().wait_for_line(waiting);
+    }
+}
+
+#[test]
+fn running_node_replaces_a_damaged_second_copy() {
+    let node = Node::new().with("metadata.log.max.snapshot.interval.ms", "200");
+    let bootstrap = node.bootstrap();
+    let broker = node.start();
+    let _ = run_cli(&bootstrap, "topic create orders").ok();
+    let copy = file(&node.data(), "copy");
+    // The second time, the metadata has not changed since the last snapshot.
+    for _ in 0..2 {
+        fs::write(&copy, "").unwrap();
+        wait_until("the copy is replaced", || {
+            String::from_utf8_lossy(&fs::read(&copy).unwrap()).contains("orders").then_some(())
+        });
+    }
+    broker.kill();
+    fs::remove_dir_all(file(&node.data(), "raft")).unwrap();
+
+    let _broker = node.start();
+    assert!(run_cli(&bootstrap, "topic list").ok().contains("orders"));
 }

@@ -178,6 +178,39 @@ fn healing_moves_replicas_from_full_disks_to_a_new_broker() {
     }
 }
 
+/// The stopped node keeps the high watermark inside the only segment of both full replicas.
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn retention_frees_an_active_segment_that_ends_with_uncommitted_records() {
+    const UNCOMMITTED: usize = 2;
+    let mut small = SmallCluster::start(&[1, 2], Cause::Producers, 128);
+    let bootstrap = small.cluster.bootstrap();
+    let mut client = Client::connect(&small.cluster.bootstrap_of(1));
+    create_topic_on(&mut client, "orders", &NODES);
+    let mut set =
+        |key, value| configs::set(&mut client, (configs::TOPIC, "orders"), &[(key, value)]);
+    set("min.insync.replicas", "3");
+    (0..RECORDS_TO_FREE).for_each(|_| small.append("orders"));
+    small.cluster.stop(3);
+    small.cluster.wait_until_under_replicated(1);
+    (0..UNCOMMITTED).for_each(|_| small.append_with_acks("orders", 1));
+    let full = ["only-1", "only-2"];
+    full.iter().for_each(|topic| small.append_until_rejected(topic));
+
+    set("retention.ms", "1");
+    full.iter().for_each(|topic| small.append(topic));
+
+    set("retention.ms", "-1");
+    small.cluster.start_all();
+    small.cluster.wait_until_healthy();
+    // Node 3 keeps the older records if their deletion was not confirmed yet.
+    small.run(&format!("topic trim orders --before {RECORDS_TO_FREE} --yes"));
+    let kept = wait_until("the remaining records are committed", || {
+        Some(read_all(&bootstrap, "orders")).filter(|records| records.len() == UNCOMMITTED)
+    });
+    check_on_every_replica(&bootstrap, "orders", &kept);
+}
+
 impl SmallCluster {
     fn start(full: &[i32], cause: Cause, mebibytes: u64) -> Self {
         let disks: Vec<_> = full.iter().map(|id| (*id, LoopDisk::new(mebibytes))).collect();
@@ -205,7 +238,7 @@ impl SmallCluster {
     }
 
     /// Appends one large record. Returns the error code, or `None` if no leader responds.
-    fn try_append(&self, topic: &str) -> Option<ErrorCode> {
+    fn try_append(&self, topic: &str, acks: i16) -> Option<ErrorCode> {
         let metadata = self.cluster.metadata(1, Some(topic))?;
         let leader = metadata.topics.first()?.partitions.first()?.leader_id;
         let leader = metadata.brokers.iter().find(|broker| broker.node_id == leader)?;
@@ -216,22 +249,26 @@ impl SmallCluster {
         let topic_data =
             vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
         let request =
-            produce::Request { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() };
+            produce::Request { acks, timeout_ms: 30_000, topic_data, ..Default::default() };
         let address = format!("{}:{}", leader.host, leader.port);
         let response = Client::connect(&address).try_call(9, &request)?;
         ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
     }
 
     fn append(&self, topic: &str) {
+        self.append_with_acks(topic, -1);
+    }
+
+    fn append_with_acks(&self, topic: &str, acks: i16) {
         wait_until(&format!("{topic} accepts a record"), || {
-            self.try_append(topic).filter(|code| *code == ErrorCode::None)
+            self.try_append(topic, acks).filter(|code| *code == ErrorCode::None)
         });
     }
 
     fn append_until_rejected(&self, topic: &str) {
         let rejections = [ErrorCode::KafkaStorageError, ErrorCode::NotEnoughReplicas];
         wait_until(&format!("{topic} rejects a record"), || {
-            self.try_append(topic).filter(|code| rejections.contains(code))
+            self.try_append(topic, -1).filter(|code| rejections.contains(code))
         });
     }
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use protocol_codec::ErrorCode;
 use protocol_codec::messages::{delete_records, elect_leaders};
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
@@ -121,6 +122,31 @@ fn deleted_records_stay_deleted_when_all_replicas_crash() {
         let start = wait_until("the replica responds", || start_offset(&cluster, id, "trimmed"));
         assert_eq!(start, 2, "node {id}");
     }
+}
+
+/// Sends DeleteRecords for partition 0 to its leader, and returns the error code.
+pub(super) fn trim(cluster: &Cluster, topic: &str, offset: i64, timeout_ms: i32) -> i16 {
+    let partitions = vec![delete_records::DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = vec![delete_records::DeleteRecordsTopic { name: topic.into(), partitions }];
+    let mut client = Client::connect(&cluster.bootstrap_of(cluster.leader(topic, 0, -1)));
+    client.call(2, &delete_records::Request { topics, timeout_ms }).topics[0].partitions[0]
+        .error_code
+}
+
+#[test]
+fn a_deletion_succeeds_only_after_the_eligible_leader_replicas_have_applied_it() {
+    let mut cluster = Cluster::start(&[("min.insync.replicas", "2")]);
+    cluster.wait_until_healthy();
+    fill(&cluster, "pair", &[1, 2]);
+    cluster.stop(2);
+    wait_until("node 2 has left the ISR", || {
+        partitions(&cluster.bootstrap_of(1), "pair").filter(|it| it[0].isr_nodes == [1])
+    });
+    let code = trim(&cluster, "pair", 2, 1_000);
+    assert_eq!(ErrorCode::from_code(code), Some(ErrorCode::RequestTimedOut));
+    cluster.start_all();
+    assert_eq!(trim(&cluster, "pair", 2, 30_000), 0);
+    assert_eq!(start_offset(&cluster, 2, "pair"), Some(2));
 }
 
 /// Starts a cluster in which node 1 leads the topic `pair`, and the follower on node 2 lacks offset 0.

@@ -14,7 +14,7 @@ use tests::tool::output_of;
 use tests::topics::create_topic;
 use tests::transactions::Producer;
 
-const EAGER_COMPACTION: &[(&str, &str)] = &[
+pub(super) const EAGER_COMPACTION: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
     ("delete.retention.ms", "0"),
     ("min.cleanable.dirty.ratio", "0"),

@@ -64,6 +64,23 @@ fn replacing_the_first_log_dir_keeps_other_replicas() {
     assert_eq!(fs::metadata(&segment).unwrap().ino(), before.metadata().unwrap().ino());
 }
 
+/// This happens if a replica is recreated during the failure of its directory, and has not caught up before the repair.
+#[test]
+#[ignore = "needs kcat; run ./test full"]
+fn a_second_log_that_is_ahead_of_the_assigned_one_needs_no_operator() {
+    let mut cluster = filled(&[("log.dirs", "a,b")]);
+    cluster.stop(3);
+    produce(&cluster, "second");
+    cluster.stop(1);
+    let folders =
+        |id| ["a", "b"].map(|dir| cluster.directory_of(id).join(format!("{dir}/{TOPIC}-0")));
+    let ahead = folders(1).into_iter().find(|path| path.exists()).unwrap();
+    copy(&ahead, &folders(3).into_iter().find(|path| !path.exists()).unwrap());
+    cluster.start_all();
+    let _ = cluster.broker(3).process().wait_for_line("it is also in");
+    assert_rejoined(&mut cluster, 3, "first\nsecond\n");
+}
+
 #[test]
 #[ignore = "needs kcat; run ./test full"]
 fn replacing_the_only_log_dir_keeps_separate_metadata() {

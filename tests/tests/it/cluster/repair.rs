@@ -2,6 +2,8 @@
 //!
 //! Each damage gets its own topic, so that one restart covers all of them.
 
+mod small_files;
+
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -34,6 +36,7 @@ const ACTIVE: &str = "00000000000000000016.log";
 const INDEX: &str = "00000000000000000008.index";
 const TIME_INDEX: &str = "00000000000000000008.timeindex";
 const SNAPSHOT: &str = "00000000000000000018.snapshot";
+const SEALED_SNAPSHOT: &str = "00000000000000000008.snapshot";
 const FOLDER: &str = "";
 
 const LEADER: [i32; 3] = [1, 2, 3];
@@ -111,6 +114,17 @@ fn create(cluster: &Cluster, topics: &[(String, &[i32])], configs: &[(&str, &str
     assert!(response.topics.iter().all(|topic| topic.error_code == 0), "{response:?}");
 }
 
+fn elect_preferred_leaders(cluster: &Cluster, topics: &[(String, &[i32])]) {
+    let elect =
+        elect_leaders::Request { election_type: 0, topic_partitions: None, timeout_ms: 30_000 };
+    let _ = Client::connect(&cluster.bootstrap_of(1)).call(2, &elect);
+    for (topic, replicas) in topics {
+        wait_until("the preferred replica leads", || {
+            (cluster.leader(topic, 0, -1) == replicas[0]).then_some(())
+        });
+    }
+}
+
 fn write(cluster: &Cluster, topic: &str, offsets: std::ops::Range<usize>) {
     let mut producer = PartitionClient::new(&cluster.bootstrap(), topic);
     for offset in offsets {
@@ -177,15 +191,8 @@ impl Cases {
         copy(&cluster.data_of(1), &old);
         cluster.start_all();
         cluster.wait_until_healthy();
-        let elect =
-            elect_leaders::Request { election_type: 0, topic_partitions: None, timeout_ms: 30_000 };
-        let _ = Client::connect(&cluster.bootstrap_of(1)).call(2, &elect);
-        for (topic, replicas) in &topics {
-            wait_until("the preferred replica leads", || {
-                (cluster.leader(topic, 0, -1) == replicas[0]).then_some(())
-            });
-            write(&cluster, topic, 10..RECORDS);
-        }
+        elect_preferred_leaders(&cluster, &topics);
+        cases.iter().for_each(|(topic, ..)| write(&cluster, topic, 10..RECORDS));
         cases.iter().for_each(|(topic, ..)| wait_for_checksums(&cluster, 1, topic));
         let expected =
             cases.iter().map(|(topic, ..)| batches(&cluster, 2, topic).unwrap()).collect();
@@ -213,16 +220,20 @@ impl Cases {
         value(&scrape(&self.http), &format!("barnabas_repairs_total{{kind=\"{kind}\"}}")).unwrap()
     }
 
-    /// Waits until the derived files of node 1 are rebuilt too, and verifies them again after a shutdown.
     fn verify(mut self) {
-        wait_until("the files of node 1 are intact", || {
-            let mut verify = Command::new(barnabas_binary());
-            let output = verify.args(["log", "verify"]).arg(self.cluster.data_of(1)).output();
-            output.unwrap().status.success().then_some(())
-        });
-        self.cluster.stop_together(&NODES);
-        run_offline(["log", "verify"], &self.cluster.data_of(1));
+        verify(&mut self.cluster);
     }
+}
+
+/// Waits until the derived files of node 1 are rebuilt too, and verifies them again after a shutdown.
+fn verify(cluster: &mut Cluster) {
+    wait_until("the files of node 1 are intact", || {
+        let mut verify = Command::new(barnabas_binary());
+        let output = verify.args(["log", "verify"]).arg(cluster.data_of(1)).output();
+        output.unwrap().status.success().then_some(())
+    });
+    cluster.stop_together(&NODES);
+    run_offline(["log", "verify"], &cluster.data_of(1));
 }
 
 fn each_fault(files: &[&'static str]) -> Vec<(&'static str, Fault)> {
@@ -232,6 +243,7 @@ fn each_fault(files: &[&'static str]) -> Vec<(&'static str, Fault)> {
 fn all_damages() -> Vec<(&'static str, Fault)> {
     let small = ["leader-epoch-checkpoint", "partition.metadata", "barnabas-sealed"];
     let mut damages = each_fault(&[FIRST, MIDDLE, ACTIVE, INDEX, TIME_INDEX, SNAPSHOT]);
+    damages.extend(each_fault(&[SEALED_SNAPSHOT]));
     damages.extend(each_fault(&small));
     damages.extend([(FOLDER, Fault::Deletion), (FOLDER, Fault::OldVersion)]);
     damages
@@ -275,21 +287,12 @@ fn damage_that_the_scrubber_finds_heals() {
 }
 
 #[test]
-fn damage_to_the_journal_and_the_checkpoints_heals() {
+fn a_corrupt_journal_heals_except_for_a_sole_replica() {
     let mut cases = Cases::start(&[(FOLDER, Fault::Flip)], &[&LEADER, &FOLLOWER]);
     // Only a replica without followers uses the journal.
     create(&cases.cluster, &[("sole".to_owned(), &[1])], &[]);
-    write(&cases.cluster, "sole", 0..3);
+    write(&cases.cluster, "sole", 0..6);
     let data = cases.cluster.data_of(1);
-    for fault in FAULTS {
-        cases.cluster.stop(1);
-        for name in ["recovery-point-offset-checkpoint", "replication-offset-checkpoint"] {
-            fault.apply(&data, &cases.old, name);
-        }
-        cases.cluster.start_all();
-        cases.wait_for_repair();
-    }
-    write(&cases.cluster, "sole", 3..6);
     cases.cluster.kill(1);
     flip(&data.join("barnabas-journal"), 20);
     cases.cluster.launch(1);
@@ -371,5 +374,34 @@ fn a_lost_segment_in_the_compacted_part_of_a_log_is_repaired() {
     cluster.stop(1);
     fs::remove_file(dir_of(&cluster, 1, "orders").join(MIDDLE)).unwrap();
     cluster.start_all();
+    wait_for_batches(&cluster, "orders", &expected);
+}
+
+#[test]
+fn a_lost_segment_without_a_checksum_is_repaired_and_no_replica_copies_the_gap() {
+    let (mut cluster, expected) = start_with_topic(&[], &[]);
+    cluster.stop(3);
+    fs::remove_dir_all(dir_of(&cluster, 3, "orders")).unwrap();
+    cluster.stop_together(&[1, 2]);
+    for name in [MIDDLE, "barnabas-sealed"] {
+        fs::remove_file(dir_of(&cluster, 1, "orders").join(name)).unwrap();
+    }
+    cluster.start_all();
+    wait_for_batches(&cluster, "orders", &expected);
+}
+
+/// The page cache survives `kill -9`, so the node would otherwise claim to have all records.
+#[test]
+fn a_killed_leader_with_a_damaged_tail_does_not_truncate_its_followers() {
+    let (mut cluster, _) = start_with_topic(&[], &[]);
+    // The roll has started an fsync, which may have covered the earlier records.
+    write(&cluster, "orders", RECORDS..RECORDS + 1);
+    let expected = batches(&cluster, 1, "orders").unwrap();
+    [2, 3, 1].into_iter().for_each(|id| cluster.kill(id));
+    let active = dir_of(&cluster, 1, "orders").join(ACTIVE);
+    flip(&active, fs::metadata(&active).unwrap().len() - 1);
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), RECORDS + 1);
     wait_for_batches(&cluster, "orders", &expected);
 }

@@ -1,5 +1,7 @@
 //! Overlapping failures after which no replica is known to be complete (unclean recovery, KIP-966).
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use storage::files::running_marker;
@@ -116,6 +118,31 @@ fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
     cluster.kill(2);
     start(&mut cluster, &[1, 2]);
     produce(&mut load);
+    load.check(&cluster.bootstrap());
+}
+
+/// The pages of a failed writeback read as zeros once the kernel has evicted them. No error is pending here, as after
+/// the `syncfs` of another program.
+#[test]
+#[ignore = "needs Linux 6.8; run ./test full"]
+fn a_killed_node_that_has_lost_pages_waits_for_an_intact_one() {
+    let mut cluster = Cluster::start(&[]);
+    let mut load = create_and_produce(&cluster);
+    cluster.stop(1);
+    produce(&mut load);
+    cluster.freeze(2);
+    cluster.kill(3);
+    cluster.kill(2);
+    for index in 0..PARTITIONS {
+        let path = cluster.data_of(2).join(format!("{TOPIC}-{index}/00000000000000000000.log"));
+        let segment = File::options().write(true).open(path).unwrap();
+        segment.write_all_at(&[0; 16], segment.metadata().unwrap().len() - 16).unwrap();
+    }
+
+    start(&mut cluster, &[1, 2]);
+    cluster.wait_until_fenced(3);
+    start(&mut cluster, &[3]);
+    cluster.wait_until_healthy();
     load.check(&cluster.bootstrap());
 }
 

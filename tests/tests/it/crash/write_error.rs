@@ -8,13 +8,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol_codec::messages::create_topics;
+use protocol_codec::records::BatchBuilder;
 use storage::files::running_marker;
 use storage::fs::{Fs, RealFs, WatchedFs};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::disk::{DiskLimits, SlowDisk};
 use tests::numbered::NumberedProducer;
+use tests::schedule::now_ms;
 use tests::topics::create_topic;
+use tests::transactions::produce_request;
 
 /// ext4 has the block size of a large disk, with which it allocates extents differently.
 const FILE_SYSTEMS: [&[&str]; 2] = [&["mkfs.ext4", "-b", "4096"], &["mkfs.xfs"]];
@@ -107,18 +110,35 @@ fn recovered_records_survive_a_failed_writeback_before_the_restart() {
     }
 }
 
+/// Later frames depend on the frame whose fsync has failed, because the replay finds it in the page cache.
 #[test]
 #[ignore = "needs root; run ./test full"]
 fn the_journal_stays_usable_after_a_failed_commit() {
     for mkfs in FILE_SYSTEMS {
         let mut machine = Machine::new(mkfs);
         let (mut broker, mut load) = machine.start_with_records();
-        machine.disk.fail_writes_of(RECORD);
-        let mut sent = 0..50;
-        load.produce_until(|_| sent.next().is_none());
+        let mut client = Client::connect(&broker.bootstrap());
+        create_topic(&mut client, "other", 1, &[]);
+        let write = |value: &str| {
+            produce_request(BatchBuilder::new(), ("other", &[0]), &[(now_ms(), value.into())])
+        };
+        // The first commit of a log bypasses the journal.
+        let response = client.call(9, &write("first"));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+        machine.disk.fail_writes_of("unwritable");
+        client.send(9, &write("unwritable"));
         let _ = broker.process().wait_for_line("barnabas-journal");
         broker.kill();
         machine.disk.limit(DiskLimits::default());
+
+        machine.node.start().kill();
+        let journal = machine.node.data().join("barnabas-journal");
+        File::open(&journal).unwrap().sync_data().unwrap();
+        let replayed = std::fs::read(&journal).unwrap();
+        machine.disk.cut_power();
+        machine.disk.restore_power();
+        let is_durable = std::fs::read(&journal).unwrap() == replayed;
+        assert!(is_durable, "a frame was only in the page cache of {mkfs:?}");
         machine.restart_and_check(&mut load);
     }
 }

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use protocol_codec::ErrorCode;
+use protocol_codec::messages::add_partitions_to_txn::{
+    self, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+};
 use protocol_codec::records::BatchBuilder;
 use serde_json::json;
 use tests::cluster::wait_until;
@@ -123,6 +126,30 @@ fn a_failover_aborts_and_lists_open_transactions() {
     }
     pair.destination.write("orders", 2..3);
     assert_eq!(pair.destination.run("consume orders"), lines(2..3));
+}
+
+/// A leader sends this request if it has not seen the fence of a failback yet.
+#[test]
+fn a_late_request_adds_no_read_only_topic_to_a_transaction() {
+    let pair = Pair::mirroring(&["orders"]);
+    let client = &mut pair.destination.client();
+    let producer = Producer::start(client, "app");
+    let transaction = AddPartitionsToTxnTransaction {
+        transactional_id: "app".into(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        verify_only: false,
+        topics: vec![AddPartitionsToTxnTopic { name: "orders".into(), partitions: vec![0] }],
+    };
+    let request =
+        add_partitions_to_txn::Request { transactions: vec![transaction], ..Default::default() };
+    let mut add = || {
+        let result = client.call(5, &request).results_by_transaction.remove(0);
+        result.topic_results[0].results_by_partition[0].partition_error_code
+    };
+    assert_eq!(add(), ErrorCode::ConcurrentTransactions.code());
+    pair.mirror.run("failover --yes");
+    assert_eq!(retry_transient(add), 0);
 }
 
 #[test]

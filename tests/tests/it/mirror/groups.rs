@@ -1,8 +1,10 @@
 //! The sync of committed offsets.
 
 use serde_json::json;
+use tests::coordinator::retry_transient;
 use tests::member::Member;
-use tests::mirror::{committed_offset, wait_for_commit};
+use tests::mirror::{committed_offset, topic_status, wait_for_commit};
+use tests::transactions::Producer;
 
 use super::{Pair, lines};
 
@@ -26,6 +28,26 @@ fn a_group_that_was_ahead_of_the_mirror_skips_nothing_after_a_failover() {
     pair.mirror.run("failover --yes");
     pair.destination.write("orders", 30..130);
     assert_eq!(pair.destination.run("consume orders --group billing -n 100"), lines(30..130));
+}
+
+#[test]
+fn a_promotion_waits_for_the_first_commit_of_a_group_in_another_topic() {
+    let pair = Pair::mirroring(&["orders", "refunds"]);
+    pair.source.commit("billing", 4);
+    let client = &mut pair.source.client();
+    let mut producer = Producer::start(client, "app");
+    assert_eq!(retry_transient(|| producer.add_offsets(client, 3, "billing")), 0);
+    assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "billing", ("refunds", 7))), 0);
+
+    pair.mirror.run("promote --no-wait");
+    pair.mirror.wait_for("the promotion names the pending commit", |status| {
+        assert_ne!(topic_status(status, "refunds")["state"], "stopped");
+        let reason = status["sync"]["waiting_for"]["refunds"].as_str().unwrap_or_default();
+        reason.contains("billing for refunds-0")
+    });
+    assert_eq!(producer.end(client, 3, true), 0);
+    pair.mirror.wait_for_state("refunds", "stopped");
+    assert_eq!(committed_offset(&pair.destination.address, "billing", ("refunds", 0)), Some(7));
 }
 
 #[test]

@@ -22,7 +22,7 @@ mod takeover;
 
 const ORDERS: Partition<'_> = ("orders", 0);
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     let _ = output_of(Command::new("cp").arg("-a").arg(from.join(".")).arg(to), "").ok();
 }
 

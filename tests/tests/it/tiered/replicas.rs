@@ -22,11 +22,15 @@ use tests::tool::output_of;
 use tests::topics::create_topic_on;
 use tests::transactions::produce_request;
 
+use super::switching::{DISABLE, set};
 use super::{
     EARLIEST, EARLIEST_LOCAL, LATEST, Partition, TIERED_TOPIC, assert_records, connect_to_leader,
     create_tiered_topic, list_offset, produce, tiered_cluster, tiered_node, value_at,
     wait_until_only_remote, wait_until_uploaded,
 };
+
+/// The broker config with which a new replica skips all uploaded records.
+pub(super) const SKIP_UPLOADS: (&str, &str) = ("follower.fetch.last.tiered.offset.enable", "true");
 
 /// Creates a tiered topic with one partition on `brokers`, and connects to its leader.
 pub(super) fn create_on(
@@ -90,7 +94,7 @@ fn reassign(cluster: &Cluster, topic: &str, replicas: &[i32]) -> Client {
 #[test]
 fn new_replicas_copy_only_the_local_tail_and_keep_the_producer_state() {
     let bucket = TestBucket::directory();
-    let extra = [("min.insync.replicas", "1"), ("barnabas.tier.max.lag.ms", "100")];
+    let extra = [("min.insync.replicas", "1"), ("barnabas.tier.max.lag.ms", "100"), SKIP_UPLOADS];
     let mut cluster = tiered_cluster(&bucket, &extra);
     let (moved, kept) = (("moved", 0), ("kept", 0));
     let mut leader = create_on(&cluster, moved.0, &[1], &[]);
@@ -129,6 +133,29 @@ fn new_replicas_copy_only_the_local_tail_and_keep_the_producer_state() {
     cluster.wait_until_healthy();
     assert_intact(&mut reassign(&cluster, moved.0, &[3]), moved, 300);
     cluster.stop_together(&NODES);
+}
+
+#[test]
+fn a_moved_partition_keeps_its_local_retention_when_tiering_is_disabled() {
+    let bucket = TestBucket::directory();
+    let extra = [("min.insync.replicas", "1"), ("barnabas.tier.max.lag.ms", "100")];
+    let cluster = tiered_cluster(&bucket, &extra);
+    for (topic, start) in [("unlimited", 0), ("limited", 10)] {
+        let partition = (topic, 0);
+        let mut leader = create_on(&cluster, topic, &[1], &[]);
+        if start > 0 {
+            produce(&mut leader, partition, 0..start);
+            wait_until_only_remote(&mut leader, partition, start);
+        }
+        configs::set(&mut leader, (configs::TOPIC, topic), &[("local.retention.ms", "-2")]);
+        produce(&mut leader, partition, start..30);
+        wait_until_uploaded(&mut leader, partition, 30);
+
+        let mut leader = reassign(&cluster, topic, &[2]);
+        assert_eq!(list_offset(&mut leader, partition, EARLIEST_LOCAL), Ok(start));
+        set(&cluster, topic, DISABLE);
+        assert_records(&mut leader, partition, start..30);
+    }
 }
 
 /// Elects node 2 after node 1 has stopped.

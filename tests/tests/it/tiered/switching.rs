@@ -7,6 +7,7 @@ use tests::runbook::{assign, check_on_every_replica, on_every_replica, read_all}
 use tests::schedule::{PartitionClient, Record};
 use tests::topics::create_topic_on;
 
+use super::replicas::SKIP_UPLOADS;
 use super::*;
 use crate::commands::run_cli;
 
@@ -22,7 +23,7 @@ pub(super) fn set(cluster: &Cluster, topic: &str, configs: &str) {
 #[test]
 fn stopping_keeps_the_records_that_any_replica_has() {
     let bucket = TestBucket::directory();
-    let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.max.lag.ms", "100")]);
+    let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.max.lag.ms", "100"), SKIP_UPLOADS]);
     cluster.wait_until_healthy();
     let (bootstrap, topics) = (cluster.bootstrap(), ["follows", "leads", "toggled"]);
     for topic in topics {

@@ -45,7 +45,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
 }
 
 /// Returns whether a delta affects the state machines: topics, replica assignments, brokers, features, group or broker
-/// configs, or security. Leader and ISR changes are frequent and do not.
+/// configs, security or mirrors. Leader and ISR changes are frequent and do not.
 fn affects_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
     let has_moved = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| {
         let replicas = |image: &MetadataImage, partition| {
@@ -61,6 +61,7 @@ fn affects_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
         || !delta.brokers_changed.is_empty()
         || delta.features_changed
         || delta.security_changed
+        || delta.mirrors_changed
         || delta.configs_changed.keys().any(|resource| is_for_groups(resource.kind))
         || delta.partitions_changed.iter().any(has_moved)
 }

@@ -25,6 +25,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use controller::MetadataImage;
 use node_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -55,6 +56,7 @@ struct TooLarge;
 #[derive(Debug)]
 pub struct TransactionMachine {
     pub(super) config: Arc<TransactionConfig>,
+    image: Arc<MetadataImage>,
     pub(super) transactions: TransactionStore,
     /// Requests that wait for their ID's transaction to complete.
     parked: BTreeMap<StrBytes, Vec<Event>>,
@@ -96,7 +98,15 @@ impl StateMachine for TransactionMachine {
         let (transactions, parked) =
             (TransactionStore::new(Arc::clone(&config.budget)), BTreeMap::new());
         let (unwritten, timers, state_counts) = Default::default();
-        Self { config, transactions, parked, unwritten, timers, state_counts }
+        Self {
+            config,
+            image: Arc::default(),
+            transactions,
+            parked,
+            unwritten,
+            timers,
+            state_counts,
+        }
     }
 
     fn replay(&mut self, record: &TxnRecord) {
@@ -116,6 +126,12 @@ impl StateMachine for TransactionMachine {
     }
 
     fn replay_end(&mut self, _producer_id: i64, _committed: bool) {}
+
+    fn on_metadata(&mut self, _now: Now, image: &Arc<MetadataImage>) {
+        if image.last_applied >= self.image.last_applied {
+            self.image = Arc::clone(image);
+        }
+    }
 
     /// Resumes prepared transactions and restarts the timeouts of ongoing ones.
     fn on_loaded(&mut self, now: Now) -> Outcome {

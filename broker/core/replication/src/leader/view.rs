@@ -63,6 +63,14 @@ impl LeaderState {
         in_sync.map(|follower| follower.log_start).min().unwrap_or(Some(Offset::MAX))
     }
 
+    /// Like [`LeaderState::low_watermark`], for all followers that the controller could elect.
+    pub(crate) fn lowest_successor_start(&self) -> Option<Offset> {
+        let is_electable =
+            |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
+        let starts = self.followers.iter().filter(is_electable).map(|follower| follower.log_start);
+        starts.min().unwrap_or(Some(Offset::MAX))
+    }
+
     /// Returns the in-sync followers that can serve `offset`. A lagging replica would delay the consumer, which would
     /// be redirected to it repeatedly.
     pub(crate) fn readable_from(&self, offset: Offset) -> impl Iterator<Item = ReadableReplica> {

@@ -128,6 +128,7 @@ impl Partition {
             log_bytes: confirmed_start.map_or(0, |_| log.size()),
             removal_offset: Some(log.removal_offset()).filter(|end| *end > fetch_offset),
             is_tiered: log.config().remote_storage_enable,
+            local_start: Some(log.local_log_start_offset()).filter(|start| *start > fetch_offset),
             // Only a follower outside the ISR discards its log, so a healthy partition needs no lock here.
             must_recopy: !log.view().are_replicas_in_sync
                 && fetch_offset > first_copied_offset(log)
@@ -259,6 +260,13 @@ pub(super) fn lacks_remote_tombstones(log: &Log, fetch: &FollowerFetch) -> bool 
         log.remote()
             .is_some_and(|range| range.start_offset < range.end_offset && range.end_offset < offset)
     })
+}
+
+/// Returns whether a follower still has records that the partition has deleted. It must then stay outside the ISR until
+/// it has applied the response. A tiered log takes its start offset from the metadata instead.
+pub(super) fn has_deleted_records(log: &Log, fetch: &FollowerFetch) -> bool {
+    let start = fetch.log_start.unwrap_or_default().max(fetch.tags.confirmed_start);
+    start < log.confirmed_start_offset() && !log.is_tiered()
 }
 
 /// Returns the highest offset from which a follower with an empty log fetches.

@@ -8,7 +8,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, CommitLimit, Log, ReplicationView, catch_panic};
 
 use super::Partition;
-use super::completeness::lacks_remote_tombstones;
+use super::completeness::{has_deleted_records, lacks_remote_tombstones};
 use crate::leader::{
     self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
     LeaderState, ProposalResult, ReadableReplica, RegisteredState,
@@ -94,18 +94,21 @@ impl Partition {
         session: &LastFetch,
     ) -> Result<Option<IdleFetch>, FollowerFetchError> {
         let now_ms = self.shared.clock.monotonic_ms();
-        fetch.is_isr_eligible &= !lacks_remote_tombstones(log, &fetch);
+        fetch.is_isr_eligible &=
+            !lacks_remote_tombstones(log, &fetch) && !has_deleted_records(log, &fetch);
         let (has_deleted, idle) = match &mut *self.followers.lock() {
             None => return Err(FollowerFetchError::NotAReplica),
             Some(state) => {
-                let (before, log_end) = (state.low_watermark(), log.log_end_offset());
+                let starts = |it: &LeaderState| (it.low_watermark(), it.lowest_successor_start());
+                let before = starts(state);
+                let log_end = log.log_end_offset();
                 state.apply_idle_fetches();
                 fetch.is_isr_eligible &= !fetch.is_disk_full
                     || state.needs_full_follower(fetch.broker_id, self.min_isr(log));
                 state.fetched(fetch, log_end, now_ms)?;
                 let has_confirmed = self.compare_follower(log, state, &fetch);
                 let idle = state.start_idle_fetch(fetch.broker_id, log_end, session);
-                (has_confirmed || state.low_watermark() != before, idle)
+                (has_confirmed || starts(state) != before, idle)
             }
         };
         if has_deleted {
@@ -140,8 +143,17 @@ impl Partition {
         configured.min(self.replication().replicas)
     }
 
-    /// Returns the lowest log start offset in the ISR. Earlier records cannot reappear after a leader change. `log`
-    /// must be this partition's log. Returns `None` if an in-sync follower has not reported its log start offset.
+    /// Returns the offset below which no record reappears after a crash or a clean election. `log` must be this
+    /// partition's log. Returns `None` if a replica that could be elected has not reported its log start offset.
+    pub(crate) fn lowest_electable_start(&self, log: &Log) -> Option<Offset> {
+        let followers = self.followers.lock();
+        let lowest =
+            followers.as_deref().map_or(Some(Offset::MAX), LeaderState::lowest_successor_start);
+        Some(lowest?.min(log.durable_start_offset()))
+    }
+
+    /// Returns the lowest log start offset in the ISR. `log` must be this partition's log. Returns `None` if an in-sync
+    /// follower has not reported its log start offset.
     pub fn low_watermark(&self, log: &Log) -> Option<Offset> {
         let followers = self
             .followers

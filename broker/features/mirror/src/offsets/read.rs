@@ -16,6 +16,9 @@ const FETCH_VERSION: i16 = 7;
 
 const CONCURRENT_FETCHES_MAX: usize = 256;
 
+/// Limits the partitions that concurrent requests name, because each of them takes memory in a response.
+const NAMED_PARTITIONS_MAX: usize = 100_000;
+
 /// Limits how long one unresponsive broker delays the groups of the others.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,7 +35,7 @@ pub(super) struct SourceGroup {
 ///
 /// No broker lists a group whose coordinator is moving or offline. The `known` groups are therefore read until their
 /// coordinator confirms that they have no offsets. `stable` has the partition counts of the topics that are being
-/// promoted, for which a pending transactional commit yields an error code.
+/// promoted. If there are any, only they are read, and a pending transactional commit yields an error code.
 pub(super) async fn groups(
     source: &Cluster,
     matcher: &Matcher,
@@ -51,20 +54,24 @@ pub(super) async fn groups(
         Err(cause) => *error = Some(format!("cannot list the source's groups: {cause}")),
     }
     listed.retain(|name, _| matcher.matches(name));
+    let named: usize = stable.values().map(|count| count.unsigned_abs() as usize).sum();
+    let concurrency = (NAMED_PARTITIONS_MAX / named.max(1)).clamp(1, CONCURRENT_FETCHES_MAX);
     let (mut pending, mut groups) = (listed.into_iter(), BTreeMap::new());
     loop {
-        let chunk: Vec<_> = pending.by_ref().take(CONCURRENT_FETCHES_MAX).collect();
+        let chunk: Vec<_> = pending.by_ref().take(concurrency).collect();
         if chunk.is_empty() {
             return groups;
         }
         let mut fetches = Vec::new();
         for (name, group) in &chunk {
-            fetches.push(fetch_all(source, name, group.coordinator, stable));
+            fetches.push(fetch(source, name, group.coordinator, stable));
         }
         let results = join_all(fetches).await;
         for ((name, group), result) in chunk.into_iter().zip(results) {
             match result {
-                Ok(topics) if topics.is_empty() => _ = known.remove(&name),
+                Ok(topics) if topics.is_empty() && stable.is_empty() => _ = known.remove(&name),
+                // The group may have offsets for other topics.
+                Ok(topics) if topics.is_empty() => {}
                 Ok(topics) => {
                     known.insert(name.clone());
                     groups.insert(name, SourceGroup { topics, ..group });
@@ -104,58 +111,27 @@ async fn list(
     result
 }
 
-async fn fetch_all(
+/// Returns a group's offsets for the `stable` topics, or for all topics if that is empty.
+async fn fetch(
     source: &Cluster,
     group: &str,
     coordinator: Option<i32>,
     stable: &BTreeMap<String, i32>,
 ) -> Result<Vec<offset_fetch::OffsetFetchResponseTopic>, String> {
-    let mut topics = fetch(source, group, coordinator, None, !stable.is_empty()).await?;
-    // The response omits a partition whose first commit is pending.
-    let omitted = omitted(&topics, stable);
-    if !omitted.is_empty() {
-        for mut topic in fetch(source, group, coordinator, Some(omitted), true).await? {
-            topic.partitions.retain(|it| it.error_code != 0 || it.committed_offset >= 0);
-            topics.extend((!topic.partitions.is_empty()).then_some(topic));
-        }
-    }
-    Ok(topics)
-}
-
-/// Returns the partitions without an offset in the topics that a group uses, or in all topics if it has no offsets.
-fn omitted(
-    found: &[offset_fetch::OffsetFetchResponseTopic],
-    counts: &BTreeMap<String, i32>,
-) -> Vec<offset_fetch::OffsetFetchRequestTopic> {
-    let topics = counts.iter().filter_map(|(name, count)| {
-        let present: BTreeSet<i32> = match found.iter().find(|topic| *topic.name == **name) {
-            Some(topic) => topic.partitions.iter().map(|it| it.partition_index).collect(),
-            None if found.is_empty() => BTreeSet::new(),
-            None => return None,
-        };
-        let partition_indexes = (0..*count).filter(|index| !present.contains(index)).collect();
-        Some(offset_fetch::OffsetFetchRequestTopic {
-            name: name.as_str().into(),
-            partition_indexes,
-        })
+    // A response omits a partition whose first commit is pending, unless the request names it.
+    let named = stable.iter().map(|(name, count)| offset_fetch::OffsetFetchRequestTopic {
+        name: name.as_str().into(),
+        partition_indexes: (0..*count).collect(),
     });
-    topics.filter(|topic| !topic.partition_indexes.is_empty()).collect()
-}
-
-async fn fetch(
-    source: &Cluster,
-    group: &str,
-    coordinator: Option<i32>,
-    topics: Option<Vec<offset_fetch::OffsetFetchRequestTopic>>,
-    require_stable: bool,
-) -> Result<Vec<offset_fetch::OffsetFetchResponseTopic>, String> {
+    let require_stable = !stable.is_empty();
+    let topics = require_stable.then(|| named.collect());
     let group_id = group.into();
     let request = offset_fetch::Request { group_id, topics, require_stable, ..Default::default() };
     let unlisted = SendTo::Coordinator(CoordinatorKeyType::Group, group);
     let to = coordinator.map_or(unlisted, SendTo::Broker);
     let attempt = || async {
         let response = source.send_up_to(FETCH_VERSION, to, &request).await?;
-        check(response.error_code, None).map(|()| response.topics)
+        check(response.error_code, None).map(|()| without_absent_offsets(response.topics))
     };
     let result = match coordinator {
         Some(_) => timeout(TIMEOUT, attempt()).await,
@@ -173,18 +149,14 @@ async fn fetch(
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_the_partitions_whose_first_commit_may_be_pending() {
-        let counts = BTreeMap::from([("a".to_owned(), 2), ("b".to_owned(), 1)]);
-        let indexes = |found: &[offset_fetch::OffsetFetchResponseTopic]| -> Vec<Vec<i32>> {
-            omitted(found, &counts).into_iter().map(|topic| topic.partition_indexes).collect()
-        };
-        assert_eq!(indexes(&[]), [vec![0, 1], vec![0]]);
-        let (name, partitions) = ("a".into(), vec![Default::default()]);
-        assert_eq!(indexes(&[offset_fetch::OffsetFetchResponseTopic { name, partitions }]), [[1]]);
+fn without_absent_offsets(
+    mut topics: Vec<offset_fetch::OffsetFetchResponseTopic>,
+) -> Vec<offset_fetch::OffsetFetchResponseTopic> {
+    for topic in &mut topics {
+        topic.partitions.retain(|it| it.error_code != 0 || it.committed_offset >= 0);
+        topic.partitions.shrink_to_fit();
     }
+    topics.retain(|topic| !topic.partitions.is_empty());
+    topics.shrink_to_fit();
+    topics
 }

@@ -5,22 +5,24 @@
 //! fences this cluster too until the last step. A failed attempt can therefore simply be repeated.
 
 use broker_client::json_api::tier::{RestoreMode, RestoreReport, RestoreRequest, TopicReport};
-use broker_tier::Tier;
 use broker_tier::owner::{OwnerState, read_markers, take_over};
 use controller::MetadataImage;
 use controller::acl::{LITERAL, RESOURCE_TYPES, WILDCARD, code_name};
 use controller::command::{RestoreStep, RestoredPartition, RestoredTopic};
 use controller::config_rules::ConfigMap;
-use controller::features::tier::image::{BucketOwner, LEADER_EPOCH_GAP, ManifestPointer};
+use controller::features::tier::image::{
+    BucketOwner, IncompleteTransaction, LEADER_EPOCH_GAP, ManifestPointer, PartitionId,
+};
 use controller::image::security::AccessControlEntry;
 use controller::image::topics::TopicImage;
 use protocol_codec::LeaderEpoch;
 
 use super::{batches, check_owner_stopped, checks_owner, submit};
-use crate::access;
 use crate::error::RestoreError;
+use crate::node::Node;
 use crate::plan::{self, list_warning, manifest_warnings};
 use crate::source::{Backup, Manifests, Rules, read_backup, read_manifests_of};
+use crate::{access, transactions};
 
 /// The prefixes of the configs that an existing topic takes from the newer backup. Old values could delete its records.
 const CONFIG_PREFIXES: [&str; 4] = ["remote.", "retention.", "local.retention.", "cleanup.policy"];
@@ -29,6 +31,8 @@ const NOTE: &str = "Only tiered topics change. Committed offsets, other topics a
 
 struct Plan {
     topics: Vec<RestoredTopic>,
+    /// The transactions to abort.
+    incomplete: Vec<(PartitionId, IncompleteTransaction)>,
     /// The ACLs of the topics to create.
     acls: Vec<AccessControlEntry>,
     manifests: Manifests,
@@ -40,7 +44,7 @@ struct Plan {
 /// # Errors
 /// [`RestoreError::Incomplete`] if the bucket or the cluster may have been changed.
 pub(super) async fn restore(
-    tier: &Tier,
+    node: &Node<'_>,
     request: &RestoreRequest,
     dry_run: bool,
 ) -> Result<RestoreReport, RestoreError> {
@@ -49,37 +53,41 @@ pub(super) async fn restore(
             "--reclaim cannot be combined with --read-only".to_owned(),
         ));
     }
+    let tier = node.tier;
     tier.refresh_owner().await?;
     let state = tier.owner_state();
     let has_lost_bucket = matches!(state, OwnerState::Fenced { .. } | OwnerState::RolledBack(_));
     let previous = tier.image().tier.writing_owner().filter(|_| has_lost_bucket);
     let previous = previous.ok_or(RestoreError::NothingToReclaim { state: state.to_string() })?;
     let backup = read_backup(tier.bucket(), &[], None).await?;
-    let preview = plan(tier, &backup, request, previous, 1).await?;
+    let preview = plan(node, &backup, request, previous, 1).await?;
     if checks_owner(request) {
         check_owner_stopped(tier, &backup).await?;
     }
     if dry_run {
         return Ok(preview.report);
     }
-    let result = execute(tier, request, previous).await;
+    let result = execute(node, request, previous).await;
     result.map_err(|error| RestoreError::Incomplete(Box::new(error)))
 }
 
 async fn execute(
-    tier: &Tier,
+    node: &Node<'_>,
     request: &RestoreRequest,
     previous: BucketOwner,
 ) -> Result<RestoreReport, RestoreError> {
+    let tier = node.tier;
     let owner = take_over(tier.bucket(), tier.random_uuid()).await?;
     let backup = read_backup(tier.bucket(), &[], None).await?;
     let generations = owner.generation.saturating_sub(previous.generation);
-    let Plan { topics, acls, manifests, report } =
-        plan(tier, &backup, request, previous, generations).await?;
+    let Plan { topics, incomplete, acls, manifests, report } =
+        plan(node, &backup, request, previous, generations).await?;
     manifests.store(tier.bucket()).await?;
     access::restore_acls(tier.controller(), Some(owner), &acls).await?;
-    for batch in batches(topics) {
-        submit(tier, Some(owner), RestoreStep::Adopt(batch)).await?;
+    for topics in batches(topics) {
+        let mut incomplete = incomplete.clone();
+        incomplete.retain(|((id, _), _)| topics.iter().any(|topic| topic.id == *id));
+        submit(tier, Some(owner), RestoreStep::Adopt { topics, incomplete }).await?;
     }
     if read_markers(tier.bucket()).await?.last() != Some(&owner) {
         return Err(RestoreError::TakenOver { url: tier.bucket().url().to_owned() });
@@ -90,12 +98,13 @@ async fn execute(
 
 /// `generations` is the distance between the generation of `previous` and the new one.
 async fn plan(
-    tier: &Tier,
+    node: &Node<'_>,
     backup: &Backup,
     request: &RestoreRequest,
     previous: BucketOwner,
     generations: u64,
 ) -> Result<Plan, RestoreError> {
+    let tier = node.tier;
     let current = &*tier.image();
     let is_newer = backup.key.generation == previous.generation
         && backup.key.position() > current.tier.announced_backup;
@@ -125,6 +134,10 @@ async fn plan(
          was rolled back, they are lost, so copy them first",
         planner.replaced,
     ));
+    let extended = with_new_uploads(current, &topics);
+    let incomplete =
+        transactions::find_incomplete(node, &backup.image, &extended, &manifests, &mut warnings)
+            .await?;
     adopted.retain(|topic| current.topics.by_id(&topic.id).is_none());
     let mut acls = access::acls(&backup.image, false);
     acls.retain(|acl| adopted.iter().any(|topic| applies_to(acl, &topic.name)));
@@ -137,7 +150,21 @@ async fn plan(
         notes: vec![NOTE.to_owned()],
         ..RestoreReport::default()
     };
-    Ok(Plan { topics, acls, manifests, report })
+    Ok(Plan { topics, incomplete, acls, manifests, report })
+}
+
+/// Keeps only the pointers that end later than in `current`. Omits mirror topics, which copy the rest of a transaction from
+/// their source.
+fn with_new_uploads(current: &MetadataImage, topics: &[RestoredTopic]) -> Vec<RestoredTopic> {
+    let mut topics = topics.to_vec();
+    topics.retain(|topic| current.mirrors.read_only(&topic.id).is_none());
+    for topic in &mut topics {
+        for (index, partition) in (0..).zip(&mut topic.partitions) {
+            let uploaded = current.tier.pointer((topic.id, index)).end_offset;
+            partition.pointer = partition.pointer.filter(|it| it.end_offset > uploaded);
+        }
+    }
+    topics
 }
 
 fn tiered_topics(image: &MetadataImage) -> Vec<&TopicImage> {

@@ -1,7 +1,7 @@
 //! The keys of the backups of schedule partitions.
 //!
 //! ```text
-//! topics/<topic id>/schedule-<partition>/<leader epoch>-<sequence>-<random>-<part>-<end offset>
+//! topics/<topic id>/schedule-<partition>/<leader epoch>-<sequence>-<random>-<part>-<end offset + 1>
 //! ```
 //!
 //! A restore raises all leader epochs, so a fenced cluster cannot replace a backup of its successor.
@@ -29,8 +29,8 @@ pub struct ScheduleKey {
     pub copy: CopyId,
     /// The first part has the number 0.
     pub part: u64,
-    /// The last stable offset if the copy has reached it with this part, or else 0.
-    pub end_offset: i64,
+    /// The last stable offset if the copy has reached it with this part. The key has 0 for `None`.
+    pub end_offset: Option<i64>,
 }
 
 impl ScheduleKey {
@@ -43,7 +43,7 @@ impl ScheduleKey {
             partition: (topic_id.parse().ok()?, index.parse().ok()?),
             copy: CopyId { leader_epoch: epoch.try_into().ok()?, sequence, random },
             part,
-            end_offset: end_offset.try_into().ok()?,
+            end_offset: end_offset.checked_sub(1).map(i64::try_from).transpose().ok()?,
         };
         Some(parsed).filter(|parsed| parsed.to_string() == key)
     }
@@ -60,7 +60,7 @@ impl ScheduleKey {
     pub fn newest_complete(keys: &[Self]) -> &[Self] {
         let newest = keys.chunk_by(|a, b| a.copy == b.copy).rev().find_map(|parts| {
             let count = (0..).zip(parts).take_while(|(part, key)| key.part == *part).count();
-            parts.get(..=parts.get(..count)?.iter().rposition(|key| key.end_offset > 0)?)
+            parts.get(..=parts.get(..count)?.iter().rposition(|key| key.end_offset.is_some())?)
         });
         newest.unwrap_or_default()
     }
@@ -74,7 +74,8 @@ impl fmt::Display for ScheduleKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { partition, copy: CopyId { leader_epoch, sequence, random }, part, end_offset } =
             *self;
-        write!(f, "{}{leader_epoch}-{sequence}-{random}-{part}-{end_offset}", prefix(partition))
+        let end = end_offset.map_or(0, |offset| offset.saturating_add(1));
+        write!(f, "{}{leader_epoch}-{sequence}-{random}-{part}-{end}", prefix(partition))
     }
 }
 

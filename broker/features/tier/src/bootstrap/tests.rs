@@ -62,7 +62,7 @@ async fn upload_part_of_a_transaction(broker: &TestBroker, committed: bool) {
 
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_and_open_transactions() {
-    let broker = TestBroker::start(1, &[]).await;
+    let broker = TestBroker::start(1, &["follower.fetch.last.tiered.offset.enable=true"]).await;
     upload_part_of_a_transaction(&broker, true).await;
     broker.store.set_hook(|_| Fault::Fail);
     let tier = broker.add_node(BrokerId(2));
@@ -79,7 +79,7 @@ async fn a_bootstrap_outlasts_an_outage_and_keeps_producers_and_open_transaction
     assert_eq!((step, log.log_end_offset()), (BootstrapStep::Fetch, Offset::ZERO));
 
     broker.store.clear_hook();
-    bootstrap.require(BootstrapRole::Follower);
+    bootstrap.require(BootstrapRole::Follower(Offset(1)));
     while let BootstrapStep::Wait(time) = bootstrap.advance(&log, EPOCH) {
         sleep(time).await;
     }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use controller::command::{PartitionRef, SkipLeaderEpochs};
 use controller::features::tier::image::ManifestPointer;
 use protocol_codec::{LeaderEpoch, Offset};
-use storage::remote::Manifest;
+use storage::remote::{Manifest, ObjectKey, ObjectKind, partition_prefix};
 use storage::{Export, Log};
 
 use super::plan;
@@ -21,6 +22,8 @@ pub(super) struct JobState {
     /// Whether the last attempt could not read the log. Garbage collection keeps the parts that each attempt stores
     /// before a corrupt batch, so the next one verifies the log first.
     pub(super) must_verify: bool,
+    /// Whether the bucket may have uploads from a history that a start from old disks has abandoned.
+    pub(super) must_list: bool,
     /// The offset that the first commit of a compacted log must reach, after the leader epoch and pointer version to
     /// which it applies.
     first_commit_end: Option<((LeaderEpoch, u64), Offset)>,
@@ -102,6 +105,30 @@ struct Draft {
     pointer: ManifestPointer,
 }
 
+/// Skips the leader epochs of manifests that this cluster wrote after its disks were copied, because a restore would prefer
+/// them to the new ones. This leader has written none in its epoch, and an upload that a crash interrupted has a lower one.
+async fn outrank_abandoned_uploads(tier: &Tier, writer: &ManifestWriter) -> Result<(), TierError> {
+    let LedPartition { key, leader_epoch, log } = writer.partition();
+    let objects = tier.bucket().list(&partition_prefix(key.0, key.1)).await?;
+    let keys = objects.iter().filter_map(|object| ObjectKey::parse(&object.key));
+    let version = writer.pointer().version;
+    let later = keys.filter(|it| it.kind == ObjectKind::Manifest && it.id.version > version);
+    let highest = later.map(|it| it.id.leader_epoch).max();
+    let Some(used) = highest.filter(|used| used >= leader_epoch) else { return Ok(()) };
+    let partition =
+        PartitionRef { topic: log.topic_partition().topic.clone(), partition_id: key.1 };
+    let ahead = Some((partition, LeaderEpoch(used.0.saturating_add(1))));
+    let command = SkipLeaderEpochs { broker_id: tier.node_id(), is_restored: false, ahead };
+    if tier.controller().submit(command).await? == 0 {
+        return Ok(());
+    }
+    tracing::warn!(
+        partition = %log.topic_partition(),
+        "Skipped the leader epochs of uploads that are newer than the metadata, which was restored or copied"
+    );
+    Err(TierError::NotLeader)
+}
+
 /// Stores the objects of the partition's next commit. Returns `None` if nothing has to change.
 pub(super) async fn prepare(
     tier: &Arc<Tier>,
@@ -109,6 +136,10 @@ pub(super) async fn prepare(
     state: &mut JobState,
 ) -> Result<Option<PreparedCommit>, TierError> {
     let writer = tier.writer(key).await?;
+    if state.must_list {
+        outrank_abandoned_uploads(tier, &writer).await?;
+        state.must_list = false;
+    }
     let (old, log) = (*writer.pointer(), writer.partition().log.clone());
     let from = next_offset(&log, &old);
     if must_await_followers(&log, &old, from) {

@@ -36,6 +36,9 @@ pub enum TierRequest {
     RestoreOffsets(Vec<GroupOffsets>),
     /// Returns whether the leader of a schedule partition has restored its pending records. It needs ClusterAction.
     IsScheduleRestored { topic: String, partition: i32 },
+    /// Returns whether the leader's log commits the transaction that a producer has open at `offset`. It needs
+    /// ClusterAction.
+    HasCommitMarker { topic_id: Uuid, partition: i32, producer_id: i64, offset: i64 },
 }
 
 impl JsonRequest for TierRequest {

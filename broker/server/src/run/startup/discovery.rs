@@ -170,6 +170,7 @@ impl ClusterSearch<'_> {
             new_cluster_id: random.to_string().into(),
             has_logs: locked.has_logs(),
             is_corrupt,
+            is_formatted: locked.is_metadata_dir_formatted(),
         };
         let expects_unlisted =
             config.controller.quorum_kind == QuorumKind::Dynamic || !config.roles.is_broker();

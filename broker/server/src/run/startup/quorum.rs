@@ -125,6 +125,7 @@ impl StartupQuorum {
             disk_hang_timeout_ms: settings.storage.disk_hang_timeout_ms,
             device: storage::fs::watch::BlockDevice::of(metadata_dir),
             snapshot_bytes: given.unwrap_or(ControllerConfig::SNAPSHOT_BYTES_DEFAULT),
+            snapshot_interval_ms: settings.controller.metadata_log_max_snapshot_interval_ms,
         };
         if let QuorumRole::Observer = self.role {
             return Ok(ControllerNode::observe(controller_config, listener, peers)?);

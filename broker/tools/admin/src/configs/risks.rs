@@ -58,7 +58,7 @@ pub fn warning(key: &str, old: Option<&str>, new: Option<&str>) -> Option<String
         }
         "remote.storage.enable" if adds("false") => {
             "deletes all remote records. Records without a local copy are lost. That includes compacted \
-             records, and those that were uploaded before all current replicas were created"
+             records, restored records, and those that new replicas have skipped"
         }
         "unclean.leader.election.enable" if adds("true") => {
             "can elect an out-of-sync replica, which loses the acknowledged records that it lacks"

@@ -286,6 +286,10 @@ impl File for FaultyFile {
         self.inner.write_back_range(position, bytes, mode)
     }
 
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        self.inner.evict_clean_pages()
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.fs.check(Op::SetLen, &self.path)?;
         self.inner.set_len(len)

@@ -99,9 +99,7 @@ impl MemFs {
 
     /// Makes reads return the contents of the disk instead of the bytes of failed writebacks.
     pub fn evict_clean_pages(&self) {
-        self.root
-            .lock()
-            .visit_files(Path::new("/"), &mut |path, file| file.evict_clean_pages(path));
+        self.root.lock().visit_files(Path::new("/"), &mut |_, file| file.evict());
     }
 
     fn dir(&self, path: &Path) -> io::Result<Arc<Mutex<MemDir>>> {

@@ -168,6 +168,10 @@ impl File for RealFile {
         }
     }
 
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        platform::evict_clean_pages(&self.0)
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
     }

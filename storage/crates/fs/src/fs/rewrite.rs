@@ -11,26 +11,36 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{File, Fs, OpenMode, write_all_at};
+use super::{File, Fs, OpenMode, read_at_most, write_all_at};
 
 /// A [`Rewriter`] writes once it has collected this many bytes.
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Writes `bytes`, which were read at `position`, to the same place, so that the next fsync covers them.
 ///
-/// A full disk is not an error, because a node must start to free space. Only copy-on-write file systems need space for
-/// an overwrite, and they do not keep clean pages that differ from the disk.
+/// A copy-on-write file system needs space even for an overwrite, but a node must start to free space. On a full disk,
+/// it is therefore enough that the disk already has the bytes.
 ///
 /// # Errors
-/// Returns any other I/O error.
+/// Returns any other I/O error, or that of the full disk if it lacks the bytes.
 pub fn rewrite_at(file: &dyn File, bytes: &[u8], position: u64) -> io::Result<()> {
     match write_all_at(file, &mut [IoSlice::new(bytes)], position) {
         Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-            tracing::warn!(%error, "Cannot write recovered data again, so it is only fsynced");
-            Ok(())
+            is_on_disk(file, bytes, position)?.then_some(()).ok_or(error)
         }
         written => written,
     }
+}
+
+/// Fsyncs `file`, and returns whether the disk is then known to have `bytes` at `position`.
+fn is_on_disk(file: &dyn File, bytes: &[u8], position: u64) -> io::Result<bool> {
+    file.sync_data()?;
+    match file.evict_clean_pages() {
+        Err(error) if error.kind() == ErrorKind::Unsupported => return Ok(false),
+        evicted => evicted?,
+    }
+    let mut stored = vec![0; bytes.len()];
+    Ok(read_at_most(file, &mut stored, position)? == bytes.len() && stored == bytes)
 }
 
 /// Combines adjacent ranges of a file into few calls of [`rewrite_at`]. The first of these opens the file.

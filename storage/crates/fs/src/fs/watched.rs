@@ -153,6 +153,10 @@ impl File for WatchedFile {
         })
     }
 
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        self.watch.call(Long, || self.inner.evict_clean_pages())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.watch.call(Short, || self.inner.set_len(len))
     }

@@ -1,6 +1,8 @@
 //! "Starting from a backup of the disks" and "Undo a restore".
 
+use tests::coordinator::retry_transient;
 use tests::runbook::read_all;
+use tests::transactions::Producer;
 
 use super::*;
 
@@ -84,6 +86,50 @@ fn a_node_with_old_metadata_and_current_logs_resumes_its_uploads_and_loses_no_re
     let _ = restore(&node.bootstrap(), &bucket, "--reclaim --yes").ok();
     wait_until_only_remote(client, ORDERS, 30);
     assert_records(client, ORDERS, 0..30);
+}
+
+#[test]
+fn a_transaction_that_was_uploaded_in_part_stays_committed_only_if_the_disks_have_the_rest() {
+    // Without the rest, the log ends with the first record and an abort marker.
+    for (rolled_back, end_offset, visible) in [(".", 2, 0), ("__cluster_metadata-1", 3, 2)] {
+        let bucket = TestBucket::directory();
+        let node = tiered_node(&bucket).with("transaction.state.log.num.partitions", "1");
+        let path: std::path::PathBuf = node.data().join(rolled_back).components().collect();
+        let old = node.scratch().join("old");
+        let broker = node.start();
+        let client = &mut Client::connect(&node.bootstrap());
+        let configs = [("remote.storage.enable", "true"), ("segment.bytes", "1048576")];
+        create_topic(client, "orders", 1, &configs);
+        let _ = Producer::start(client, "cashier");
+        wait_for_backups(client, &bucket);
+        broker.stop();
+        copy(&path, &old);
+
+        let broker = node.start();
+        let client = &mut Client::connect(&node.bootstrap());
+        let mut producer = Producer::start(client, "cashier");
+        assert_eq!(retry_transient(|| producer.add_partition(client, 3, "orders")), 0);
+        // The second record starts a segment, which is never uploaded.
+        for _ in 0..2 {
+            let records = [(tests::schedule::now_ms(), vec![0; 600_000])];
+            assert_eq!(retry_transient(|| producer.append(client, 9, "orders", &records)), 0);
+        }
+        assert_eq!(retry_transient(|| producer.end(client, 3, true)), 0);
+        wait_until_uploaded(client, ORDERS, 1);
+        wait_for_backups(client, &bucket);
+        broker.stop();
+        fs::remove_dir_all(&path).unwrap();
+        copy(&old, &path);
+
+        let _broker = node.start();
+        let client = &mut Client::connect(&node.bootstrap());
+        let report = restore(&node.bootstrap(), &bucket, "--reclaim --yes --force").ok();
+        wait_until("the transaction has a marker", || {
+            list_offset(client, ORDERS, LATEST).ok().filter(|end| *end == end_offset)
+        });
+        assert_eq!(read_all(&node.bootstrap(), "orders").len(), visible);
+        assert_eq!(report.contains("aborted: orders-0 at offset 0"), visible == 0, "{report}");
+    }
 }
 
 #[test]

@@ -1,6 +1,12 @@
 //! Identifiers that the lost cluster has used after its last backup, and that the restored one needs again.
 
-use super::contents::wait_for_backups;
+use tests::cluster::NODES;
+use tests::runbook::assign;
+use tests::schedule::{self, SCHEDULE, TARGET};
+
+use super::super::procedures::copy;
+use super::super::replicas::create_on;
+use super::contents::{has_object, wait_for_backups};
 use super::*;
 
 const ADDED: Partition<'static> = ("orders", 1);
@@ -48,7 +54,7 @@ fn a_partition_that_is_added_again_keeps_only_its_new_records() {
     let client = &mut Client::connect(&second.bootstrap());
     let _ = Cli::anonymous(second.bootstrap()).restore(&bucket, "--yes --force").ok();
     add_partition(&second, client);
-    let records = [(tests::schedule::now_ms(), b"new".to_vec())];
+    let records = [(schedule::now_ms(), b"new".to_vec())];
     let _ = client.call(9, &produce_request(BatchBuilder::new(), ("orders", &[1]), &records));
     wait_until_uploaded(client, ADDED, 1);
     wait_for_backups(client, &bucket);
@@ -61,4 +67,94 @@ fn a_partition_that_is_added_again_keeps_only_its_new_records() {
     assert_eq!(cli.run("consume orders").ok(), "new\n");
     wait_until("the old objects are deleted", || (bucket.keys("topics/").len() == 2).then_some(()));
     assert_contains(&cli.run("log verify --remote orders").ok(), &["No corruption found."]);
+}
+
+#[test]
+fn a_schedule_partition_that_is_added_again_and_stays_empty_revives_no_record() {
+    const PENDING: Partition<'static> = (SCHEDULE, 1);
+    let bucket = TestBucket::directory();
+    let add_partitions = |node: &Node, client: &mut Client| {
+        for topic in [TARGET, SCHEDULE] {
+            let command = format!("topic alter {topic} --partitions 2 --yes");
+            let _ = Cli::anonymous(node.bootstrap()).run(&command).ok();
+        }
+        wait_until("the partition is served", || list_offset(client, PENDING, LATEST).ok());
+    };
+    let first = tiered_node(&bucket);
+    let broker = first.start();
+    let delay = [("barnabas.deliver.delay.ms", "3600000")];
+    schedule::create_topics(&mut Client::connect(&first.bootstrap()), &delay);
+    broker.stop();
+    lose_after(&first, &bucket, |client| {
+        add_partitions(&first, client);
+        produce(client, PENDING, 0..1);
+        let value = String::from_utf8(value_at(0)).unwrap();
+        wait_until("the record has a backup", || {
+            has_object(&bucket, "topics/", &value).then_some(())
+        });
+    });
+
+    let second = tiered_node(&bucket);
+    let broker = second.start();
+    let _ = Cli::anonymous(second.bootstrap()).restore(&bucket, "--yes --force").ok();
+    let client = &mut Client::connect(&second.bootstrap());
+    add_partitions(&second, client);
+    wait_until("the empty partition has a backup", || {
+        bucket.keys("topics/").into_iter().find(|key| key.contains("/schedule-1/1000000-"))
+    });
+    wait_for_backups(client, &bucket);
+    broker.kill();
+
+    let third = tiered_node(&bucket);
+    let _broker = third.start();
+    let _ = Cli::anonymous(third.bootstrap()).restore(&bucket, "--yes --force").ok();
+    let fetched = fetch_at(&mut Client::connect(&third.bootstrap()), PENDING, 0);
+    assert_eq!(fetched.error_code, 0);
+    assert!(records_of(&fetched).iter().all(|(_, value)| *value != value_at(0)));
+}
+
+#[test]
+fn uploads_that_a_start_from_old_disks_has_abandoned_are_not_restored() {
+    let (bucket, disks) = (TestBucket::directory(), tempfile::tempdir().unwrap());
+    let mut cluster = tiered_cluster(&bucket, &[("barnabas.tier.gc.grace.ms", "3600000")]);
+    let upload = |cluster: &Cluster, offsets: Range<i64>| {
+        let client = &mut connect_to_leader(cluster, ORDERS);
+        produce(client, ORDERS, offsets.clone());
+        wait_until_uploaded(client, ORDERS, offsets.end);
+    };
+    let _ = create_on(&cluster, "orders", &NODES, &[]);
+    upload(&cluster, 0..10);
+    wait_for_backups(&mut Client::connect(&cluster.bootstrap_of(1)), &bucket);
+    cluster.stop_together(&NODES);
+    for id in NODES {
+        copy(&cluster.data_of(id), &disks.path().join(id.to_string()));
+    }
+    let backups = bucket.path().join("metadata");
+    copy(&backups, &disks.path().join("backups"));
+
+    // These elections exceed those of the next startup.
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    for replicas in [[2, 3, 1], [3, 1, 2], [1, 2, 3]].repeat(2) {
+        assign(&cluster.bootstrap(), "orders", &[replicas.to_vec()]);
+    }
+    upload(&cluster, 10..20);
+    cluster.stop_together(&NODES);
+    for id in NODES {
+        cluster.wipe(id);
+        copy(&disks.path().join(id.to_string()), &cluster.data_of(id));
+    }
+    fs::remove_dir_all(&backups).unwrap();
+    copy(&disks.path().join("backups"), &backups);
+
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    wait_until("the epochs are skipped", || (topic_id(&cluster, "orders").1 > 1_000).then_some(()));
+    wait_for_backups(&mut Client::connect(&cluster.bootstrap_of(1)), &bucket);
+    drop(cluster);
+    let node = tiered_node(&bucket);
+    let _broker = node.start();
+    let cli = Cli::anonymous(node.bootstrap());
+    let _ = cli.restore(&bucket, "--yes --force").ok();
+    assert_eq!(cli.run("consume orders").ok(), lines(0..10));
 }

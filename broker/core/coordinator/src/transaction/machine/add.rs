@@ -14,6 +14,12 @@ impl TransactionMachine {
         current.is_ok_and(|current| matches!(current.state, TransactionState::Prepare(_)))
     }
 
+    /// Returns whether a topic would reject the marker, so that the transaction could never complete.
+    fn has_read_only_topic(&self, partitions: &Partitions) -> bool {
+        let mut topics = partitions.keys().filter_map(|name| self.image.topics.by_name(name));
+        topics.any(|topic| self.image.mirrors.read_only(&topic.id).is_some())
+    }
+
     pub(super) fn add(&mut self, now: Now, out: &mut Outcome, token: Token, add: AddPartitions) {
         let current = match self.of_producer(&add.transactional_id, add.producer) {
             Ok(current) => current,
@@ -21,6 +27,10 @@ impl TransactionMachine {
         };
         let is_ongoing = current.state == TransactionState::Ongoing;
         if !is_ongoing || !current.contains(&add.partitions) {
+            if self.has_read_only_topic(&add.partitions) {
+                // The retry finds the topic writable, or gets a final error from the request's handler.
+                return out.reply(token, TxnResponse::Done(ErrorCode::ConcurrentTransactions));
+            }
             let mut next = current.into_owned();
             if !is_ongoing {
                 next.state = TransactionState::Ongoing;

@@ -196,6 +196,29 @@ async fn a_follower_that_may_lack_the_tombstone_of_an_uploaded_record_does_not_j
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_has_missed_a_deletion_does_not_join() {
+    let logs = open_logs();
+    let partition = lead(&logs);
+    let log = partition.log().unwrap();
+    append_one_record(log);
+    log.set_committed(CommitLimit::UpTo(Offset(1)));
+    log.delete_records_before(Offset(1)).unwrap();
+    for (confirmed, joins) in [(0, false), (1, true)] {
+        let fetch = FollowerFetch {
+            broker_id: BrokerId(2),
+            broker_epoch: 1,
+            offset: Offset(1),
+            log_start: Some(Offset::ZERO),
+            tags: FollowerTags { confirmed_start: Offset(confirmed), ..FollowerTags::default() },
+            is_disk_full: false,
+            is_isr_eligible: true,
+        };
+        partition.follower_fetched(log, fetch, &LastFetch::default()).unwrap();
+        assert_eq!(partition.shared.isr_changes.has_pending(), joins);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lagging_follower_keeps_the_files_of_records_that_only_the_leader_has_deleted() {
     for (confirmed, retention_bytes, losses) in [(-1, -1, 0), (0, -1, 1), (0, 500, 0), (0, 501, 1)]
     {

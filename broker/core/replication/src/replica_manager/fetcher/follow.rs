@@ -33,8 +33,8 @@ pub(crate) enum Followup {
     Truncate {
         to: Offset,
     },
-    /// The next records are only in tiered storage, so the log needs a [`Bootstrap`].
-    Bootstrap,
+    /// The records below this offset are only in tiered storage, so the log needs a [`Bootstrap`].
+    Bootstrap(Offset),
 }
 
 /// The state of the leader's log in one response.
@@ -130,7 +130,10 @@ impl Partition {
                 offset,
                 "no local record is known to match the leader's log",
             ),
-            FollowerAction::Bootstrap => Followup::Bootstrap,
+            FollowerAction::Bootstrap => leader
+                .tags
+                .local_start
+                .map_or(Followup::Backoff(RETRY_BACKOFF), Followup::Bootstrap),
             FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
                 Followup::Backoff(RETRY_BACKOFF)
             }

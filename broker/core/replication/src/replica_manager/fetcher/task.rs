@@ -408,10 +408,13 @@ impl ReplicaFetcher {
                 }
             }
             Followup::Backoff(time) => self.pause(key, time),
-            Followup::Bootstrap => {
+            Followup::Bootstrap(leader_start) => {
                 if let Some(remote) = &self.node.remote_log {
                     let new = || remote.clone().bootstrap(key);
-                    self.bootstraps.entry(key).or_insert_with(new).require(BootstrapRole::Follower);
+                    self.bootstraps
+                        .entry(key)
+                        .or_insert_with(new)
+                        .require(BootstrapRole::Follower(leader_start));
                 }
                 // The local metadata may not show the leader's last upload yet.
                 self.pause(key, RETRY_BACKOFF);

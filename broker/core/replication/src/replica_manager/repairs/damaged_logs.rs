@@ -1,4 +1,5 @@
-//! Reopens the logs that were too damaged to open at startup. See docs/internals/repair.md.
+//! Reopens the logs that were too damaged to open at startup, or were in two log directories. See
+//! docs/internals/repair.md.
 //!
 //! Invariant: a log loses durable records only while another broker leads its partition, and while metadata that
 //! includes the registration of this process shows the replica outside the ISR and the ELR. Without a log, the replica
@@ -40,7 +41,7 @@ impl ReplicaManager {
         config: &Arc<LogConfig>,
         open: impl FnOnce() -> Result<Arc<Log>, CreateLogError>,
     ) -> Option<Arc<Log>> {
-        if !self.logs.is_damaged(partition) {
+        if !self.logs.is_damaged(partition) && !self.logs.has_duplicates(partition) {
             return None;
         }
         let is_replicated = topic.partition(partition.partition)?.replicas.len() > 1;
@@ -114,8 +115,13 @@ impl ReplicaManager {
         let offline = replicas.partitions.get_mut(usize::try_from(name.partition).ok()?)?.take()?;
         let config: Arc<LogConfig> = self.shared.repairs.unopened.lock().get(name)?.clone();
         let request = self.reopening(name, topic.id, &config, AllowedLoss::Tail);
-        // A job that a hung disk has delayed may have reopened the log already.
-        let is_open = || self.logs.reopen_damaged(request) || !self.logs.is_damaged(name);
+        let is_open = || {
+            if self.logs.has_duplicates(name) {
+                return self.logs.mark_stray(name).is_ok() && !self.logs.has_duplicates(name);
+            }
+            // A job that a hung disk has delayed may have reopened the log already.
+            self.logs.reopen_damaged(request) || !self.logs.is_damaged(name)
+        };
         (offline.log().is_none() && self.may_lose_tail(image, name) && is_open()).then_some(())?;
         self.shared.repairs.unopened.lock().remove(name);
         let id = (topic.id, name.partition);

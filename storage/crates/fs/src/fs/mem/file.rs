@@ -62,9 +62,9 @@ impl MemFile {
         self.content.lock().has_write_error = false;
     }
 
-    pub(super) fn evict_clean_pages(&self, path: &Path) {
+    pub(super) fn evict(&self) {
         let mut content = self.content.lock();
-        content.live = content.after_power_failure(path, &mut |_, times| times.len());
+        content.live = content.after_power_failure(Path::new(""), &mut |_, times| times.len());
     }
 
     /// Returns a copy of the file as a power failure would leave it.
@@ -180,6 +180,11 @@ impl File for MemFile {
             return Err(rustix::io::Errno::IO.into());
         }
         content.sync();
+        Ok(())
+    }
+
+    fn evict_clean_pages(&self) -> io::Result<()> {
+        self.evict();
         Ok(())
     }
 
