@@ -15,6 +15,7 @@ pub(crate) mod index;
 pub(crate) mod index_checkpoint;
 pub(crate) mod index_checksums;
 mod indexes;
+pub(crate) mod intact;
 pub(crate) mod lazy_files;
 pub(crate) mod open_files;
 pub(crate) mod recover;

@@ -5,19 +5,17 @@
 //! are rebuilt.
 
 use protocol_codec::Offset;
-use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
+use protocol_codec::records::BatchHeader;
 
 use super::index::Index;
 use super::index_checkpoint::IndexCheckpoint;
-use super::scan::BatchAt;
+use super::intact::IntactBatches;
 use super::{BatchInfo, Indexes, Segment, SegmentError, TimestampOffset};
 use crate::files::names::LOG_SUFFIX;
-use crate::fs::{Fs, Rewriter, read_at_most, read_exact_at};
+use crate::fs::{Fs, Rewriter};
 
 /// Kafka's default of `index.interval.bytes`, for indexes that are rebuilt outside a recovery.
 const REBUILD_INTERVAL_BYTES: u64 = 4096;
-/// Size of each read when searching for a valid batch after corrupt data.
-const SEARCH_WINDOW_BYTES: usize = 1 << 20;
 
 /// The result of recovering a segment.
 #[derive(Debug)]
@@ -185,62 +183,12 @@ impl Segment {
         offset_min: Offset,
     ) -> Result<Option<u64>, SegmentError> {
         let file = self.file(fs)?;
-        let end = self.size();
-        let mut window = Vec::new();
-        let mut buffer = Vec::new();
-        let mut start = position;
-        while start + BATCH_OVERHEAD as u64 <= end {
-            let len = (end - start).min(SEARCH_WINDOW_BYTES as u64) as usize;
-            window.resize(len, 0);
-            let read = read_at_most(&*file, &mut window, start).map_err(|e| self.io_error(e))?;
-            window.truncate(read);
-            for (at, bytes) in window.windows(BATCH_OVERHEAD).enumerate() {
-                let position = start + at as u64;
-                let Some(header) = self.plausible_header(bytes, offset_min, end - position) else {
-                    continue;
-                };
-                if self.verify(fs, &BatchAt { position, header }, &mut buffer).is_ok() {
-                    return Ok(Some(position));
-                }
+        let mut batches = IntactBatches::new(&*file, self.base_offset, position..self.size());
+        while let Some(batch) = batches.next().map_err(|error| self.io_error(error))? {
+            if Offset(batch.header.base_offset) >= offset_min {
+                return Ok(Some(batch.position));
             }
-            if read < BATCH_OVERHEAD {
-                break;
-            }
-            start += (read - (BATCH_OVERHEAD - 1)) as u64;
         }
         Ok(None)
-    }
-
-    /// Returns the header at the start of `bytes` if it could belong to a batch of this segment.
-    fn plausible_header(
-        &self,
-        bytes: &[u8],
-        offset_min: Offset,
-        remaining: u64,
-    ) -> Option<BatchHeader> {
-        // The magic byte alone rules out almost all positions.
-        if bytes.get(16) != Some(&2) {
-            return None;
-        }
-        let header = BatchHeader::read(bytes).ok()?;
-        let fits = header.size() as u64 <= remaining;
-        let in_order = Offset(header.base_offset) >= offset_min
-            && header.last_offset_delta >= 0
-            && super::relative(self.base_offset, Offset(header.last_offset())).is_some();
-        (fits && in_order && header.records_count >= 0).then_some(header)
-    }
-
-    fn verify(
-        &self,
-        fs: &dyn Fs,
-        batch: &BatchAt,
-        buffer: &mut Vec<u8>,
-    ) -> Result<(), SegmentError> {
-        buffer.resize(batch.header.size(), 0);
-        read_exact_at(&*self.file(fs)?, buffer, batch.position)
-            .map_err(|error| self.io_error(error))?;
-        BatchView::read(buffer)
-            .and_then(|view| view.verify_checksum())
-            .map_err(|error| self.corrupt(batch.position, error))
     }
 }

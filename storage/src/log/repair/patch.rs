@@ -4,7 +4,8 @@
 //! records. Mixing the results of two cleaners could revive a deleted key. A compacted segment therefore takes a batch
 //! only if the damaged one has its CRC or its contents, or if the recorded checksum of the file will verify the result.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,9 +15,10 @@ use protocol_codec::{LeaderEpoch, Offset};
 use super::RepairLogError;
 use crate::files::damaged;
 use crate::files::names::LOG_SUFFIX;
-use crate::fs::{OpenMode, read_at_most, write_all_at};
+use crate::fs::{File, Fs, OpenMode, read_at_most, write_all_at};
 use crate::log::Log;
 use crate::log::job::LogJob;
+use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::log::recover::saved_tail::SavedTail;
 use crate::segment::Segment;
 use crate::segment::health::{Damage, DamageKind};
@@ -28,13 +30,23 @@ const COVERED_FROM: usize = 21;
 
 /// The batches that continue the repair of a damage.
 #[derive(Debug)]
-struct Patch {
-    bytes: Vec<u8>,
+pub(super) struct Patch {
+    pub(super) bytes: Vec<u8>,
     next_offset: Offset,
     /// Whether `bytes` differ from the file.
-    has_changes: bool,
+    pub(super) has_changes: bool,
     /// Whether the other replica has no further records in the damaged range.
     is_complete: bool,
+}
+
+/// A damage, and what is known about the batches that belong there.
+#[derive(Debug)]
+pub(super) struct PatchTarget<'a> {
+    pub(super) file: &'a dyn File,
+    pub(super) damage: &'a Damage,
+    pub(super) epochs: &'a LeaderEpochCache,
+    /// Whether the offset and the leader epoch may not identify a batch.
+    pub(super) is_ambiguous: bool,
 }
 
 impl LogJob<'_> {
@@ -55,7 +67,14 @@ impl LogJob<'_> {
         if damage.kind == DamageKind::Unlocated {
             return Ok(false);
         }
-        let patch = self.select_batches(segment, &damage, records)?;
+        let epochs = self.writer.lock().epochs.clone();
+        let target = PatchTarget {
+            file: &*segment.file(self.fs())?,
+            damage: &damage,
+            epochs: &epochs,
+            is_ambiguous: self.may_be_compacted(),
+        };
+        let patch = target.select_batches(records).map_err(|error| segment.io_error(error))?;
         if patch.bytes.is_empty() {
             return Ok(false);
         }
@@ -79,17 +98,13 @@ impl LogJob<'_> {
     }
 }
 
-impl Log {
-    fn select_batches(
-        &self,
-        segment: &Segment,
-        damage: &Damage,
-        records: &Bytes,
-    ) -> Result<Patch, RepairLogError> {
+impl PatchTarget<'_> {
+    /// Returns the batches among `records` that continue the repair.
+    pub(super) fn select_batches(&self, records: &Bytes) -> io::Result<Patch> {
+        let damage = self.damage;
         let (start, next_offset) = damage.next;
         let mut patch =
             Patch { bytes: Vec::new(), next_offset, has_changes: false, is_complete: false };
-        let file = segment.file(self.fs())?;
         let batches = split_batches(records.clone()).map_while(Result::ok);
         let mut consumed = 0;
         for batch in batches.take_while(|batch| batch.view().verify_checksum().is_ok()) {
@@ -102,13 +117,12 @@ impl Log {
             }
             let position = start + patch.bytes.len() as u64;
             let mut own = vec![0; theirs.len()];
-            let read =
-                read_at_most(&*file, &mut own, position).map_err(|it| segment.io_error(it))?;
+            let read = read_at_most(self.file, &mut own, position)?;
             own.truncate(read);
             let fits = Offset(header.base_offset) >= patch.next_offset
                 && Offset(header.next_offset()) <= damage.offsets.end
                 && position + theirs.len() as u64 <= damage.positions.end;
-            if fits && (own == theirs || self.may_replace(damage, &patch, &batch, &own, theirs)) {
+            if fits && (own == theirs || self.may_replace(&patch, &batch, &own, theirs)) {
                 patch.has_changes |= own != theirs;
                 patch.bytes.extend_from_slice(theirs);
                 patch.next_offset = Offset(header.next_offset());
@@ -118,22 +132,16 @@ impl Log {
     }
 
     /// Returns whether `batch`, whose bytes are `theirs`, is the one that belongs at the place of the bytes `own`.
-    fn may_replace(
-        &self,
-        damage: &Damage,
-        patch: &Patch,
-        batch: &Batch,
-        own: &[u8],
-        theirs: &[u8],
-    ) -> bool {
+    fn may_replace(&self, patch: &Patch, batch: &Batch, own: &[u8], theirs: &[u8]) -> bool {
+        let damage = self.damage;
         let header = batch.header();
-        let epoch = self.epoch_for_offset(Offset(header.last_offset()));
+        let epoch = self.epochs.epoch_for_offset(Offset(header.last_offset()));
         if epoch != LeaderEpoch::from_wire(header.partition_leader_epoch) {
             return false;
         }
         let has_same_contents = own.get(CRC) == theirs.get(CRC)
             || own.get(COVERED_FROM..) == theirs.get(COVERED_FROM..);
-        if self.may_be_compacted() {
+        if self.is_ambiguous {
             let has_checksum = damage.positions.end != u64::MAX;
             return has_same_contents && own.get(BASE_OFFSET) == theirs.get(BASE_OFFSET)
                 || own.len() < theirs.len() && has_checksum;
@@ -142,22 +150,36 @@ impl Log {
         Offset(header.base_offset) == patch.next_offset
             && (damage.kind == DamageKind::Invalid || own.is_empty() || has_same_contents)
     }
+}
 
+/// Overwrites the segment file at `path` from `start` on, and sets the old bytes aside. The caller fsyncs the file and
+/// its directory.
+pub(super) fn overwrite_file(
+    fs: &dyn Fs,
+    (path, file): (&Path, &dyn File),
+    start: u64,
+    bytes: &[u8],
+) -> io::Result<()> {
+    let end = fs.metadata(path)?.len.min(start + bytes.len() as u64);
+    if start < end {
+        let mut saved = SavedTail::unlimited();
+        saved.copy(fs, path, file, start, end)?;
+        for path in saved.into_files() {
+            damaged::set_aside(fs, &path)?;
+        }
+    }
+    write_all_at(file, &mut [IoSlice::new(bytes)], start)
+}
+
+impl Log {
     fn overwrite(&self, segment: &Segment, start: u64, bytes: &[u8]) -> Result<(), RepairLogError> {
         let end = start + bytes.len() as u64;
         if end > segment.size() && self.dir().is_full() {
             return Err(RepairLogError::DiskUnavailable);
         }
         let file = segment.file(self.fs())?;
-        if start < segment.size() {
-            let mut saved = SavedTail::unlimited();
-            let path = segment.path(LOG_SUFFIX);
-            self.check_write(saved.copy(self.fs(), &path, &*file, start, end.min(segment.size())))?;
-            for path in saved.into_files() {
-                self.check_write(damaged::set_aside(self.fs(), &path))?;
-            }
-        }
-        self.check_write(write_all_at(&*file, &mut [IoSlice::new(bytes)], start))?;
+        let path = segment.path(LOG_SUFFIX);
+        self.check_write(overwrite_file(self.fs(), (&path, &*file), start, bytes))?;
         let file_guard = self.file_lock.lock();
         let synced = file.sync_data().and_then(|()| self.fs().sync_dir(self.path()));
         drop(file_guard);
@@ -174,7 +196,7 @@ impl Log {
         match self.fs().metadata(&path) {
             Ok(found) if found.len >= segment.size() => return Ok(()),
             Ok(_) => {}
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
             // The open file has bytes that only its fsync can publish.
             Err(error) if !writer.durability.is_sealed(segment.base_offset()) => {
                 return Err(error.into());
