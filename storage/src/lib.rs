@@ -68,6 +68,7 @@ pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
 pub use log::read::{LogSlices, ReadError};
+pub use log::repair::unopened::Hole;
 pub use log::repair::{RepairLogError, Repaired};
 pub use log::replication_view::ReplicationView;
 pub use log::tiering::{RemoteAgreement, RemoteRange};

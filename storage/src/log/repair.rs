@@ -13,10 +13,12 @@
 //! | `check.rs` | verifying batches, for inspections, the scrubber and reads |
 //! | `patch.rs` | overwriting damaged bytes with the batches of another replica |
 //! | `rebuild.rs` | rebuilding indexes and leader epochs from the batches |
+//! | `unopened.rs` | patching a log that has failed to open, and reading its intact batches |
 
 mod check;
 mod patch;
 mod rebuild;
+pub(crate) mod unopened;
 
 use std::io;
 use std::sync::Arc;

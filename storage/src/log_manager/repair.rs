@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::task::Waker;
 
+use bytes::Bytes;
 use protocol_codec::{Offset, Uuid};
 use storage_types::LogConfig;
 
@@ -19,15 +20,19 @@ use crate::files::checkpoint::offsets::{
 };
 use crate::files::damaged::{self, JOURNAL_LOST_FILE};
 use crate::files::partition_metadata::{self, PARTITION_METADATA_FILE};
+use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{Fs, OpenMode};
 use crate::journal::{JOURNAL_FILE, PartitionKey};
 use crate::log::Log;
+use crate::log::read::LogSlices;
 use crate::log::recover::{OpenLogError, OpenLogParams, salvage};
+use crate::log::repair::RepairLogError;
+use crate::log::repair::unopened::{self, Hole};
 
 /// The records that reopening a damaged log may lose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AllowedLoss {
-    /// None. Only a log whose missing segments can be repaired in place is opened.
+    /// None. Only a log that has been patched, or whose missing segments can be repaired in place, is opened.
     Nothing,
     /// All records from the first damage on. Another replica must have them, and this one must not be electable.
     Tail,
@@ -40,6 +45,8 @@ pub struct Reopening {
     pub topic_id: Uuid,
     pub config: Arc<LogConfig>,
     pub allowed_loss: AllowedLoss,
+    /// Whether [`LogManager::patch_hole`] has changed the log since it failed to open.
+    pub is_patched: bool,
     pub now_ms: i64,
 }
 
@@ -89,10 +96,79 @@ impl LogManager {
         entry.log.mark_deleted();
     }
 
+    /// Returns the first hole of a log for which [`LogManager::is_damaged`] is true, or `None` if no intact batch follows
+    /// its damage. This reads the last segments completely.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the log directory is hung.
+    pub fn find_hole(&self, request: &Reopening) -> Result<Option<Hole>, RepairLogError> {
+        let Some(dir) = self.dir_of_damaged(&request.partition) else { return Ok(None) };
+        if dir.log_dir().is_hung() {
+            return Err(RepairLogError::DiskUnavailable);
+        }
+        Ok(run_blocking(Latency::Long, || Hole::find(dir.fs(), &dir.reopen_params(request)))?)
+    }
+
+    /// Fills `hole` with the `records` that another replica has from [`Hole::offset`] on, and returns whether they were
+    /// usable. The overwritten bytes are kept in a file. A part of the hole may remain.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the log directory is hung.
+    pub fn patch_hole(
+        self: &Arc<Self>,
+        request: Reopening,
+        hole: Hole,
+        records: Bytes,
+    ) -> Result<bool, RepairLogError> {
+        let Some(dir) = self.dir_of_damaged(&request.partition) else { return Ok(false) };
+        let manager = Arc::clone(self);
+        let job = move || {
+            let dir = manager.dir_of_damaged(&request.partition).filter(|_| !manager.is_closed());
+            let Some(dir) = dir else { return Ok(false) };
+            let patched = hole.patch(dir.fs(), &dir.reopen_params(&request), &records);
+            patched.inspect_err(|it| dir.log_dir().handle_write_error(it, "repair of a log"))
+        };
+        Ok(dir.log_dir().io().run_job(job).ok_or(RepairLogError::DiskUnavailable)??)
+    }
+
+    /// Returns verified batches from `offset` on that no read of a [`Log`] returns: those of a damaged log, or those
+    /// that a repair has set aside. Their size is at most `max_bytes`, unless the first batch is larger. Their leader
+    /// epochs are not verified.
+    ///
+    /// # Errors
+    /// Returns any I/O error.
+    pub fn read_intact(
+        &self,
+        (partition, topic_id): (&TopicPartition, Uuid),
+        offset: Offset,
+        max_bytes: usize,
+    ) -> io::Result<LogSlices> {
+        let open = self
+            .logs
+            .read()
+            .by_partition
+            .get(partition)
+            .and_then(|entry| (entry.topic_id == Some(topic_id)).then_some((entry.dir, false)));
+        let damaged = self.damaged_log(partition).filter(|(it, _)| it.topic_id == Some(topic_id));
+        let mut slices = LogSlices::default();
+        if let Some((index, is_unopened)) = open.or(damaged.map(|(_, index)| (index, true)))
+            && let Some(dir) = self.dirs.get(index).filter(|dir| !dir.log_dir().is_hung())
+        {
+            let path = dir.log_dir().path().join(partition.dir_name());
+            let read = || unopened::read_intact(dir.fs(), &path, is_unopened, (offset, max_bytes));
+            slices.regions.extend(run_blocking(Latency::Long, read)?);
+        }
+        Ok(slices)
+    }
+
+    fn dir_of_damaged(&self, partition: &TopicPartition) -> Option<&ManagedDir> {
+        self.dirs.get(self.damaged_log(partition)?.1)
+    }
+
     /// Tries to open a damaged log, and returns whether [`LogManager::get_or_create`] can now succeed. A missing
     /// partition directory becomes a new log. Errors are logged.
     pub fn reopen_damaged(self: &Arc<Self>, request: Reopening) -> bool {
-        let dir = self.damaged_log(&request.partition).and_then(|(_, index)| self.dirs.get(index));
+        let dir = self.dir_of_damaged(&request.partition);
         let Some(dir) = dir.map(ManagedDir::log_dir).filter(|dir| !dir.rejects_appends()) else {
             return false;
         };
@@ -120,7 +196,7 @@ impl LogManager {
         let opened = if *allowed_loss == AllowedLoss::Tail {
             partition_metadata::adopt(dir.fs(), &path, *topic_id).map_err(failed)?;
             Log::open_truncated(&dir.context, &open)
-        } else if salvage::replace_lost_segments(dir.fs(), &path)? {
+        } else if salvage::replace_lost_segments(dir.fs(), &path)? || request.is_patched {
             Log::open(Arc::clone(&dir.context), &open).map(|(log, _)| log)
         } else {
             return Ok(false);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use storage::{LogConfig, TopicPartition};
+use storage::{Hole, LogConfig, TopicPartition};
 use tokio::sync::Notify;
 
 /// The kind of file that a node has repaired.
@@ -32,14 +32,33 @@ pub enum Health {
     NeedsCopy,
 }
 
+/// A log that is too damaged to open.
+#[derive(Clone, Debug)]
+pub(crate) struct UnopenedLog {
+    pub(crate) config: Arc<LogConfig>,
+    pub(crate) step: PatchStep,
+}
+
+/// The progress of patching an [`UnopenedLog`].
+#[derive(Clone, Debug)]
+pub(crate) enum PatchStep {
+    /// The files have not been read since the last change.
+    Searching { is_patched: bool },
+    /// The replicas that may have the missing batches have not all responded.
+    Fetching(Hole),
+    /// All holes are filled.
+    Patched,
+    /// The log has no hole, but does not open, or the other replicas cannot fill this one.
+    Exhausted(Option<Hole>),
+}
+
 /// The repairs of this node.
 #[derive(Debug, Default)]
 pub struct Repairs {
     counts: [AtomicU64; RepairKind::ALL.len()],
     /// The number of open logs with a damaged segment.
     pub(crate) damaged_logs: AtomicUsize,
-    /// The replicas whose log is too damaged to open, with the config for it.
-    pub(crate) unopened: Mutex<BTreeMap<TopicPartition, Arc<LogConfig>>>,
+    pub(crate) unopened: Mutex<BTreeMap<TopicPartition, UnopenedLog>>,
     pub(crate) wake: Notify,
 }
 
@@ -85,6 +104,18 @@ impl Repairs {
     /// Returns the number of repairs of this kind since the node started.
     pub fn count(&self, kind: RepairKind) -> u64 {
         self.counts[kind as usize].load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_step(&self, partition: &TopicPartition, step: PatchStep) {
+        if let Some(log) = self.unopened.lock().get_mut(partition) {
+            log.step = step;
+        }
+    }
+
+    /// Returns whether a log that has failed to open may still be repaired without losing a record.
+    pub(crate) fn is_patching(&self, partition: &TopicPartition) -> bool {
+        let unopened = self.unopened.lock();
+        unopened.get(partition).is_some_and(|log| !matches!(log.step, PatchStep::Exhausted(_)))
     }
 
     /// Returns the number of local replicas that are damaged now.

@@ -313,10 +313,9 @@ impl ReplicaManager {
         for partition in topic.partitions.iter().flatten() {
             partition.update_config(config.clone());
             let mut unopened = self.shared.repairs.unopened.lock();
-            unopened
-                .get_mut(partition.topic_partition())
-                .into_iter()
-                .for_each(|it| *it = config.clone());
+            if let Some(log) = unopened.get_mut(partition.topic_partition()) {
+                log.config = config.clone();
+            }
         }
     }
 

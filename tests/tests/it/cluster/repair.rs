@@ -3,6 +3,7 @@
 //! Each damage gets its own topic, so that one restart covers all of them.
 
 mod small_files;
+mod unopened;
 
 use std::fs;
 use std::os::unix::fs::FileExt;

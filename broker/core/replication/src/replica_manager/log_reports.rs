@@ -79,7 +79,9 @@ impl ReplicaManager {
         let all_dirs_online = self.logs().all_online();
         let report = |replica: &Arc<Partition>| {
             let mut report = replica.log_report(all_dirs_online)?;
+            // A log that may still open can have records that all others lack, so an election must wait for it.
             if replica.log().is_none()
+                && !self.shared.repairs.is_patching(replica.topic_partition())
                 && let Some(high_watermark) =
                     self.logs().damaged_high_watermark(replica.topic_partition())
             {

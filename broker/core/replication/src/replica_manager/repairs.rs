@@ -3,11 +3,13 @@
 //! | file | contents |
 //! |---|---|
 //! | `repairs/segments.rs` | patches the segments of an open log with batches from any replica |
-//! | `repairs/damaged_logs.rs` | reopens a log that has failed to open, once another replica leads |
+//! | `repairs/damaged_logs.rs` | reopens a log that has failed to open |
+//! | `repairs/holes.rs` | patches such a log first, if intact batches follow its damage |
 //!
 //! The task sleeps while no replica is damaged.
 
 mod damaged_logs;
+mod holes;
 mod segments;
 
 use std::collections::BTreeMap;
@@ -52,6 +54,7 @@ impl Repairs {
         let mut logs: BTreeMap<TopicPartition, Work> = BTreeMap::new();
         let mut journals_due = Some(Instant::now() + EXPIRY_INTERVAL);
         while !node.is_draining() {
+            holes::patch_unopened_logs(node, replicas).await;
             let has_unopened = replicas.reopen_damaged_logs(node);
             let mut finished = Vec::new();
             for (partition, work) in logs.iter_mut().filter(|(_, it)| it.due <= Instant::now()) {

@@ -16,7 +16,7 @@ use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
 use node_common::principal::Principal;
-use storage::Log;
+use storage::{Log, LogManager};
 
 use super::reader::{FetchReader, Follower};
 use super::replica_selector::RackAwareSelector;
@@ -226,7 +226,8 @@ fn read_partition(
     };
     let capped = |limit: i32| remaining.min(usize::try_from(limit).unwrap_or(0));
     if wanted.tags.is_repair && params.reader.follower().is_some() {
-        return read_for_repair(partition, wanted.fetch_offset, capped(wanted.max_bytes));
+        let logs = params.broker.replicas().logs();
+        return read_for_repair(logs, partition, wanted.fetch_offset, capped(wanted.max_bytes));
     }
     let (log, leadership) = match params.reader.log_of(partition, wanted.current_leader_epoch) {
         Ok(found) => found,
@@ -300,18 +301,23 @@ fn report_failure(
 
 /// Returns verified batches for the damaged segment of another replica, regardless of the role of this one.
 #[cold]
-fn read_for_repair(partition: &Partition, offset: Offset, max_bytes: usize) -> PartitionRead {
-    let log = match partition.any_log(None) {
-        Ok((log, _)) if !log.is_blocked() => log,
-        _ => return PartitionRead::error(ErrorCode::KafkaStorageError),
-    };
-    match log.read_checked(offset, max_bytes, Offset::MAX, true) {
+fn read_for_repair(
+    logs: &LogManager,
+    partition: &Partition,
+    offset: Offset,
+    max_bytes: usize,
+) -> PartitionRead {
+    let log = partition.any_log(None).ok().filter(|(log, _)| !log.is_blocked());
+    let read = log.and_then(|(log, _)| log.read_checked(offset, max_bytes, Offset::MAX, true).ok());
+    let name = (partition.topic_partition(), partition.topic_id());
+    let read = read.filter(|slices| !slices.is_empty());
+    match read.map_or_else(|| logs.read_intact(name, offset, max_bytes), Ok) {
         Ok(slices) => PartitionRead {
-            data: PartitionData { slices, ..PartitionData::without_records(log) },
-            log_start_offset: Some(log.log_start_offset()),
+            data: PartitionData { slices, ..PartitionData::default() },
+            log_start_offset: Some(offset),
             ..PartitionRead::error(ErrorCode::None)
         },
-        Err(error) => PartitionRead::error(error.error_code()),
+        Err(_) => PartitionRead::error(ErrorCode::KafkaStorageError),
     }
 }
 

@@ -18,7 +18,7 @@ use storage::{
 
 use crate::node::NodeContext;
 use crate::partition::copying::WriteMode;
-use crate::repair::RepairKind;
+use crate::repair::{PatchStep, RepairKind, UnopenedLog};
 use crate::replica_manager::{
     LocalChanges, LocalTopics, PlacementContext, ReplicaManager, TopicReplicas, remote,
 };
@@ -49,12 +49,18 @@ impl ReplicaManager {
         if is_replicated && self.logs.reopen_damaged(request) {
             return open().ok();
         }
-        self.shared.repairs.unopened.lock().insert(partition.clone(), config.clone());
+        let step = if is_replicated {
+            PatchStep::Searching { is_patched: false }
+        } else {
+            PatchStep::Exhausted(None)
+        };
+        let unopened = UnopenedLog { config: config.clone(), step };
+        self.shared.repairs.unopened.lock().entry(partition.clone()).or_insert(unopened);
         self.shared.repairs.wake.notify_one();
         None
     }
 
-    fn reopening(
+    pub(super) fn reopening(
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,
@@ -67,18 +73,19 @@ impl ReplicaManager {
             topic_id,
             config: config.clone(),
             allowed_loss,
+            is_patched: false,
             now_ms,
         }
     }
 
-    /// Reopens the damaged logs that may lose their tail now. Returns whether any remain.
+    /// Reopens the damaged logs that have been patched, or may lose their tail now. Returns whether any remain.
     pub(super) fn reopen_damaged_logs(&self, node: &NodeContext) -> bool {
         let unopened = &self.shared.repairs.unopened;
         let partitions: Vec<TopicPartition> = unopened.lock().keys().cloned().collect();
         for partition in partitions.iter().take_while(|_| !node.is_draining()) {
             if self.is_gone(partition) {
                 unopened.lock().remove(partition);
-            } else if self.may_lose_tail(&node.image(), partition) {
+            } else if self.allowed_loss(&node.image(), partition).is_some() {
                 blocking::allow(|| {
                     let _roles = node.connectivity.lock_roles();
                     let activity = format_args!("reopening the log of {partition}");
@@ -95,17 +102,22 @@ impl ReplicaManager {
         !self.logs.is_damaged(name) && replica.is_none_or(|replica| replica.log().is_some())
     }
 
-    fn may_lose_tail(&self, image: &MetadataImage, partition: &TopicPartition) -> bool {
+    /// Returns what reopening a damaged log may lose, or `None` if it has to wait.
+    fn allowed_loss(&self, image: &MetadataImage, name: &TopicPartition) -> Option<AllowedLoss> {
         let id = self.shared.node_id;
-        let topic = image.topics.by_name(&partition.topic);
-        let registration = topic.and_then(|topic| topic.partition(partition.partition));
-        image.brokers.get(id).is_some_and(|own| own.epoch == self.shared.epoch.get())
-            && registration.is_some_and(|it| {
-                it.has_replica(id) && it.leader.is_some() && !it.is_in_isr_or_elr(id)
-            })
+        image.brokers.get(id).filter(|own| own.epoch == self.shared.epoch.get())?;
+        let registration = image.topics.by_name(&name.topic)?.partition(name.partition)?;
+        // A leader without a log resigns.
+        (registration.has_replica(id) && registration.leader != Some(id)).then_some(())?;
+        let is_expendable = registration.leader.is_some() && !registration.is_in_isr_or_elr(id);
+        match self.shared.repairs.unopened.lock().get(name)?.step {
+            PatchStep::Patched => Some(AllowedLoss::Nothing),
+            PatchStep::Exhausted(_) => is_expendable.then_some(AllowedLoss::Tail),
+            PatchStep::Searching { .. } | PatchStep::Fetching(_) => None,
+        }
     }
 
-    /// Truncates a damaged log, and replaces its offline replica with a follower. The caller holds the lock of the roles.
+    /// Opens a damaged log, and replaces its offline replica with a follower. The caller holds the lock of the roles.
     fn reopen(&self, image: &MetadataImage, name: &TopicPartition) -> Option<()> {
         // An image is published only after the replicas have applied it.
         let is_current = image.last_applied.index >= self.applied_index.load(Ordering::Acquire);
@@ -113,8 +125,11 @@ impl ReplicaManager {
         let mut topics = LocalTopics::clone(&self.topics.load());
         let mut replicas = TopicReplicas::clone(topics.by_id(&topic.id)?);
         let offline = replicas.partitions.get_mut(usize::try_from(name.partition).ok()?)?.take()?;
-        let config: Arc<LogConfig> = self.shared.repairs.unopened.lock().get(name)?.clone();
-        let request = self.reopening(name, topic.id, &config, AllowedLoss::Tail);
+        let config = Arc::clone(&self.shared.repairs.unopened.lock().get(name)?.config);
+        let allowed_loss = self.allowed_loss(image, name).filter(|_| offline.log().is_none())?;
+        let is_patched = allowed_loss == AllowedLoss::Nothing;
+        let request =
+            Reopening { is_patched, ..self.reopening(name, topic.id, &config, allowed_loss) };
         let is_open = || {
             if self.logs.has_duplicates(name) {
                 return self.logs.mark_stray(name).is_ok() && !self.logs.has_duplicates(name);
@@ -122,7 +137,12 @@ impl ReplicaManager {
             // A job that a hung disk has delayed may have reopened the log already.
             self.logs.reopen_damaged(request) || !self.logs.is_damaged(name)
         };
-        (offline.log().is_none() && self.may_lose_tail(image, name) && is_open()).then_some(())?;
+        if !is_open() {
+            if is_patched {
+                self.shared.repairs.set_step(name, PatchStep::Exhausted(None));
+            }
+            return None;
+        }
         self.shared.repairs.unopened.lock().remove(name);
         let id = (topic.id, name.partition);
         let context = PlacementContext {
@@ -141,11 +161,16 @@ impl ReplicaManager {
         offline.wake_waiters();
         let partition = changes.updated.first()?;
         let end = partition.log()?.log_end_offset();
-        self.shared.repairs.record(RepairKind::Log);
-        tracing::warn!(
-            partition = %name,
-            "Repairing a damaged log: the records from offset {end} on are copied from the leader"
-        );
+        if is_patched {
+            self.shared.repairs.record(RepairKind::Segment);
+            tracing::warn!(partition = %name, "Repaired a damaged log");
+        } else {
+            self.shared.repairs.record(RepairKind::Log);
+            tracing::warn!(
+                partition = %name,
+                "Repairing a damaged log: the records from offset {end} on are copied from the leader"
+            );
+        }
         self.follow(partition);
         Some(())
     }

@@ -127,7 +127,7 @@ async fn patch(
 }
 
 /// Returns the other replicas that may respond. Even one outside the ISR can have the batches.
-fn sources(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
+pub(super) fn sources(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
     let image = node.image();
     let topic = image.topics.by_id(&partition.topic_id());
     let registration = topic.and_then(|it| it.partition(partition.topic_partition().partition));
@@ -141,7 +141,7 @@ fn sources(node: &NodeContext, partition: &Partition) -> Vec<BrokerId> {
 
 /// Returns the verified batches of another replica from `offset` on, or `None` if its broker does not respond. They are
 /// empty if the replica cannot supply them.
-async fn fetch(
+pub(super) async fn fetch(
     node: &NodeContext,
     partition: &Partition,
     source: BrokerId,

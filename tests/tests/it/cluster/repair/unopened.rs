@@ -1,0 +1,65 @@
+//! A log that fails to open can have the only intact copy of a batch.
+
+use std::fs;
+
+use tests::cluster::{Cluster, NODES};
+use tests::runbook::read_all;
+
+use super::{
+    ACTIVE, LAST_SEALED, MIDDLE, RECORDS, SCRUB_OFTEN, batches, dir_of, flip, start_with_topic,
+    wait_for_batches, write,
+};
+
+/// The positions in a batch of its magic byte, and of a byte that only the CRC checks.
+const MAGIC: u64 = 16;
+const RECORD: u64 = 100;
+
+/// Flips a bit in the batch with `index`, in a segment of four batches.
+pub(super) fn flip_batch(cluster: &Cluster, id: i32, file: &str, index: u64, position: u64) {
+    let path = dir_of(cluster, id, "orders").join(file);
+    flip(&path, fs::metadata(&path).unwrap().len() / 4 * index + position);
+}
+
+/// Returns a stopped cluster whose active segments have four batches, and all batches of the topic.
+pub(super) fn stop_with_full_segment() -> (Cluster, Vec<u8>) {
+    let (mut cluster, _) = start_with_topic(&[SCRUB_OFTEN], &[]);
+    write(&cluster, "orders", RECORDS..RECORDS + 2);
+    let expected = batches(&cluster, 1, "orders").unwrap();
+    cluster.stop_together(&NODES);
+    (cluster, expected)
+}
+
+fn assert_heals(mut cluster: Cluster, expected: &[u8]) {
+    cluster.start_all();
+    wait_for_batches(&cluster, "orders", expected);
+    cluster.wait_until_healthy();
+    assert_eq!(read_all(&cluster.bootstrap(), "orders").len(), RECORDS + 2);
+}
+
+#[test]
+fn a_batch_after_the_damage_repairs_the_other_replicas() {
+    let (cluster, expected) = stop_with_full_segment();
+    flip_batch(&cluster, 1, ACTIVE, 0, MAGIC);
+    [2, 3].into_iter().for_each(|id| flip_batch(&cluster, id, ACTIVE, 1, RECORD));
+    assert_heals(cluster, &expected);
+}
+
+#[test]
+fn a_partition_recovers_although_none_of_its_logs_opens() {
+    let (cluster, expected) = stop_with_full_segment();
+    for (id, index) in NODES.into_iter().zip([0, 2, 3]) {
+        flip_batch(&cluster, id, ACTIVE, index, MAGIC);
+    }
+    assert_heals(cluster, &expected);
+}
+
+/// Without its checksum, the lost segment cannot be patched, so the replica gives up all later ones.
+#[test]
+fn a_segment_that_a_repair_has_set_aside_repairs_the_leader() {
+    let (cluster, expected) = stop_with_full_segment();
+    for name in [MIDDLE, "barnabas-sealed"] {
+        fs::remove_file(dir_of(&cluster, 1, "orders").join(name)).unwrap();
+    }
+    [2, 3].into_iter().for_each(|id| flip_batch(&cluster, id, LAST_SEALED, 1, RECORD));
+    assert_heals(cluster, &expected);
+}
