@@ -15,11 +15,13 @@
 //! | file | contents |
 //! |---|---|
 //! | `scan.rs` | scanning the log after the recovery point |
+//! | `epochs.rs` | comparing the leader epoch checkpoint with the batches |
 //! | `truncate.rs` | truncating at a corruption |
 //! | `saved_tail.rs` | the files that hold truncated bytes |
 //! | `salvage.rs` | opening a damaged log that other replicas will repair |
 //! | `sync.rs` | making the result durable |
 
+mod epochs;
 pub(crate) mod salvage;
 pub(crate) mod saved_tail;
 mod scan;
@@ -30,7 +32,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::{LeaderEpoch, Offset, TopicPartition};
+use protocol_codec::{Offset, TopicPartition};
 use storage_types::LogConfig;
 use thiserror::Error;
 
@@ -154,6 +156,8 @@ struct LogLoader<'a> {
     epochs_changed: bool,
     /// The leader epoch checkpoint is missing or corrupt.
     epochs_lost: bool,
+    /// The offsets of the batches whose leader epoch cannot be right.
+    disputed_epochs: Vec<Offset>,
     recovery: LogRecovery,
 }
 
@@ -182,7 +186,7 @@ impl Log {
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
         let epochs_written = loader.write_epochs(next_offset)?;
         loader.check_sealed_files(&checksums, &names)?;
-        let LogLoader { segment_dir, segments, epochs, recovery, .. } = loader;
+        let LogLoader { segment_dir, segments, epochs, disputed_epochs, recovery, .. } = loader;
         let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
 
         let snapshots = producers::snapshot_offsets(&names);
@@ -221,6 +225,7 @@ impl Log {
             log.write_removal_offset();
         }
         log.record_opened_position();
+        disputed_epochs.into_iter().for_each(|offset| log.suspect(offset, offset + 1));
         Ok((log, recovery))
     }
 
@@ -283,6 +288,7 @@ impl<'a> LogLoader<'a> {
             epoch_file: Vec::new(),
             epochs_changed: false,
             epochs_lost: false,
+            disputed_epochs: Vec::new(),
             recovery: LogRecovery::default(),
         }
     }
@@ -446,7 +452,7 @@ impl<'a> LogLoader<'a> {
             let next_offset = last.activate(self.fs).map_err(failed)?;
             self.check_end(next_offset)?;
             self.check_last_offsets(last, next_offset).map_err(failed)?;
-            if self.has_last_epoch(next_offset) {
+            if !self.has_outdated_epochs(next_offset) {
                 return Ok(next_offset);
             }
             let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
@@ -474,15 +480,6 @@ impl<'a> LogLoader<'a> {
             return Err(last.corrupt(position, "the batch does not continue the previous one"));
         }
         Ok(())
-    }
-
-    /// Returns whether the leader epochs, whose file has no checksum, agree with the last batch.
-    fn has_last_epoch(&self, next_offset: Offset) -> bool {
-        let Some(last) = self.segments.last().filter(|last| last.size() > 0) else { return true };
-        let batch = last.find_offset(self.fs, next_offset - 1, last.size()).ok().flatten();
-        let found = batch.and_then(|it| LeaderEpoch::from_wire(it.header.partition_leader_epoch));
-        let expected = self.epochs.epoch_for_offset(next_offset - 1);
-        found.zip(expected).is_none_or(|(found, expected)| found == expected)
     }
 
     /// Fails if the log ends below its durable end offset.

@@ -129,7 +129,10 @@ impl Log {
                 tracing::warn!(%segment, reason, "Treating a log with a gap as compacted");
                 self.mark_compacted();
             }
-            Some(Damage { kind: DamageKind::Epoch, .. }) if log_matches == Some(true) => {
+            // Without a checksum, only another replica could show that the batch is wrong.
+            Some(Damage { kind: DamageKind::Epoch, .. })
+                if log_matches.unwrap_or(!self.view().is_replicated) =>
+            {
                 self.in_repair_job(segment, |log, segment| log.accept_epochs(segment))?;
                 repaired.indexes += 1;
             }

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{LeaderEpoch, Offset};
+use protocol_codec::Offset;
+use protocol_codec::records::BatchHeader;
 
+use super::epochs::EpochScan;
 use super::{LogLoader, OpenLogError};
 use crate::fs::read_file;
 use crate::segment::index_checkpoint::{
@@ -105,22 +107,13 @@ impl LogLoader<'_> {
     ) -> Result<SegmentRecovery, OpenLogError> {
         let interval = u64::try_from(self.open.config.index_interval_bytes).unwrap_or(0);
         let durable_end = self.open.durable_end();
-        let (epochs, changed) = (&mut self.epochs, &mut self.epochs_changed);
-        let recovered = segment.recover(
-            self.fs,
-            recovery_point,
-            durable_end,
-            interval,
-            saved,
-            &mut |header| {
-                let epoch = LeaderEpoch(header.partition_leader_epoch);
-                let base_offset = Offset(header.base_offset);
-                // Reassigning a known epoch would drop the later ones.
-                if epochs.epoch_for_offset(base_offset) != Some(epoch) {
-                    *changed |= epochs.assign(epoch, base_offset);
-                }
-            },
-        )?;
+        let mut epochs = EpochScan::new(&mut self.epochs);
+        let visit = &mut |header: &BatchHeader| epochs.visit(header);
+        let recovered =
+            segment.recover(self.fs, recovery_point, durable_end, interval, saved, visit)?;
+        let (has_changed, disputed) = epochs.finish();
+        self.epochs_changed |= has_changed;
+        self.disputed_epochs.extend(disputed);
         Ok(recovered)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each damage gets its own topic, so that one restart covers all of them.
 
+mod active_segment;
 mod small_files;
 mod unopened;
 

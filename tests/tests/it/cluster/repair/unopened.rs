@@ -21,8 +21,8 @@ pub(super) fn flip_batch(cluster: &Cluster, id: i32, file: &str, index: u64, pos
 }
 
 /// Returns a stopped cluster whose active segments have four batches, and all batches of the topic.
-pub(super) fn stop_with_full_segment() -> (Cluster, Vec<u8>) {
-    let (mut cluster, _) = start_with_topic(&[SCRUB_OFTEN], &[]);
+pub(super) fn stop_with_full_segment(properties: &[(&str, &str)]) -> (Cluster, Vec<u8>) {
+    let (mut cluster, _) = start_with_topic(properties, &[]);
     write(&cluster, "orders", RECORDS..RECORDS + 2);
     let expected = batches(&cluster, 1, "orders").unwrap();
     cluster.stop_together(&NODES);
@@ -38,7 +38,7 @@ fn assert_heals(mut cluster: Cluster, expected: &[u8]) {
 
 #[test]
 fn a_batch_after_the_damage_repairs_the_other_replicas() {
-    let (cluster, expected) = stop_with_full_segment();
+    let (cluster, expected) = stop_with_full_segment(&[SCRUB_OFTEN]);
     flip_batch(&cluster, 1, ACTIVE, 0, MAGIC);
     [2, 3].into_iter().for_each(|id| flip_batch(&cluster, id, ACTIVE, 1, RECORD));
     assert_heals(cluster, &expected);
@@ -46,7 +46,7 @@ fn a_batch_after_the_damage_repairs_the_other_replicas() {
 
 #[test]
 fn a_partition_recovers_although_none_of_its_logs_opens() {
-    let (cluster, expected) = stop_with_full_segment();
+    let (cluster, expected) = stop_with_full_segment(&[SCRUB_OFTEN]);
     for (id, index) in NODES.into_iter().zip([0, 2, 3]) {
         flip_batch(&cluster, id, ACTIVE, index, MAGIC);
     }
@@ -56,7 +56,7 @@ fn a_partition_recovers_although_none_of_its_logs_opens() {
 /// Without its checksum, the lost segment cannot be patched, so the replica gives up all later ones.
 #[test]
 fn a_segment_that_a_repair_has_set_aside_repairs_the_leader() {
-    let (cluster, expected) = stop_with_full_segment();
+    let (cluster, expected) = stop_with_full_segment(&[SCRUB_OFTEN]);
     for name in [MIDDLE, "barnabas-sealed"] {
         fs::remove_file(dir_of(&cluster, 1, "orders").join(name)).unwrap();
     }
