@@ -3,7 +3,7 @@
 //! It is one thread per node. It never blocks other work, never modifies a log, and reports each corrupt file once.
 //!
 //! - A newly sealed segment is checksummed within about a second. The appends have computed the checksum of its
-//!   records. After a restart, a truncation or compaction, the records are read at the rate of a pass instead.
+//!   records. After a restart, a truncation or compaction, the records are verified at the rate of a pass instead.
 //! - Every `barnabas.scrub.interval.ms`, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
 //!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
 //!   is verified with its batch CRCs and gets an entry if it is intact.
@@ -35,7 +35,7 @@ use crate::segment::Segment;
 use crate::threads::{StopSignal, ThreadGroup};
 
 const TICK: Duration = Duration::from_secs(1);
-/// The scrub of an active segment sleeps after this many bytes.
+/// The verification of batches sleeps after this many bytes.
 const PACED_BYTES: usize = 256 << 10;
 /// Delays the first pass until well after startup.
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(3600);
@@ -143,22 +143,38 @@ impl ScrubWorker {
         tracing::debug!("Finished scrub of sealed files");
     }
 
-    /// Checksums newly sealed segments without verifying them.
+    /// Checksums newly sealed segments. One whose appends have not computed a checksum is verified first, because its
+    /// checksum would hide an earlier damage from all later passes.
     fn checksum_sealed(&self, log: &Arc<Log>, bases: &[Offset]) {
         let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
-        let throttled = self.throttled(log);
         let computed: Vec<SegmentChecksums> = sealed
             .filter(|segment| bases.contains(&segment.base_offset()))
-            .map(|segment| {
+            .filter_map(|segment| {
                 let truncations = segment.truncations();
                 let known = segment.crc().map(|crc| FileChecksum { bytes: segment.size(), crc });
-                let fs: &dyn Fs = if known.is_some() { log.fs() } else { &throttled };
-                let checksums = checksum_segment_with(fs, log.path(), segment.base_offset(), known);
-                (segment, truncations, checksums)
+                (known.is_some() || self.has_valid_batches(log, &segment)).then_some(())?;
+                let base = segment.base_offset();
+                let checksums = checksum_segment_with(log.fs(), log.path(), base, known);
+                Some((segment, truncations, checksums))
             })
-            .filter(|(.., checksums)| checksums.is_ok() || !self.stop.is_set())
             .collect();
         store_checksums(log, &computed);
+    }
+
+    /// Reads a sealed segment at the rate of a pass. A segment with an invalid batch becomes suspect.
+    fn has_valid_batches(&self, log: &Log, segment: &Segment) -> bool {
+        self.paced(|pace| log.scrub_batches(segment, pace)).unwrap_or(false)
+    }
+
+    /// Runs `scrub` with a function that receives the size of each read, sleeps, and returns whether to continue.
+    fn paced<T>(&self, scrub: impl FnOnce(&dyn Fn(usize) -> bool) -> T) -> T {
+        let unpaced = Cell::new(0);
+        let result = scrub(&|bytes| {
+            unpaced.update(|unpaced| unpaced + bytes);
+            unpaced.get() < PACED_BYTES || self.stop.wait(self.config.delay_after(unpaced.take()))
+        });
+        self.stop.wait(self.config.delay_after(unpaced.get()));
+        result
     }
 
     fn throttled(&self, log: &Log) -> ThrottledFs {
@@ -174,7 +190,8 @@ impl ScrubWorker {
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
         log.scrub_snapshot(next_base);
         let truncations = segment.truncations();
-        let found = scrub_segment(&self.throttled(log), log, segment, next_base);
+        let is_valid = || self.has_valid_batches(log, segment);
+        let found = scrub_segment(&self.throttled(log), log, (segment, next_base), is_valid);
         // The result is meaningless if the scrub was interrupted or the segment changed. Compaction holds this lock from
         // replacing the files until it has updated the segment list.
         drop(log.dir().sealed().lock());
@@ -190,15 +207,9 @@ impl ScrubWorker {
     }
 
     fn scrub_unsealed(&self, log: &Log) {
-        let unpaced = Cell::new(0);
-        let pace = |bytes| {
-            unpaced.update(|unpaced| unpaced + bytes);
-            unpaced.get() < PACED_BYTES || self.stop.wait(self.config.delay_after(unpaced.take()))
-        };
-        if let Err(error) = log.scrub_unsealed(&pace) {
+        if let Err(error) = self.paced(|pace| log.scrub_unsealed(pace)) {
             tracing::debug!(partition = %log.topic_partition(), %error, "Failed to scrub the active segment");
         }
-        self.stop.wait(self.config.delay_after(unpaced.get()));
     }
 }
 
@@ -218,19 +229,18 @@ fn report_corruption(log: &Log, corruption: &Corruption) {
 fn scrub_segment(
     fs: &dyn Fs,
     log: &Arc<Log>,
-    segment: &Arc<Segment>,
-    next_base: Offset,
+    (segment, next_base): (&Arc<Segment>, Offset),
+    has_valid_batches: impl FnOnce() -> bool,
 ) -> Vec<Corruption> {
     let (dir, base) = (log.path(), segment.base_offset());
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
     if checksums.get(&name(dir, base, SEGMENT_SUFFIXES[0])).is_none() {
         let truncations = segment.truncations();
         let found = check_sealed(fs, dir, base, next_base);
-        if found.is_empty() {
-            store_checksums(
-                log,
-                &[(Arc::clone(segment), truncations, checksum_segment(fs, dir, base))],
-            );
+        // Only the log knows which leader epochs the batches must have.
+        if found.is_empty() && has_valid_batches() {
+            let checksums = checksum_segment(log.fs(), dir, base);
+            store_checksums(log, &[(Arc::clone(segment), truncations, checksums)]);
         }
         return found;
     }

@@ -90,16 +90,27 @@ impl Log {
         Ok(())
     }
 
+    /// Returns whether all batches of a segment are valid, and requests the repair of an invalid one. `pace` receives the
+    /// size of each batch, and returns whether to continue.
+    pub(crate) fn scrub_batches(
+        &self,
+        segment: &Segment,
+        pace: &dyn Fn(usize) -> bool,
+    ) -> Result<bool, SegmentError> {
+        let size = segment.size();
+        let verified = self.verify_batches(segment, 0..size, segment.base_offset(), pace)?;
+        if verified.problem.is_some() {
+            segment.suspect();
+        }
+        Ok(verified.position == size)
+    }
+
     /// Verifies the active segment and the leader epochs, which have no checksums, and requests the repair of a damage.
-    /// `pace` receives the size of each batch, and returns whether to continue.
+    /// `pace` is that of [`Log::scrub_batches`].
     pub(crate) fn scrub_unsealed(&self, pace: &dyn Fn(usize) -> bool) -> Result<(), SegmentError> {
         let segments = self.segment_list();
         if let Some(active) = segments.last().filter(|active| active.size() > 0) {
-            let verified =
-                self.verify_batches(active, 0..active.size(), active.base_offset(), pace)?;
-            if verified.problem.is_some() {
-                active.suspect();
-            }
+            self.scrub_batches(active, pace)?;
         }
         let epochs = self.writer.lock().epochs.clone();
         let start = self.local_log_start_offset();
