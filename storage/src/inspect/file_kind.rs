@@ -21,6 +21,7 @@ use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{DirEntry, Fs};
 use crate::journal::JOURNAL_FILE;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
+use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 
 const SNAPSHOT_SUFFIX: &str = ".snapshot";
 
@@ -68,7 +69,7 @@ impl FileKind {
             PARTITION_METADATA_FILE => Some(Self::PartitionMetadata),
             META_PROPERTIES_FILE => Some(Self::MetaProperties),
             CLEAN_SHUTDOWN_FILE => Some(Self::CleanShutdown),
-            SEALED_CHECKSUMS_FILE => Some(Self::SealedChecksums),
+            SEALED_CHECKSUMS_FILE | INDEX_CHECKSUMS_FILE => Some(Self::SealedChecksums),
             JOURNAL_FILE => Some(Self::Journal),
             name if OFFSET_CHECKPOINTS.contains(&name) => Some(Self::OffsetCheckpoint),
             name if is_metadata_snapshot(name) => Some(Self::MetadataSnapshot),

@@ -27,6 +27,7 @@ use crate::inspect::batches::BatchReader;
 use crate::journal::JOURNAL_FILE;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::producer_state::snapshot;
+use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
 
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
@@ -278,6 +279,13 @@ fn check_small_file(
             (Remedy::DeletePartitionMetadata, read)
         }
         Some(FileKind::MetadataSnapshot) => (Remedy::RestoreFile, check_batches(fs, &file)),
+        // The file is written in place, and is used only after a clean shutdown.
+        _ if name == INDEX_CHECKSUMS_FILE && end.is_some() => {
+            let bytes = read_file(fs, &file, EPOCHS_BYTES_MAX).map_err(|error| error.to_string());
+            let decoded =
+                bytes.and_then(|it| SealedChecksums::decode(&it).map_err(|it| it.to_string()));
+            (Remedy::DeleteChecksums, decoded.map(drop).map_err(|error| (None, error)))
+        }
         _ if name == JOURNAL_LOST_FILE => {
             let message = "the log may lack acknowledged records, because the journal was corrupt";
             (Remedy::AcceptJournalLoss, Err((None, message.to_owned())))

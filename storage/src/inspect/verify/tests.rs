@@ -130,7 +130,7 @@ fn a_flipped_bit_in_any_file_is_found() {
     let fs = directory(true);
     let names: Vec<String> =
         fs.list(Path::new(PARTITION_DIR)).unwrap().into_iter().map(|entry| entry.name).collect();
-    assert_eq!(names.len(), 9 + 3 + 3, "{names:?}");
+    assert_eq!(names.len(), 9 + 3 + 4, "{names:?}");
     let mut missed = Vec::new();
     for name in &names {
         let good = read(&fs, &file(name));
