@@ -94,6 +94,7 @@ impl ControllerHandle {
             has_hung_log_dir: AtomicBool::new(false),
             is_bypassed: watch::Sender::new(false),
             was_restored: AtomicBool::new(false),
+            is_rolled_back: AtomicBool::new(false),
             balancer: BalancerLink::default(),
             leader_acl_exceptions: ArcSwapOption::empty(),
         });
@@ -217,6 +218,12 @@ impl ControllerHandle {
     /// Returns whether this node has found, since it started, that its metadata was restored from a backup.
     pub fn was_restored(&self) -> bool {
         self.shared.was_restored.load(Ordering::Acquire)
+    }
+
+    /// Returns whether this node has found, since it started, that a majority of the voters was restored from backups or
+    /// copied. The metadata may then lack committed changes.
+    pub fn is_rolled_back(&self) -> bool {
+        self.shared.is_rolled_back.load(Ordering::Acquire)
     }
 
     /// Reports whether a log directory of this node is hung. The metadata log is often on the same disk, so an active

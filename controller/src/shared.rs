@@ -48,6 +48,7 @@ pub(crate) struct SharedState {
     /// True while the raft thread is blocked and another node is the active controller.
     pub(crate) is_bypassed: watch::Sender<bool>,
     pub(crate) was_restored: AtomicBool,
+    pub(crate) is_rolled_back: AtomicBool,
     pub(crate) balancer: BalancerLink,
     pub(crate) leader_acl_exceptions: ArcSwapOption<AclExceptions>,
 }

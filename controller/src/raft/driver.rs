@@ -216,6 +216,7 @@ impl RaftDriver {
         self.shared.metrics.lock().record(position, status.high_watermark, started, Instant::now());
         self.shared.set_quorum(status);
         self.shared.was_restored.store(self.node.was_restored(), Ordering::Release);
+        self.shared.is_rolled_back.store(self.node.is_rolled_back(), Ordering::Release);
         self.publisher.publish(self.node.take_publication());
         self.snapshot_if_due()
     }

@@ -43,6 +43,7 @@ pub(crate) fn encode(message: Message) -> RaftMessage {
         reject_hint: message.reject_hint.cast_signed(),
         context: message.context,
         priority: message.priority,
+        is_restored: false,
     }
 }
 

@@ -13,6 +13,7 @@
 //!    acknowledgement is in one of the reported logs.
 //!
 //! A recovering node responds to probes too, so all nodes of a cluster can be restored or moved at once.
+//! If a majority of the voters recovers, committed entries may be lost, and the metadata counts as *rolled back*.
 //!
 //! Recovery starts when the store reports that it is a copy ([`super::store::RaftStore::is_restored`]),
 //! or when a heartbeat of the leader shows that acknowledged entries are missing.
@@ -44,6 +45,8 @@ pub(super) struct RestoreRecovery {
     started_restored: bool,
     /// Whether this node has probed other voters since it started.
     has_probed: bool,
+    /// Whether a majority of the voters was recovering together with this node.
+    is_rolled_back: bool,
     /// Probes and responses to send, with the node ID of the receiver.
     outgoing: Vec<(BrokerId, RaftMessage)>,
 }
@@ -71,6 +74,8 @@ struct RaftLogEnd {
 struct PeerState {
     term: u64,
     log_end: RaftLogEnd,
+    /// Whether the node may lack entries that it has acknowledged.
+    is_restored: bool,
     /// `None` if the node has no metadata yet.
     voters: Option<Arc<VoterSet>>,
 }
@@ -119,6 +124,11 @@ impl RaftNode {
         self.recovery.started_restored || self.recovery.has_probed
     }
 
+    /// Returns whether this node has found, since it started, that a majority of the voters was restored.
+    pub fn is_rolled_back(&self) -> bool {
+        self.recovery.is_rolled_back
+    }
+
     /// Returns whether this node is recovering and is the only voter according to its own metadata. Raft
     /// would elect it without sending a vote request, so it must not tick or campaign.
     pub(super) fn is_recovering_sole_voter(&self) -> bool {
@@ -150,6 +160,7 @@ impl RaftNode {
             let state = PeerState {
                 term: message.term.cast_unsigned(),
                 log_end: RaftLogEnd { term, index },
+                is_restored: message.is_restored,
                 voters: encoding::decode_voters_entry(&message.context).ok(),
             };
             responses.insert(from, state);
@@ -172,6 +183,7 @@ impl RaftNode {
             log_term: log_end.term.cast_signed(),
             index: log_end.index.cast_signed(),
             context: encoding::encode_voters_entry(&self.image.voters).into(),
+            is_restored: !matches!(self.recovery.phase, RecoveryPhase::Done),
             ..RaftMessage::default()
         };
         self.recovery.outgoing.push((node_id, response));
@@ -249,6 +261,10 @@ impl RaftNode {
             && self.voters_to_probe().is_empty()
         {
             let term = responses.values().map(|peer| peer.term).fold(self.raw.raft.term, u64::max);
+            let restored = 1 + responses.values().filter(|peer| peer.is_restored).count();
+            // The voters that join a new cluster recover too, but have nothing to lose.
+            self.recovery.is_rolled_back |=
+                2 * restored > 1 + responses.len() && self.raw.raft.raft_log.last_index() > 0;
             let ends = responses.values().map(|peer| peer.log_end);
             self.recovery.phase =
                 RecoveryPhase::CatchingUp(ends.fold(self.own_log_end(), RaftLogEnd::max));

@@ -30,7 +30,7 @@ const LEAD_MAX: i32 = 1 << 24;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SkipLeaderEpochs {
     pub broker_id: BrokerId,
-    /// Whether the only copy of the metadata was restored or copied.
+    /// Whether a majority of the voters was restored or copied. The command then applies to all brokers.
     pub is_restored: bool,
     /// The broker's log whose last leader epoch is furthest ahead of the metadata, with that epoch.
     pub ahead: Option<(PartitionRef, LeaderEpoch)>,
@@ -63,7 +63,7 @@ impl Decide for SkipLeaderEpochs {
         let random = SeededRandom::new(context.seed).below(GAP_CHOICES) as i32;
         let gap = lead.unwrap_or(0) + GAP_MIN + random;
         for (topic, partition_id, partition) in partitions(image) {
-            if partition.replicas.contains(&self.broker_id) {
+            if self.is_restored || partition.replicas.contains(&self.broker_id) {
                 let registration = PartitionRegistration {
                     leader_epoch: LeaderEpoch(partition.leader_epoch.0.saturating_add(gap)),
                     partition_epoch: partition.partition_epoch + 1,

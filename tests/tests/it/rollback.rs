@@ -1,4 +1,4 @@
-//! A single node that starts from a backup issues no identifier for a second time.
+//! A cluster that starts from a backup issues no identifier for a second time.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,6 +7,7 @@ use protocol_codec::messages::init_producer_id;
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::client::Client;
+use tests::cluster::{Cluster, NODES};
 use tests::registry::{Registry, avro_record};
 use tests::runbook::{partitions, read_all};
 use tests::schedule::now_ms;
@@ -109,5 +110,32 @@ fn schema_ids_are_not_reused_after_a_restore_of_the_whole_disk() {
     copy(&backup, &node.data());
 
     let _broker = node.start();
+    assert!(registry.register("new", &avro_record("new")) > 2);
+}
+
+#[test]
+fn identifiers_are_skipped_only_if_most_nodes_start_from_copies() {
+    let mut cluster = Cluster::new(&[]);
+    let [registry, ..] = Registry::on_cluster(&mut cluster);
+    let epoch =
+        |cluster: &Cluster| partitions(&cluster.bootstrap(), "_schemas").unwrap()[0].leader_epoch;
+    let backup = |cluster: &Cluster, id| cluster.directory_of(id).join("backup");
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert_eq!(registry.register("first", &avro_record("first")), 1);
+    cluster.stop_together(&NODES);
+    NODES.into_iter().for_each(|id| copy(&cluster.data_of(id), &backup(&cluster, id)));
+    copy(&backup(&cluster, 1), &cluster.data_of(1));
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert_eq!(registry.register("lost", &avro_record("lost")), 2);
+    let used = epoch(&cluster);
+    cluster.stop_together(&NODES);
+
+    NODES.into_iter().for_each(|id| copy(&backup(&cluster, id), &cluster.data_of(id)));
+
+    cluster.start_all();
+    cluster.wait_until_healthy();
+    assert!(used < 1_000 && epoch(&cluster) >= 1_000, "{used}, then {}", epoch(&cluster));
     assert!(registry.register("new", &avro_record("new")) > 2);
 }

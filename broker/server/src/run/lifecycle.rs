@@ -191,7 +191,7 @@ impl Heartbeater {
             let current_epoch =
                 self.controller.image().brokers.get(registration.broker_id).map(|b| b.epoch);
             registration.replaces_epoch = Some(current_epoch.unwrap_or(-1));
-            match self.submit_with_retry(registration.clone()).await? {
+            match submit_with_retry(&self.controller, registration.clone()).await? {
                 Ok(epoch) => {
                     self.epoch.set(epoch);
                     return Ok(Ok(()));
@@ -201,41 +201,6 @@ impl Heartbeater {
                     sleep(FAST_INTERVAL).await;
                 }
                 Err(error) => return Ok(Err(error)),
-            }
-        }
-    }
-
-    /// Skips leader epochs if the logs or a restored store show that the metadata may have been rolled back.
-    pub(super) async fn skip_used_epochs(&self) -> Result<(), ControllerError> {
-        let image = self.controller.image();
-        // Other voters bring a restored node up to date.
-        let is_restored = self.controller.was_restored() && image.voters.voters.len() == 1;
-        let ahead = log_furthest_ahead(&self.logs, &image);
-        if ahead.is_none() && !is_restored {
-            return Ok(());
-        }
-        let broker_id = self.registration.broker_id;
-        let command = SkipLeaderEpochs { broker_id, is_restored, ahead };
-        if let partitions @ 1.. = self.submit_with_retry(command).await? {
-            tracing::warn!(
-                partitions,
-                "Skipped leader epochs that may have been used, because the metadata was restored or copied"
-            );
-        }
-        Ok(())
-    }
-
-    /// Submits a command that may be repeated, and retries until an active controller has processed it.
-    async fn submit_with_retry<C: Command>(
-        &self,
-        command: C,
-    ) -> Result<C::Outcome, ControllerError> {
-        loop {
-            match self.controller.submit(command.clone()).await {
-                Err(ControllerError::NotController { .. } | ControllerError::OutcomeUnknown) => {
-                    sleep(FAST_INTERVAL).await;
-                }
-                result => return result,
             }
         }
     }
@@ -358,6 +323,42 @@ impl Heartbeater {
                 tracing::error!("The controller rejected this broker's registration: {rejection}")
             }
             Err(error) => tracing::warn!("Failed to register this broker: {error}"),
+        }
+    }
+}
+
+/// Skips leader epochs if the logs or a restored quorum show that the metadata may have been rolled back.
+pub(super) async fn skip_used_epochs(
+    controller: &ControllerHandle,
+    logs: &LogManager,
+    broker_id: BrokerId,
+) -> Result<(), ControllerError> {
+    let is_restored = controller.is_rolled_back();
+    let ahead = log_furthest_ahead(logs, &controller.image());
+    if ahead.is_none() && !is_restored {
+        return Ok(());
+    }
+    let command = SkipLeaderEpochs { broker_id, is_restored, ahead };
+    if let partitions @ 1.. = submit_with_retry(controller, command).await? {
+        tracing::warn!(
+            partitions,
+            "Skipped leader epochs that may have been used, because the metadata was restored or copied"
+        );
+    }
+    Ok(())
+}
+
+/// Submits a command that may be repeated, and retries until an active controller has processed it.
+async fn submit_with_retry<C: Command>(
+    controller: &ControllerHandle,
+    command: C,
+) -> Result<C::Outcome, ControllerError> {
+    loop {
+        match controller.submit(command.clone()).await {
+            Err(ControllerError::NotController { .. } | ControllerError::OutcomeUnknown) => {
+                sleep(FAST_INTERVAL).await;
+            }
+            result => return result,
         }
     }
 }

@@ -339,6 +339,7 @@ impl Node {
         if self.broker.config().roles.is_broker() {
             self.start_broker(deadline).await?;
         } else {
+            self.skip_used_epochs().await?;
             background::watch_dynamic_configs(&self.broker, &self.logs);
         }
         if self.broker.config().has_zookeeper_connect() {
@@ -400,7 +401,7 @@ impl Node {
         // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
         self.respond_while(deadline.limit(heartbeater.register_first(limit))).await?;
-        self.respond_while(heartbeater.skip_used_epochs()).await?;
+        self.skip_used_epochs().await?;
         logs::mark_running(&*self.host, &self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers direct clients here as soon as this one is unfenced, so listen first. Those clients wait
@@ -418,6 +419,12 @@ impl Node {
             .extend(opened.into_iter().flat_map(|item| spawn_acceptors(item, &self.broker)));
         logging::announce_unfenced(self.broker.node_id());
         Ok(())
+    }
+
+    async fn skip_used_epochs(&self) -> Result<(), StartError> {
+        let (controller, node_id) = (self.broker.controller(), self.broker.node_id());
+        let skipping = super::lifecycle::skip_used_epochs(controller, &self.logs, node_id);
+        Ok(self.respond_while(skipping).await?)
     }
 
     /// Awaits `waiting` while responding to connections that this node is alive but not serving yet.

@@ -143,6 +143,8 @@ fn uploads_that_a_start_from_old_disks_has_abandoned_are_not_restored() {
     for id in NODES {
         cluster.wipe(id);
         copy(&disks.path().join(id.to_string()), &cluster.data_of(id));
+        // As after a snapshot of its volume, the node does not notice the copy.
+        fs::remove_file(cluster.data_of(id).join("__cluster_metadata-1/origin")).unwrap();
     }
     fs::remove_dir_all(&backups).unwrap();
     copy(&disks.path().join("backups"), &backups);
