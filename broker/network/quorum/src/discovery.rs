@@ -66,12 +66,15 @@ impl Discovery<'_> {
                     tracing::info!("No cluster yet, {reason}");
                     node_common::systemd::status(&format!("No cluster yet, {reason}"));
                 }
+                // The other voters may only be starting.
+                Err(BootstrapError::TooFewCopies { .. }) if listened < WAIT_LOG_INTERVAL => {}
                 Err(error) if last_error.as_ref() != Some(error) => {
                     tracing::error!("This node cannot join its cluster: {error}");
+                    last_error = Some(error.clone());
                 }
                 Ok(_) | Err(_) => {}
             }
-            last_error = decision.err();
+            last_error = last_error.filter(|_| decision.is_err());
             sleep(HANDSHAKE_INTERVAL).await;
             listened += HANDSHAKE_INTERVAL;
         }
