@@ -28,6 +28,7 @@ use std::sync::{Arc, Weak};
 use broker_config::Durability;
 use broker_metrics::TopicCounters;
 use controller::features::mirror::image::CutoverPoint;
+use controller::features::tier::image::is_same_generation;
 use controller::image::topics::PartitionRegistration;
 use node_common::broker_epoch::BrokerEpoch;
 use node_common::clock::Clock;
@@ -257,10 +258,11 @@ impl Partition {
         let is_new_role = before.leadership() != leadership || before.role() == Role::Resetting;
         self.set_metadata(registration, write_mode, is_new_role);
         let isr_changed = if is_new_role {
-            // A copying leader may not have received the markers of all uploaded transactions yet.
+            // A copying leader may not have received the markers of all uploaded transactions yet, and a restore
+            // may have replaced the pointer.
             let has_led = before.role().leads()
                 && before.leadership().epoch >= write_mode.first_local_epoch
-                && !remote::follows_restore(before.leadership().epoch, leadership.epoch);
+                && is_same_generation(before.leadership().epoch, leadership.epoch);
             self.state.start_epoch(leadership, self.take_role(registration, has_led));
             None
         } else {

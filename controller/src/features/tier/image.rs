@@ -18,6 +18,11 @@ pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 /// The number of leader epochs that a restore skips, because the lost cluster may have used them after its last backup.
 pub const LEADER_EPOCH_GAP: i64 = 1_000_000;
 
+/// Returns whether no restore lies between two leader epochs of a partition. Each generation uses few epochs of its gap.
+pub fn is_same_generation(a: LeaderEpoch, b: LeaderEpoch) -> bool {
+    i64::from(a.0.abs_diff(b.0)) < LEADER_EPOCH_GAP / 2
+}
+
 /// The highest value of [`TierImage::first_leader_epoch`]. A mirror adds up to 2^30 to it.
 const FIRST_LEADER_EPOCH_MAX: i64 = 1 << 29;
 

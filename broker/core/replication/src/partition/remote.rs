@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
 
-use controller::features::tier::image::LEADER_EPOCH_GAP;
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::LeaderEpoch;
 use storage::log::truncate::TruncateError;
@@ -99,12 +98,6 @@ impl Wake for Partition {
     fn wake(self: Arc<Self>) {
         self.wake_waiters();
     }
-}
-
-/// Returns whether a restore may have replaced the pointer between two leader epochs. Otherwise a broker that remains the
-/// leader has uploaded all new records itself.
-pub(super) fn follows_restore(before: LeaderEpoch, after: LeaderEpoch) -> bool {
-    i64::from(after.0) - i64::from(before.0) >= LEADER_EPOCH_GAP / 2
 }
 
 /// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded

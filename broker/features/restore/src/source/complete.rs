@@ -11,13 +11,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use broker_bucket::Bucket;
-use controller::features::tier::image::{ManifestPointer, PartitionId};
+use controller::features::tier::image::{ManifestPointer, PartitionId, is_same_generation};
 use futures_util::future::try_join;
 use protocol_codec::LeaderEpoch;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::remote::{Manifest, ObjectId, RemoteSegment, partition_prefix};
 
-use super::listing::{Listing, Origin, is_same_generation};
+use super::listing::{Listing, Origin};
 use super::{Manifests, Rules, advance, unused};
 use crate::error::RestoreError;
 

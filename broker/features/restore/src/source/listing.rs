@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use broker_bucket::ObjectInfo;
-use controller::features::tier::image::{LEADER_EPOCH_GAP, ManifestPointer, PartitionId};
+use controller::features::tier::image::{ManifestPointer, PartitionId, is_same_generation};
 use protocol_codec::LeaderEpoch;
 use storage::remote::{ObjectId, ObjectKey, ObjectKind, RemoteSegment, part_ranges};
 
@@ -29,11 +29,6 @@ impl Origin {
     pub(super) fn precedes(&self, id: ObjectId) -> bool {
         id.version > self.pointer.version && id.leader_epoch >= self.leader_epoch
     }
-}
-
-/// Returns whether no restore lies between two leader epochs of a partition. Each generation uses few epochs of its gap.
-pub(super) fn is_same_generation(a: LeaderEpoch, b: LeaderEpoch) -> bool {
-    i64::from(a.0.abs_diff(b.0)) < LEADER_EPOCH_GAP / 2
 }
 
 impl Listing {

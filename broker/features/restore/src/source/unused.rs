@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use controller::features::tier::image::is_same_generation;
 use storage::remote::{ObjectId, ObjectKey, ObjectKind, RemoteSegment};
 
 use super::Rules;
 use super::complete::{History, State};
-use super::listing::{Listing, Origin, is_same_generation};
+use super::listing::{Listing, Origin};
 
 /// Returns a part of such a segment.
 pub(super) fn find(

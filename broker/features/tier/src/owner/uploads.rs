@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use broker_bucket::{BucketError, ErrorKind};
 use controller::MetadataImage;
-use controller::features::tier::image::{BackupPosition, LEADER_EPOCH_GAP};
+use controller::features::tier::image::{BackupPosition, is_same_generation};
 use futures_util::future::join_all;
 use storage::TopicPartition;
 use storage::remote::{Manifest, part_ranges};
@@ -142,10 +142,9 @@ impl Tier {
         // After a compaction, the newest segment is not the last one. Of the segments from before a restore, only the
         // last one has to exist. The lost cluster may have used some epochs of the gap.
         let partition = image.topics.by_id(&key.0).and_then(|topic| topic.partition(key.1));
-        let first_epoch =
-            partition.map_or(0, |it| i64::from(it.leader_epoch.0)) - LEADER_EPOCH_GAP / 2;
+        let is_own = |epoch| partition.is_none_or(|it| is_same_generation(it.leader_epoch, epoch));
         let segments = manifest.segments_from(pointer.start_offset);
-        let own = segments.iter().filter(|it| i64::from(it.id.leader_epoch.0) >= first_epoch);
+        let own = segments.iter().filter(|it| is_own(it.id.leader_epoch));
         let Some(newest) = own.max_by_key(|it| it.id.version).or(segments.last()) else {
             return Ok(None);
         };
