@@ -5,6 +5,9 @@
 //!
 //! Each pass first treats the remote data as one segment, which needs no manifest. Expired data is therefore deleted
 //! from the local disk also while the bucket is unreachable, even if it was never uploaded.
+//!
+//! The configs of a cluster that has started from old disks may be outdated, and a reclaim keeps its start offsets. Retention
+//! therefore waits for that reclaim. It also waits for the first check of the bucket's owner, unless the leader's disk is full.
 
 mod policy;
 
@@ -17,6 +20,7 @@ use controller::features::tier::image::ManifestPointer;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use protocol_codec::{ErrorCode, Offset};
+use storage::Log;
 use storage::remote::Manifest;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -24,6 +28,7 @@ use self::policy::{Expiry, Limits, Span};
 use crate::error::TierError;
 use crate::invariants::check_start_offset;
 use crate::leadership::LedPartition;
+use crate::owner::OwnerState;
 use crate::{PartitionKey, Tier};
 
 /// The maximum number of manifests that a pass downloads at a time.
@@ -76,7 +81,17 @@ impl Pass<'_> {
         let (led, image) = (self.tier.led_partitions(), self.tier.image());
         self.checked.retain(|key, _| led.binary_search_by_key(key, |p| p.key).is_ok());
         let now_ms = self.tier.now().earliest_ms;
+        let owner = self.tier.owner_state();
+        let is_paused = |log: &Log| match owner {
+            // A reclaim fences its own cluster until its last step.
+            OwnerState::RolledBack(_) | OwnerState::Fenced { .. } => true,
+            OwnerState::Unverified(_) => {
+                image.tier.writing_owner().is_some() && !log.dir().is_full()
+            }
+            _ => false,
+        };
         let candidate = |partition: LedPartition| {
+            (!is_paused(&partition.log)).then_some(())?;
             let limits = Limits::from_config(&partition.log.config())?;
             let pointer = image.tier.pointer(partition.key);
             let depends_on_appends = limits.bytes.is_some() || !pointer.has_records();

@@ -1,6 +1,7 @@
 //! "Starting from a backup of the disks" and "Undo a restore".
 
 use tests::coordinator::retry_transient;
+use tests::registry::{Registry, avro_record};
 use tests::runbook::read_all;
 use tests::transactions::Producer;
 
@@ -168,5 +169,41 @@ fn a_stopped_cluster_that_a_rehearsal_has_fenced_takes_its_bucket_back() {
     let _ = restore(&bootstrap, &bucket, options).ok();
     wait_until_only_remote(client, ORDERS, 20);
     wait_until_collected(&bucket);
+    assert_records(client, ORDERS, 0..20);
+}
+
+#[test]
+fn the_retention_on_old_disks_deletes_no_record() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let old = node.scratch().join("old");
+    let broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[("retention.bytes", "100000")]);
+    produce(client, ORDERS, 0..10);
+    wait_until_uploaded(client, ORDERS, 10);
+    wait_for_backups(client, &bucket);
+    broker.stop();
+    copy(&node.data(), &old);
+    let broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    let _ = run_cli(&node.bootstrap(), "config set --topic orders retention.bytes=-1").ok();
+    produce(client, ORDERS, 10..20);
+    wait_until_uploaded(client, ORDERS, 20);
+    wait_for_backups(client, &bucket);
+    broker.stop();
+    fs::remove_dir_all(node.data()).unwrap();
+    copy(&old, &node.data());
+
+    let _broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    let records = [(tests::schedule::now_ms(), vec![0; 200_000])];
+    let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
+    assert_eq!(client.call(9, &request).responses[0].partition_responses[0].error_code, 0);
+    // The command waits two intervals of the retention for a running owner.
+    let _ = restore(&node.bootstrap(), &bucket, "--reclaim --yes").ok();
+    wait_until("the log is reset", || {
+        list_offset(client, ORDERS, LATEST).ok().filter(|it| *it == 20)
+    });
     assert_records(client, ORDERS, 0..20);
 }
