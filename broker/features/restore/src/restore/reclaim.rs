@@ -130,8 +130,8 @@ async fn plan(
     }
     let mut warnings: Vec<String> = manifest_warnings(&manifests).collect();
     warnings.extend(list_warning(
-        "These offsets are taken from the bucket. If this cluster has accepted other records there since its metadata \
-         was rolled back, they are lost, so copy them first",
+        "These partitions continue with the records in the bucket. If this cluster has accepted other records since its \
+         metadata was rolled back, all of them are lost, so copy them first",
         planner.replaced,
     ));
     let extended = with_new_uploads(current, &topics);
@@ -198,7 +198,7 @@ struct Planner<'a> {
     manifests: &'a Manifests,
     /// The number of leader epochs to skip.
     gap: i64,
-    /// The name and the offsets of each partition whose local records give way to those in the bucket.
+    /// The name and the first offset of each partition whose local records give way to those in the bucket.
     replaced: Vec<String>,
 }
 
@@ -226,8 +226,7 @@ impl Planner<'_> {
                 if !is_local || pointer.end_offset <= uploaded {
                     return pointer;
                 }
-                let last = pointer.end_offset - 1;
-                self.replaced.push(format!("{}-{index} ({uploaded} to {last})", topic.name));
+                self.replaced.push(format!("{}-{index} from offset {uploaded}", topic.name));
                 // Both histories can have used the same leader epochs, so a replica cannot detect that its records differ.
                 ManifestPointer { min_local_offset: pointer.end_offset, ..pointer }
             });

@@ -44,7 +44,7 @@ fn a_cluster_on_old_disks_takes_its_tiered_topics_from_the_bucket() {
     let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
     let _ = connect_to_leader(&cluster, ORDERS).call(9, &request);
     let report = restore(&bootstrap, &bucket, "--reclaim --yes --force").ok();
-    assert!(report.contains("so copy them first: orders-0 (10 to 29)"), "{report}");
+    assert!(report.contains("so copy them first: orders-0 from offset 10"), "{report}");
     wait_until("the same leader has reset its log", || {
         list_offset(&mut connect_to_leader(&cluster, ORDERS), ORDERS, LATEST)
             .ok()
