@@ -39,6 +39,13 @@ pub trait TopicBackup: Debug + Send + Sync {
         data: Option<Bytes>,
         lost_clusters: i32,
     ) -> BoxFuture<Result<(), String>>;
+
+    /// Adds the parts of [`TopicContents::data`] that the topic lacks, because its cluster has started from old disks. It
+    /// keeps the changes since then. A reclaim may repeat the call.
+    ///
+    /// # Errors
+    /// The reason that the data is invalid or that a write has failed.
+    fn merge(self: Arc<Self>, data: Bytes) -> BoxFuture<Result<(), String>>;
 }
 
 /// The result of [`TopicBackup::export`]. Only the feature interprets `version` and `data`.

@@ -8,13 +8,18 @@ use bytes::Bytes;
 use controller::{BoxFuture, MetadataImage};
 use node_common::blocking;
 use node_common::internal_topics::SCHEMAS_TOPIC;
+use serde_json::{Map, Value};
 
 use super::Registry;
 use super::gaps::{RESTORE_GAP, WRITER_KEY, skip};
 use super::log::Unavailable;
-use crate::records::{Record, reserve_ids};
+use crate::records::{Record, SchemaValue, reserve_ids};
 use crate::rest::{Outcome, Response};
-use crate::store::Store;
+use crate::store::{Store, Version};
+use crate::subject;
+
+/// The field of a reference with the ID of its target. It exists only in a Merge request.
+const TARGET_ID: &str = "barnabasTargetId";
 
 /// The size at which a request of a restore ends.
 const REQUEST_BYTES: usize = 512 << 10;
@@ -60,7 +65,29 @@ impl TopicBackup for Registry {
         Box::pin(async move {
             let records = data.map(|data| blocking::allow(|| serde_json::from_slice(&data)));
             let records = records.transpose().map_err(|error| error.to_string())?;
-            self.write_records(records.unwrap_or_default(), lost_clusters).await
+            let records: Vec<TextRecord> = records.unwrap_or_default();
+            let max_id = blocking::allow(|| replay(&records)).max_id();
+            let reserved = skip(max_id, lost_clusters.saturating_mul(RESTORE_GAP));
+            self.write_records(records, |records| PeerRequest::Restore { records, reserved }).await
+        })
+    }
+
+    fn merge(self: Arc<Self>, data: Bytes) -> BoxFuture<Result<(), String>> {
+        Box::pin(async move {
+            if !self.is_enabled() {
+                return Err(
+                    "the bucket has schemas, but no broker of this cluster runs the registry: set \
+                            barnabas.registry.listeners"
+                        .to_owned(),
+                );
+            }
+            let records = blocking::allow(|| serde_json::from_slice(&data));
+            let records: Vec<TextRecord> = records.map_err(|error| error.to_string())?;
+            let store = blocking::allow(|| replay(&records));
+            let versions = records.into_iter().filter_map(|record| final_state(&store, record));
+            let records = blocking::allow(|| versions.collect());
+            let reserved = skip(store.max_id(), RESTORE_GAP);
+            self.write_records(records, |records| PeerRequest::Merge { records, reserved }).await
         })
     }
 }
@@ -106,24 +133,15 @@ impl Registry {
         }
     }
 
-    /// Appends the records of a backup, and skips the IDs that `lost_clusters` clusters may have issued since. It can
-    /// be repeated.
+    /// Sends the records of a backup to the leader, in one `request` for each part. It can be repeated.
     ///
     /// # Errors
     /// The reason that a write has failed.
     async fn write_records(
         self: &Arc<Self>,
         records: Vec<TextRecord>,
-        lost_clusters: i32,
+        request: impl Fn(Vec<TextRecord>) -> PeerRequest,
     ) -> Result<(), String> {
-        let mut store = Store::default();
-        blocking::allow(|| {
-            for (key, value) in &records {
-                _ = store.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
-            }
-        });
-        let reserved = skip(store.max_id(), lost_clusters.saturating_mul(RESTORE_GAP));
-        drop(store);
         let mut remaining = records.into_iter();
         loop {
             let (mut records, mut bytes) = (Vec::new(), 0);
@@ -134,7 +152,7 @@ impl Registry {
                 records.push((key, value));
             }
             // A request without a response could be applied after a later one, so it ends this attempt.
-            let response = self.send_write(PeerRequest::Restore { records, reserved }, false).await;
+            let response = self.send_write(request(records), false).await;
             let response = response.map_err(|error| error.message)?;
             if response.status != 200 {
                 return Err(response.body);
@@ -164,4 +182,84 @@ impl Registry {
         };
         self.write(&decide).await
     }
+
+    pub(super) async fn append_missing(
+        self: &Arc<Self>,
+        records: &[TextRecord],
+        reserved: i32,
+    ) -> Result<Response, Unavailable> {
+        let decide = |store: &Store| {
+            let mut store = store.clone();
+            let missing = records.iter().filter_map(|record| add_if_missing(&mut store, record));
+            let mut records: Vec<Record> = missing.collect();
+            records.push(reserve_ids(reserved.max(store.max_id())));
+            Outcome { records, response: Response { status: 200, body: String::new() } }
+        };
+        self.write(&decide).await
+    }
+}
+
+fn replay(records: &[TextRecord]) -> Store {
+    let mut store = Store::default();
+    for (key, value) in records {
+        _ = store.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
+    }
+    store
+}
+
+/// Returns the value of a SCHEMA record, or `None` for other records.
+fn schema_of((_, value): &TextRecord) -> Option<SchemaValue> {
+    node_common::json::from_slice(value.as_deref()?.as_bytes()).ok()
+}
+
+/// Returns a SCHEMA record with the state that its version has in `store`, or `None` if it is not there.
+fn final_state(store: &Store, record: TextRecord) -> Option<TextRecord> {
+    let schema = schema_of(&record)?;
+    let version = store.version(&schema.subject, schema.version).filter(|it| it.id == schema.id)?;
+    let mut value: Value = serde_json::from_str(&record.1?).ok()?;
+    value.as_object_mut()?.insert("deleted".to_owned(), version.deleted.into());
+    for (reference, subject) in references(&mut value, &schema.subject) {
+        let number = reference.get("version").and_then(Value::as_i64);
+        let target = number.and_then(|number| store.version(&subject, number.try_into().ok()?));
+        reference.extend(target.map(|target| (TARGET_ID.to_owned(), target.id.into())));
+    }
+    Some((record.0, Some(value.to_string())))
+}
+
+/// Returns the references in the `value` of a version of `subject`, each with the qualified subject of its target.
+fn references<'a>(
+    value: &'a mut Value,
+    subject: &'a str,
+) -> impl Iterator<Item = (&'a mut Map<String, Value>, String)> {
+    let references = value.get_mut("references").and_then(Value::as_array_mut);
+    references.into_iter().flatten().filter_map(|reference| {
+        let name = reference.get("subject")?.as_str()?;
+        let target = subject::qualify(subject::split(subject).0, name);
+        Some((reference.as_object_mut()?, target))
+    })
+}
+
+/// Adds the schema of `record` to `store` unless its subject has it, and returns the record to append. If another schema
+/// has taken the version number, it becomes a soft-deleted version, which consumers can still look up by its ID.
+fn add_if_missing(store: &mut Store, record: &TextRecord) -> Option<Record> {
+    let SchemaValue { subject, mut version, id, deleted, .. } = schema_of(record)?;
+    let is_taken = store.version(&subject, version).is_some();
+    // A schema that is registered again after its deletion has the same ID in a new version.
+    let is_new_version = |known: &Arc<Version>| known.deleted && deleted != Some(true) && !is_taken;
+    store.find_id(&subject, id).is_none_or(is_new_version).then_some(())?;
+    let mut value: Value = serde_json::from_str(record.1.as_deref()?).ok()?;
+    for (reference, subject) in references(&mut value, &subject) {
+        let id = reference.remove(TARGET_ID).and_then(|id| i32::try_from(id.as_i64()?).ok());
+        let target = id.and_then(|id| store.find_id(&subject, id));
+        reference.extend(target.map(|target| ("version".to_owned(), target.version.into())));
+    }
+    if is_taken {
+        version = store.versions(&subject).next_back()?.version.checked_add(1)?;
+        let fields = value.as_object_mut()?;
+        fields.insert("version".to_owned(), version.into());
+        fields.insert("deleted".to_owned(), true.into());
+    }
+    let record = Record::schema(&subject, version, Some(&value));
+    store.apply(&record.key, record.value.as_deref()).ok()?;
+    Some(record)
 }

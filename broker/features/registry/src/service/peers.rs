@@ -70,6 +70,9 @@ impl Registry {
             PeerRequest::Restore { records, reserved } => {
                 self.append_restored(&records, reserved).await?
             }
+            PeerRequest::Merge { records, reserved } => {
+                self.append_missing(&records, reserved).await?
+            }
         };
         Ok(serde_json::to_vec(&RestResponse { status, body })?.into())
     }
@@ -110,7 +113,9 @@ impl Registry {
         }
         let link = match request {
             PeerRequest::Read(_) | PeerRequest::HasExternalWriter => Link::RegistryReads,
-            PeerRequest::Write { .. } | PeerRequest::Restore { .. } => Link::RegistryWrites,
+            PeerRequest::Write { .. } | PeerRequest::Restore { .. } | PeerRequest::Merge { .. } => {
+                Link::RegistryWrites
+            }
         };
         let client = client_on(node, to, link)
             .ok_or_else(|| CallError::Rejected(format!("broker {to} is not registered")))?;

@@ -4,8 +4,12 @@
 //! its own, and gives up what the other cluster has added. In both cases it writes the marker of a new generation, which
 //! fences this cluster too until the last step. A failed attempt can therefore simply be repeated.
 
+use std::sync::Arc;
+
 use broker_client::json_api::tier::{RestoreMode, RestoreReport, RestoreRequest, TopicReport};
+use broker_component::TopicBackup;
 use broker_tier::owner::{OwnerState, read_markers, take_over};
+use bytes::Bytes;
 use controller::MetadataImage;
 use controller::acl::{LITERAL, RESOURCE_TYPES, WILDCARD, code_name};
 use controller::command::{RestoreStep, RestoredPartition, RestoredTopic};
@@ -22,12 +26,13 @@ use crate::error::RestoreError;
 use crate::node::Node;
 use crate::plan::{self, list_warning, manifest_warnings};
 use crate::source::{Backup, Manifests, Rules, read_backup, read_manifests_of};
-use crate::{access, transactions};
+use crate::{access, feature_topics, transactions};
 
 /// The prefixes of the configs that an existing topic takes from the newer backup. Old values could delete its records.
 const CONFIG_PREFIXES: [&str; 4] = ["remote.", "retention.", "local.retention.", "cleanup.policy"];
 
-const NOTE: &str = "Only tiered topics change. Committed offsets, other topics and the remaining metadata stay as they are.";
+const NOTE: &str =
+    "Committed offsets, topics that are not tiered and the remaining metadata stay as they are.";
 
 struct Plan {
     topics: Vec<RestoredTopic>,
@@ -36,6 +41,8 @@ struct Plan {
     /// The ACLs of the topics to create.
     acls: Vec<AccessControlEntry>,
     manifests: Manifests,
+    /// The features whose data the adopted records may depend on, with their backups.
+    features: Vec<(Arc<dyn TopicBackup>, Bytes)>,
     report: RestoreReport,
 }
 
@@ -59,7 +66,7 @@ pub(super) async fn restore(
     let has_lost_bucket = matches!(state, OwnerState::Fenced { .. } | OwnerState::RolledBack(_));
     let previous = tier.image().tier.writing_owner().filter(|_| has_lost_bucket);
     let previous = previous.ok_or(RestoreError::NothingToReclaim { state: state.to_string() })?;
-    let backup = read_backup(tier.bucket(), &[], None).await?;
+    let backup = read_backup(tier.bucket(), &node.features, None).await?;
     let preview = plan(node, &backup, request, previous, 1).await?;
     if checks_owner(request) {
         check_owner_stopped(tier, &backup).await?;
@@ -78,12 +85,17 @@ async fn execute(
 ) -> Result<RestoreReport, RestoreError> {
     let tier = node.tier;
     let owner = take_over(tier.bucket(), tier.random_uuid()).await?;
-    let backup = read_backup(tier.bucket(), &[], None).await?;
+    let backup = read_backup(tier.bucket(), &node.features, None).await?;
     let generations = owner.generation.saturating_sub(previous.generation);
-    let Plan { topics, incomplete, acls, manifests, report } =
+    let Plan { topics, incomplete, acls, manifests, features, report } =
         plan(node, &backup, request, previous, generations).await?;
     manifests.store(tier.bucket()).await?;
     access::restore_acls(tier.controller(), Some(owner), &acls).await?;
+    for (feature, data) in features {
+        let description = feature.description();
+        let merged = feature.merge(data).await;
+        merged.map_err(|reason| RestoreError::FeatureTopic { description, reason })?;
+    }
     for topics in batches(topics) {
         let mut incomplete = incomplete.clone();
         incomplete.retain(|((id, _), _)| topics.iter().any(|topic| topic.id == *id));
@@ -141,7 +153,7 @@ async fn plan(
     adopted.retain(|topic| current.topics.by_id(&topic.id).is_none());
     let mut acls = access::acls(&backup.image, false);
     acls.retain(|acl| adopted.iter().any(|topic| applies_to(acl, &topic.name)));
-    let report = RestoreReport {
+    let mut report = RestoreReport {
         backup: backup.key.to_string(),
         backup_time_ms: i64::try_from(backup.key.time_ms).unwrap_or(i64::MAX),
         topics: topics.iter().map(topic_report).collect(),
@@ -150,7 +162,12 @@ async fn plan(
         notes: vec![NOTE.to_owned()],
         ..RestoreReport::default()
     };
-    Ok(Plan { topics, incomplete, acls, manifests, report })
+    let mut features = Vec::new();
+    for feature in backup.feature_topics.iter().filter(|_| is_newer) {
+        let found = feature_topics::read(tier.bucket(), backup, &**feature, &mut report).await?;
+        features.extend(found.map(|(data, _)| (Arc::clone(feature), data)));
+    }
+    Ok(Plan { topics, incomplete, acls, manifests, features, report })
 }
 
 /// Keeps only the pointers that end later than in `current`. Omits mirror topics, which copy the rest of a transaction from

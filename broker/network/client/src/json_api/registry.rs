@@ -35,6 +35,8 @@ pub enum PeerRequest {
     Write { principal: (String, String), groups: Vec<String>, host: IpAddr, request: RestRequest },
     /// Appends records of a backup, reserves the IDs up to `reserved`, and returns a [`RestResponse`].
     Restore { records: Vec<TextRecord>, reserved: i32 },
+    /// Like `Restore`, but appends only the SCHEMA records whose ID the subject lacks.
+    Merge { records: Vec<TextRecord>, reserved: i32 },
     /// Returns whether the group of Confluent's registry has members. It is sent to the group's coordinator.
     HasExternalWriter,
 }

@@ -1,11 +1,13 @@
 //! "Starting from a backup of the disks" and "Undo a restore".
 
+use serde_json::json;
 use tests::coordinator::retry_transient;
 use tests::registry::{Registry, avro_record};
 use tests::runbook::read_all;
 use tests::transactions::Producer;
 
 use super::*;
+use crate::tiered::restore::contents::has_object;
 
 const LATER: Partition<'_> = ("later", 0);
 
@@ -206,4 +208,47 @@ fn the_retention_on_old_disks_deletes_no_record() {
         list_offset(client, ORDERS, LATEST).ok().filter(|it| *it == 20)
     });
     assert_records(client, ORDERS, 0..20);
+}
+
+#[test]
+fn the_schemas_of_the_adopted_records_are_restored() {
+    let bucket = TestBucket::directory();
+    let mut node = tiered_node(&bucket);
+    let (registry, old) = (Registry::on(&mut node), node.scratch().join("old"));
+    let broker = node.start();
+    let client = &mut Client::connect(&node.bootstrap());
+    create_tiered_topic(client, "orders", 1, &[]);
+    let kept = registry.register("kept", &avro_record("kept"));
+    wait_for_backups(client, &bucket);
+    broker.stop();
+    copy(&node.data(), &old);
+    let broker = node.start();
+    let taken = registry.register("taken", &avro_record("taken"));
+    let mut referrer = avro_record("referrer");
+    referrer["references"] = json!([{ "name": "taken", "subject": "taken", "version": 1 }]);
+    let referrer = registry.register("referrer", &referrer);
+    let again = registry.register("again", &avro_record("again"));
+    let _ = registry.delete("/subjects/again").ok();
+    assert_eq!(registry.register("again", &avro_record("again")), again);
+    let lost = registry.register("lost", &avro_record("lost"));
+    wait_until("the schemas are backed up", || {
+        has_object(&bucket, "offsets/", "lost").then_some(())
+    });
+    wait_for_backups(&mut Client::connect(&node.bootstrap()), &bucket);
+    broker.stop();
+    fs::remove_dir_all(node.data()).unwrap();
+    copy(&old, &node.data());
+
+    let _broker = node.start();
+    let new = registry.register("taken", &avro_record("other"));
+    let _ = restore(&node.bootstrap(), &bucket, "--reclaim --yes --force").ok();
+
+    for (subject, id) in [("kept", kept), ("lost", lost), ("again", again), ("taken", new)] {
+        assert_eq!(registry.get(&format!("/subjects/{subject}/versions/latest")).id(), id);
+    }
+    assert!(registry.get(&format!("/schemas/ids/{taken}")).ok().to_string().contains("taken"));
+    assert_eq!(
+        registry.get(&format!("/schemas/ids/{referrer}")).ok()["references"][0]["version"],
+        2
+    );
 }
