@@ -58,10 +58,10 @@ impl Fault {
     /// Damages the file or directory `name` in `dir`. `old_dir` is an earlier copy of `dir`.
     fn apply(self, dir: &Path, old_dir: &Path, name: &str) {
         let (path, old) = (dir.join(name), old_dir.join(name));
-        let len = fs::metadata(&path).unwrap_or_else(|_| panic!("{path:?} exists")).len();
+        let len = || fs::metadata(&path).unwrap_or_else(|_| panic!("{path:?} exists")).len();
         match self {
-            Self::Flip => flip(&path, len / 2),
-            Self::Truncation => open(&path).set_len(len / 2).unwrap(),
+            Self::Flip => flip(&path, len() / 2),
+            Self::Truncation => open(&path).set_len(len() / 2).unwrap(),
             _ if path.is_dir() => {
                 fs::remove_dir_all(&path).unwrap();
                 if self == Self::OldVersion {
