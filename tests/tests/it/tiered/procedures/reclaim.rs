@@ -127,8 +127,9 @@ fn a_transaction_that_was_uploaded_in_part_stays_committed_only_if_the_disks_hav
         let _broker = node.start();
         let client = &mut Client::connect(&node.bootstrap());
         let report = restore(&node.bootstrap(), &bucket, "--reclaim --yes --force").ok();
+        // The coordinator repeats a marker if it was stopped before it had recorded the completion.
         wait_until("the transaction has a marker", || {
-            list_offset(client, ORDERS, LATEST).ok().filter(|end| *end == end_offset)
+            list_offset(client, ORDERS, LATEST).ok().filter(|end| *end >= end_offset)
         });
         assert_eq!(read_all(&node.bootstrap(), "orders").len(), visible);
         assert_eq!(report.contains("aborted: orders-0 at offset 0"), visible == 0, "{report}");
