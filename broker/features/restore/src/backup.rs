@@ -254,9 +254,9 @@ async fn upload(
     let (later, series): (Vec<_>, Vec<_>) =
         keys.iter().filter(is_same).cloned().partition(|key| key.epoch > first.epoch);
     if let Some(key) = later.first() {
-        // The command waits for all earlier entries. An epoch that the metadata has still not reached is from a deleted
-        // internal topic or from metadata that was rolled back, and would outrank every new backup.
-        tier.announce_backup(BackupPosition::default()).await?;
+        // An epoch that the current metadata has not reached is from a deleted internal topic or from metadata that was
+        // rolled back, and would outrank every new backup.
+        tier.sync_metadata().await?;
         if current_epoch(&tier.image(), &new.series).is_none_or(|epoch| key.epoch <= epoch) {
             return Err(RestoreError::Superseded { key: key.to_string() });
         }

@@ -11,7 +11,6 @@ use broker_schedule::{BackupCursor, Scheduler};
 use broker_tier::backup::schedule::{CopyId, ScheduleKey};
 use broker_tier::{LedPartition, PartitionKey, Tier, TierError};
 use bytes::Bytes;
-use controller::features::tier::image::BackupPosition;
 use futures_util::{StreamExt as _, stream};
 use protocol_codec::Offset;
 
@@ -156,9 +155,9 @@ pub(crate) async fn prune_copies(
     let (own, later) =
         keys.split_at(keys.partition_point(|key| key.copy.leader_epoch <= leader_epoch));
     if !later.is_empty() {
-        // The command waits for all earlier entries. If the leader is still current, these copies are from metadata that
-        // was rolled back, and would outrank every new one.
-        tier.announce_backup(BackupPosition::default()).await?;
+        // If the leader is still current, these copies are from metadata that was rolled back, and would outrank every
+        // new one.
+        tier.sync_metadata().await?;
         let image = tier.image();
         let state = image.topics.by_id(&partition.0).and_then(|topic| topic.partition(partition.1));
         if state.is_none_or(|state| state.leader_epoch.0 != leader_epoch) {

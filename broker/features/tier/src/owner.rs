@@ -262,8 +262,8 @@ impl Tier {
         let unannounced =
             || newest.filter(|key| key.position() > self.image().tier.announced_backup);
         if unannounced().is_some() && !matches!(self.owner_state(), OwnerState::RolledBack(_)) {
-            // This broker may only be lagging. The command changes nothing, but waits for all earlier entries.
-            self.announce_backup(BackupPosition::default()).await?;
+            // This broker may only be lagging.
+            self.sync_metadata().await?;
         }
         let url = self.bucket().url();
         Ok(unannounced().map_or(OwnerState::Owned(owner), |key| {
@@ -282,6 +282,15 @@ impl Tier {
     /// The controller is unavailable.
     pub async fn announce_backup(&self, position: BackupPosition) -> Result<(), TierError> {
         Ok(self.controller().submit(AnnounceBackup(position)).await?)
+    }
+
+    /// Waits until [`Tier::image`] has every metadata change that was committed before the call.
+    ///
+    /// # Errors
+    /// The controller is unavailable.
+    pub async fn sync_metadata(&self) -> Result<(), TierError> {
+        // The lowest position announces nothing, but the controller still writes a record.
+        self.announce_backup(BackupPosition::default()).await
     }
 
     /// Stores a state that was derived from `image`, unless the claim has changed since.

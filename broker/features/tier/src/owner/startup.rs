@@ -93,8 +93,8 @@ impl Tier {
                     result => result.map(|_| false)?,
                 };
                 if is_answered {
-                    // This broker may only be lagging. The command waits for all earlier entries.
-                    self.announce_backup(BackupPosition::default()).await?;
+                    // This broker may only be lagging.
+                    self.sync_metadata().await?;
                 }
                 if self.image().tier.announced_backup > announced || (is_late && !is_answered) {
                     *check = StartupCheck::Passed;
@@ -131,9 +131,9 @@ impl Tier {
             keys().filter(|key| key.starts_with(CHALLENGE_PREFIX)).cloned().collect();
         let respond = async {
             if !challenges.is_empty() {
-                // After the first command, the image is beyond every earlier announcement. The second one also causes a
-                // backup, which keeps a copy suspended after its next restart.
-                self.announce_backup(BackupPosition::default()).await?;
+                // The new position must exceed every earlier one. Its announcement also causes a backup, which
+                // keeps a copy suspended after its next restart.
+                self.sync_metadata().await?;
                 let position = self.image().last_applied;
                 self.announce_backup(BackupPosition { term: position.term, index: position.index })
                     .await?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use broker_bucket::{BucketError, ErrorKind};
 use controller::MetadataImage;
-use controller::features::tier::image::{BackupPosition, is_same_generation};
+use controller::features::tier::image::is_same_generation;
 use futures_util::future::join_all;
 use storage::TopicPartition;
 use storage::remote::{Manifest, part_ranges};
@@ -65,8 +65,8 @@ impl Tier {
             for result in join_all(lookups).await {
                 let (object, Some(&key)) = (result?, check.pending.last()) else { break };
                 if object.is_some() && !is_current && self.missing_upload(Some(key)).is_none() {
-                    // Lagging metadata can refer to garbage. The command waits for all earlier entries.
-                    self.announce_backup(BackupPosition::default()).await?;
+                    // Lagging metadata can refer to garbage.
+                    self.sync_metadata().await?;
                     is_current = true;
                 }
                 if object.is_some() && self.image().tier.pointer(key) != image.tier.pointer(key) {
