@@ -280,21 +280,16 @@ fn current_epoch(image: &MetadataImage, series: &Series) -> Option<u64> {
     u64::try_from(image.topics.by_name(topic)?.partition(shard)?.leader_epoch.0).ok()
 }
 
-/// Returns the key for a new backup and the keys that it makes obsolete, or `None` if no backup is needed. `first` is
-/// the key to use if the series has no backup yet.
+/// Returns the key for a new backup and the keys that it makes obsolete, or `None` if no backup is needed. `series`
+/// has the sorted keys up to the epoch of `first`, which is the key to use if there are none.
 fn next_in_series(
-    keys: &[OffsetsKey],
+    series: &[OffsetsKey],
     first: OffsetsKey,
     is_empty: bool,
 ) -> Option<(OffsetsKey, Vec<String>)> {
-    let is_same =
-        |key: &&OffsetsKey| key.generation == first.generation && key.series == first.series;
-    let series: Vec<&OffsetsKey> = keys.iter().filter(is_same).collect();
     let sequence = match series.last() {
         None if is_empty => return None,
         None => first.sequence,
-        // Another broker has become the coordinator.
-        Some(newest) if newest.epoch > first.epoch => return None,
         Some(newest) => newest.sequence + 1,
     };
     let obsolete = series.iter().rev().skip(BACKUPS_KEPT - 1).map(|key| key.to_string()).collect();
@@ -394,21 +389,14 @@ mod tests {
 
     #[test]
     fn a_new_backup_is_the_newest_even_if_the_clock_went_backwards() {
-        let existing = [
-            "1/groups-7/9-9-10",
-            "2/groups-6/0-1-10",
-            "2/groups-7/0-1-70",
-            "2/groups-7/1-2-80",
-            "2/groups-7/1-3-90",
-        ];
+        let existing = ["2/groups-7/0-1-70", "2/groups-7/1-2-80", "2/groups-7/1-3-90"];
         let obsolete = vec!["offsets/2/groups-7/0-1-70".to_owned()];
         assert_eq!(next(&existing, 1, false), Some(("offsets/2/groups-7/1-4-50".into(), obsolete)));
-        assert_eq!(next(&existing, 0, false), None, "a former coordinator uploads nothing");
     }
 
     #[test]
     fn an_empty_shard_is_uploaded_only_to_replace_a_backup() {
-        assert_eq!(next(&["1/groups-7/0-1-10"], 0, true), None);
+        assert_eq!(next(&[], 0, true), None);
         assert!(next(&["2/groups-7/0-0-10"], 0, true).is_some());
     }
 }
