@@ -101,7 +101,8 @@ pub enum OpenLogError {
     /// The checkpointed log start offset is beyond the log end after a clean shutdown.
     #[error(
         "according to log-start-offset-checkpoint, {} starts at offset {log_start_offset}, but it \
-         ends at offset {end}: correct the line, or remove it to keep the whole log",
+         ends at offset {end}: if no other replica repairs it, stop the broker and delete that \
+         checkpoint to keep the log",
         path.display()
     )]
     StartBeyondEnd { path: PathBuf, log_start_offset: Offset, end: Offset },

@@ -140,7 +140,7 @@ fn add_to_plan(
                 files.push(FileRemoval { path, reason: reason.clone() });
             }
         }
-        Remedy::EditLogStart
+        Remedy::DeleteLogStarts
         | Remedy::RestoreFile
         | Remedy::RestoreJournal
         | Remedy::RestoreMetadata => plan.unrepaired.push(corruption),

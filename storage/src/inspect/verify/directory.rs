@@ -47,7 +47,7 @@ impl Checkpoints {
         };
         Self {
             recovery_points: read(RECOVERY_POINT_CHECKPOINT, Remedy::DeleteCheckpoint),
-            log_starts: read(LOG_START_CHECKPOINT, Remedy::EditLogStart),
+            log_starts: read(LOG_START_CHECKPOINT, Remedy::DeleteLogStarts),
             high_watermarks: read(REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint),
             cleaned: read(CLEANER_CHECKPOINT, Remedy::DeleteCheckpoint),
             journal_ends: Offsets::new(),

@@ -235,7 +235,7 @@ fn check_range(
     // Durable offsets must always exist. The others may exceed the end after an unclean shutdown.
     check(checkpointed.recovery_point, RECOVERY_POINT_CHECKPOINT, Remedy::RepairLog, true);
     check(checkpointed.journal_end, JOURNAL_FILE, Remedy::RepairLog, true);
-    check(checkpointed.log_start, LOG_START_CHECKPOINT, Remedy::EditLogStart, true);
+    check(checkpointed.log_start, LOG_START_CHECKPOINT, Remedy::DeleteLogStarts, true);
     let clean = checkpointed.is_clean;
     check(checkpointed.high_watermark, REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint, clean);
     let compacted_up_to = checkpointed.compacted_up_to.filter(|end| *end < Offset::MAX);

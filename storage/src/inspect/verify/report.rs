@@ -31,8 +31,8 @@ pub enum Remedy {
     DeleteChecksums,
     /// The checkpoint is only an optimization.
     DeleteCheckpoint,
-    /// Deleting the log start offset checkpoint could expose deleted records.
-    EditLogStart,
+    /// The confirmed start offsets replace the log start offset checkpoint.
+    DeleteLogStarts,
     /// The topic ID is also in the cluster metadata.
     DeletePartitionMetadata,
     RestoreFile,
@@ -40,7 +40,7 @@ pub enum Remedy {
     RestoreJournal,
     /// The file marks a log that may lack the records of a corrupt journal.
     AcceptJournalLoss,
-    /// The metadata has no other local copy, and its files must be restored together.
+    /// Startup repairs the metadata from a good copy. Without one, its files must be restored together.
     RestoreMetadata,
 }
 
@@ -56,7 +56,7 @@ impl Remedy {
             Self::DeleteEpochs => "delete-epochs",
             Self::DeleteChecksums => "delete-checksums",
             Self::DeleteCheckpoint => "delete-checkpoint",
-            Self::EditLogStart => "edit-log-start",
+            Self::DeleteLogStarts => "delete-log-starts",
             Self::DeletePartitionMetadata => "delete-partition-metadata",
             Self::RestoreFile => "restore-file",
             Self::RestoreJournal => "restore-journal",
@@ -83,12 +83,11 @@ impl fmt::Display for Remedy {
                 "stop the broker and delete the file: the producer state is rebuilt from the log"
             }
             Self::DeleteEpochs => {
-                "stop the broker, delete the file and .kafka_cleanshutdown: the next startup \
-                 rebuilds the epochs from the log"
+                "stop the broker and delete the file: the leader epochs are rebuilt from the log"
             }
             Self::DeleteChecksums => "stop the broker and delete the file: it is rebuilt",
             Self::DeleteCheckpoint => "stop the broker and delete the file: startup does not need it",
-            Self::EditLogStart => {
+            Self::DeleteLogStarts => {
                 "stop the broker and delete the file: the confirmed start offsets then replace it"
             }
             Self::DeletePartitionMetadata => {
@@ -96,7 +95,8 @@ impl fmt::Display for Remedy {
             }
             Self::RestoreFile => "restore the file from a backup",
             Self::RestoreJournal => {
-                "restore the file from a backup; the partitions were verified without it"
+                "a broker in a cluster sets a corrupt journal aside, and copies the records from \
+                 other replicas; otherwise restore the file; the partitions were verified without it"
             }
             Self::AcceptJournalLoss => {
                 "the broker copies the records from another replica; if there is none, 'barnabas \
