@@ -27,8 +27,7 @@ use crate::inspect::list_log_dir;
 use crate::journal::JOURNAL_FILE;
 use crate::journal::pending::ReplayView;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
-
-const EPOCHS_BYTES_MAX: u64 = 16 << 20;
+use crate::log::recover::EPOCHS_BYTES_MAX;
 
 /// A summary of a log directory.
 #[derive(Clone, Debug)]

@@ -51,7 +51,7 @@ use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 
 /// Larger than any real leader epoch checkpoint.
-pub(super) const EPOCHS_BYTES_MAX: u64 = 16 << 20;
+pub(crate) const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
 /// The parameters for opening a log.
 #[derive(Clone, Debug)]

@@ -27,9 +27,8 @@ use crate::inspect::batches::BatchReader;
 use crate::journal::JOURNAL_FILE;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::log::producer_state::snapshot;
+use crate::log::recover::EPOCHS_BYTES_MAX;
 use crate::segment::index_checksums::INDEX_CHECKSUMS_FILE;
-
-const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
 /// Returns the total size of a partition's `.log` files.
 pub(super) fn size(fs: &dyn Fs, dir: &Path) -> u64 {
