@@ -85,7 +85,7 @@ pub enum DeleteRecordsError {
 
 impl Log {
     /// Advances the log start offset to `offset` and returns the new value. A lower offset changes nothing. The next
-    /// [`Log::delete_old_segments`] deletes the segments before it. `offset` also becomes the confirmed start offset.
+    /// retention pass deletes the segments before it. `offset` also becomes the confirmed start offset.
     ///
     /// See [`Log::durable_start_offset`] for the effect of a crash.
     ///
@@ -108,6 +108,8 @@ impl Log {
     /// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload, and a
     /// log with [`LogConfig::rolls_when_idle`] if it is older than `segment.ms`. On a full disk, it also deletes the
     /// committed part of the first segment.
+    ///
+    /// Tests and benchmarks call this. The log manager runs its two steps separately, to delete from several logs at a time.
     ///
     /// # Errors
     /// Fails on an I/O error or corruption, or if the log is not writable.
