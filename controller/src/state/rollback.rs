@@ -25,13 +25,13 @@ const GAP_CHOICES: usize = 4_000;
 /// cover the epoch, and a flipped high bit must not exhaust the epochs.
 const LEAD_MAX: i32 = 1 << 24;
 
-/// Raises the leader epochs of all partitions of a starting broker, if the metadata may have been rolled back. Its
-/// outcome is the number of these partitions.
+/// Raises the leader epochs of a broker's partitions, or of all partitions, if the metadata may have been rolled back.
+/// Its outcome is the number of these partitions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SkipLeaderEpochs {
     pub broker_id: BrokerId,
     /// Whether a majority of the voters was restored or copied. The command then applies to all brokers.
-    pub is_restored: bool,
+    pub is_rolled_back: bool,
     /// The broker's log whose last leader epoch is furthest ahead of the metadata, with that epoch.
     pub ahead: Option<(PartitionRef, LeaderEpoch)>,
 }
@@ -57,13 +57,13 @@ impl Decide for SkipLeaderEpochs {
             .ahead
             .as_ref()
             .and_then(|(log, last)| Self::lead(image, &log.topic, log.partition_id, *last));
-        if lead.is_none() && !self.is_restored {
+        if lead.is_none() && !self.is_rolled_back {
             return 0;
         }
         let random = SeededRandom::new(context.seed).below(GAP_CHOICES) as i32;
         let gap = lead.unwrap_or(0) + GAP_MIN + random;
         for (topic, partition_id, partition) in partitions(image) {
-            if self.is_restored || partition.replicas.contains(&self.broker_id) {
+            if self.is_rolled_back || partition.replicas.contains(&self.broker_id) {
                 let registration = PartitionRegistration {
                     leader_epoch: LeaderEpoch(partition.leader_epoch.0.saturating_add(gap)),
                     partition_epoch: partition.partition_epoch + 1,

@@ -333,12 +333,12 @@ pub(super) async fn skip_used_epochs(
     logs: &LogManager,
     broker_id: BrokerId,
 ) -> Result<(), ControllerError> {
-    let is_restored = controller.is_rolled_back();
+    let is_rolled_back = controller.is_rolled_back();
     let ahead = log_furthest_ahead(logs, &controller.image());
-    if ahead.is_none() && !is_restored {
+    if ahead.is_none() && !is_rolled_back {
         return Ok(());
     }
-    let command = SkipLeaderEpochs { broker_id, is_restored, ahead };
+    let command = SkipLeaderEpochs { broker_id, is_rolled_back, ahead };
     if let partitions @ 1.. = submit_with_retry(controller, command).await? {
         tracing::warn!(
             partitions,

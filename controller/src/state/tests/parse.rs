@@ -271,7 +271,7 @@ fn skip_epochs(words: &[&str]) -> AnyCommand {
     let ahead = words.iter().find_map(|word| word.split_once('='));
     AnyCommand::SkipLeaderEpochs(SkipLeaderEpochs {
         broker_id: number(words[0]),
-        is_restored: words.contains(&"restored"),
+        is_rolled_back: words.contains(&"restored"),
         ahead: ahead.map(|(log, epoch)| (partition(log), LeaderEpoch(number(epoch)))),
     })
 }

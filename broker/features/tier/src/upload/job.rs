@@ -118,7 +118,7 @@ async fn outrank_abandoned_uploads(tier: &Tier, writer: &ManifestWriter) -> Resu
     let partition =
         PartitionRef { topic: log.topic_partition().topic.clone(), partition_id: key.1 };
     let ahead = Some((partition, LeaderEpoch(used.0.saturating_add(1))));
-    let command = SkipLeaderEpochs { broker_id: tier.node_id(), is_restored: false, ahead };
+    let command = SkipLeaderEpochs { broker_id: tier.node_id(), is_rolled_back: false, ahead };
     if tier.controller().submit(command).await? == 0 {
         return Ok(());
     }
