@@ -99,7 +99,8 @@ pub fn run_on(
     serve(config, log_levels, Instant::now(), NO_HTTP, None, host, Box::new(|| Ok(stop)))
 }
 
-/// Starts a node and shuts it down, after which the process must exit. `stop` is called within the runtime, and returns the request to shut down.
+/// Starts a node and shuts it down, after which the process must exit. `stop` is called within the runtime, and
+/// returns the request to shut down.
 fn serve(
     config: BrokerConfig,
     log_levels: LogLevels,

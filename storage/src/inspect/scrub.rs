@@ -1,6 +1,6 @@
 //! The scrubber, which checksums newly sealed files and periodically verifies all of them.
 //!
-//! It is one thread per node. It never blocks other work, never modifies a log, and reports each corrupt file once.
+//! It is one thread per node. It never blocks other work, never modifies a segment, and reports each corrupt file once.
 //!
 //! - A newly sealed segment is checksummed within about a second. The appends have computed the checksum of its
 //!   records. After a restart, a truncation or compaction, the records are verified at the rate of a pass instead.
@@ -144,7 +144,7 @@ impl ScrubWorker {
     }
 
     /// Checksums newly sealed segments. One whose appends have not computed a checksum is verified first, because its
-    /// checksum would hide an earlier damage from all later passes.
+    /// checksum would hide earlier damage from all later passes.
     fn checksum_sealed(&self, log: &Arc<Log>, bases: &[Offset]) {
         let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
         let computed: Vec<SegmentChecksums> = sealed

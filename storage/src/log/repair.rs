@@ -6,7 +6,7 @@
 //! Invariants:
 //!
 //! - A replicated log does not serve, compact or upload a part that is known to be damaged.
-//! - A damage ends only with an inspection that finds the whole segment intact, and has rebuilt its indexes.
+//! - A segment stays damaged until an inspection finds all of it intact, and has rebuilt its indexes.
 //!
 //! | file | contents |
 //! |---|---|
@@ -83,8 +83,8 @@ impl Log {
         }
     }
 
-    /// Reads each suspect segment completely. It records the first damage of the segment, or else rebuilds the indexes
-    /// that may be wrong. This blocks, and must not be called from a job.
+    /// Reads each suspect segment completely. It records the first damaged range of the segment, or else rebuilds the
+    /// indexes that may be wrong. This blocks, and must not be called from a job.
     ///
     /// # Errors
     /// Fails on an I/O error, or if the log is not writable. The remaining segments stay suspect.

@@ -34,7 +34,7 @@ use crate::log::repair::unopened::{self, Hole};
 pub enum AllowedLoss {
     /// None. Only a log that has been patched, or whose missing segments can be repaired in place, is opened.
     Nothing,
-    /// All records from the first damage on. Another replica must have them, and this one must not be electable.
+    /// All records from the first damaged batch on. Another replica must have them, and this one must not be electable.
     Tail,
 }
 
@@ -217,7 +217,7 @@ impl LogManager {
         let entry = LogEntry { log, topic_id: Some(*topic_id), dir: index, is_claimed: false };
         logs.insert(partition.clone(), entry);
         drop(logs);
-        // With the old offsets, the next startup would report the truncation as another damage.
+        // With the old offsets, the next startup would report the truncation as new damage.
         if let Err(error) = self.purge_earlier_log(partition, *topic_id, index) {
             tracing::warn!(%partition, %error, "Cannot remove the old offsets of a damaged log");
         }

@@ -122,7 +122,7 @@ impl Segment {
 }
 
 impl Damage {
-    /// Returns a damage that covers all `offsets` of a segment with `bytes` bytes.
+    /// Returns a damaged range that covers all `offsets` of a segment with `bytes` bytes.
     pub(crate) fn unlocated(bytes: u64, offsets: Range<Offset>) -> Self {
         Self {
             positions: 0..bytes,

@@ -40,8 +40,8 @@ pub trait TopicBackup: Debug + Send + Sync {
         lost_clusters: i32,
     ) -> BoxFuture<Result<(), String>>;
 
-    /// Adds the parts of [`TopicContents::data`] that the topic lacks, because its cluster has started from old disks. It
-    /// keeps the changes since then. A reclaim may repeat the call.
+    /// Adds the parts of [`TopicContents::data`] that the topic lacks, because its cluster has started from old disks. The
+    /// changes since that start are kept. A reclaim may repeat the call.
     ///
     /// # Errors
     /// The reason that the data is invalid or that a write has failed.

@@ -48,7 +48,7 @@ pub(crate) enum PatchStep {
     Fetching(Hole),
     /// All holes are filled.
     Patched,
-    /// The log has no hole, but does not open, or the other replicas cannot fill this one.
+    /// Only a truncation can open the log. It has either no hole, or one that the other replicas cannot fill.
     Exhausted(Option<Hole>),
 }
 

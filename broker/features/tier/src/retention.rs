@@ -4,7 +4,7 @@
 //! uploader commits a shorter manifest, and garbage collection deletes the objects.
 //!
 //! Each pass first treats the remote data as one segment, which needs no manifest. Expired data is therefore deleted
-//! from the local disk also while the bucket is unreachable, even if it was never uploaded.
+//! from the local disk also if the bucket becomes unreachable, even if it was never uploaded.
 //!
 //! The configs of a cluster that has started from old disks may be outdated, and a reclaim keeps its start offsets. Retention
 //! therefore waits for that reclaim. It also waits for the first check of the bucket's owner, unless the leader's disk is full.

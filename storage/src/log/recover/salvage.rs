@@ -114,7 +114,7 @@ pub(super) fn first_lost_state(
     })
 }
 
-/// Removes the records that recovery would accept although they follow a damage. `names` are the files in `dir`.
+/// Removes the records that recovery would accept although they follow damaged ones. `names` are the files in `dir`.
 /// Returns the base offsets of the remaining segments.
 fn remove_untrusted_tail(
     context: &LogContext,

@@ -105,7 +105,7 @@ impl Log {
         Ok(verified.position == size)
     }
 
-    /// Verifies the active segment and the leader epochs, which have no checksums, and requests the repair of a damage.
+    /// Verifies the active segment and the leader epochs, which have no checksums, and requests any necessary repair.
     /// `pace` is that of [`Log::scrub_batches`].
     pub(crate) fn scrub_unsealed(&self, pace: &dyn Fn(usize) -> bool) -> Result<(), SegmentError> {
         let segments = self.segment_list();
@@ -125,8 +125,8 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the first damage of a segment. `recorded_bytes` is its size according to `barnabas-sealed`, and `differs`
-    /// is true if it does not match its checksum there.
+    /// Returns the first damaged range of a segment. `recorded_bytes` is its size according to `barnabas-sealed`, and
+    /// `differs` is true if it does not match its checksum there.
     pub(super) fn find_damage(
         &self,
         segment: &Segment,

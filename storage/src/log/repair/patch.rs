@@ -28,7 +28,7 @@ const BASE_OFFSET: std::ops::Range<usize> = 0..8;
 const CRC: std::ops::Range<usize> = 17..21;
 const COVERED_FROM: usize = 21;
 
-/// The batches that continue the repair of a damage.
+/// The batches that continue the repair of a damaged range.
 #[derive(Debug)]
 pub(super) struct Patch {
     pub(super) bytes: Vec<u8>,
@@ -39,7 +39,7 @@ pub(super) struct Patch {
     is_complete: bool,
 }
 
-/// A damage, and what is known about the batches that belong there.
+/// A damaged range, with the facts that identify the batches that belong there.
 #[derive(Debug)]
 pub(super) struct PatchTarget<'a> {
     pub(super) file: &'a dyn File,

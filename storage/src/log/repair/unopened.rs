@@ -101,7 +101,7 @@ fn find_damage(
         offsets: offset..end_offset,
         next: (position, offset),
         kind: DamageKind::Invalid,
-        reason: "the bytes are no valid batches".to_owned(),
+        reason: "the bytes are not valid batches".to_owned(),
     }))
 }
 

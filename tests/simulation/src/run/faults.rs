@@ -256,7 +256,7 @@ fn is_tolerated(world: &World, node: &Node, fault: Feature) -> bool {
         PowerFailure => is_only_loss || plan.has(FlushEveryMessage) || plan.has(DataLoss),
         FailingDisk => is_only_loss,
         ReplaceNode => is_only_loss && has_copies,
-        // A second damage could destroy the evidence of the first, and `DataLoss` could remove the intact copies.
+        // A second damaged file could destroy the evidence of the first, and `DataLoss` could remove the intact copies.
         DamageFile => {
             world.degraded_node.get().is_none()
                 && plan.min_insync_replicas > 1

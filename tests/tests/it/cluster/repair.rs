@@ -1,6 +1,6 @@
 //! Damage to the files of one node heals without an operator, and no replica loses a record.
 //!
-//! Each damage gets its own topic, so that one restart covers all of them.
+//! Each fault gets its own topic, so that one restart covers all of them.
 
 mod active_segment;
 mod small_files;

@@ -27,7 +27,7 @@ pub(crate) struct FollowerStart {
     pub offset: Offset,
     /// The follower's own retention has deleted the earlier records.
     pub is_expired: bool,
-    /// The follower has a damage that only a new copy can repair.
+    /// The follower has damage that only a new copy can repair.
     pub needs_copy: bool,
 }
 

@@ -183,6 +183,7 @@ impl Registry {
         self.write(&decide).await
     }
 
+    /// Appends the SCHEMA records whose ID their subject lacks, and reserves the IDs up to `reserved`.
     pub(super) async fn append_missing(
         self: &Arc<Self>,
         records: &[TextRecord],
@@ -199,6 +200,7 @@ impl Registry {
     }
 }
 
+/// Returns the state of the registry after `records`. Invalid records are skipped.
 fn replay(records: &[TextRecord]) -> Store {
     let mut store = Store::default();
     for (key, value) in records {

@@ -1,7 +1,7 @@
 //! Gives the bucket back to a cluster that has lost it, and keeps that cluster's topics, groups and local records.
 //!
 //! A cluster whose metadata was rolled back takes its tiered topics from the newer backup. A cluster that was fenced keeps
-//! its own, and gives up what the other cluster has added. In both cases it writes the marker of a new generation, which
+//! its own, and gives up the uploads of the other cluster. In both cases it writes the marker of a new generation, which
 //! fences this cluster too until the last step. A failed attempt can therefore simply be repeated.
 
 use std::sync::Arc;

@@ -102,7 +102,7 @@ impl ReplicaManager {
         !self.logs.is_damaged(name) && replica.is_none_or(|replica| replica.log().is_some())
     }
 
-    /// Returns what reopening a damaged log may lose, or `None` if it has to wait.
+    /// Returns the loss with which a damaged log may be reopened now, or `None` if it has to wait.
     fn allowed_loss(&self, image: &MetadataImage, name: &TopicPartition) -> Option<AllowedLoss> {
         let id = self.shared.node_id;
         image.brokers.get(id).filter(|own| own.epoch == self.shared.epoch.get())?;

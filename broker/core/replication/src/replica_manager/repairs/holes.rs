@@ -8,7 +8,7 @@ use crate::node::NodeContext;
 use crate::repair::{PatchStep, UnopenedLog};
 use crate::{Partition, ReplicaManager};
 
-/// Advances each log until it needs something that the other replicas cannot supply now.
+/// Patches each log until it has no hole, or until the other replicas cannot fill one now.
 pub(super) async fn patch_unopened_logs(node: &NodeContext, replicas: &ReplicaManager) {
     let repairs = &replicas.context().repairs;
     let unopened = repairs.unopened.lock().clone();
