@@ -11,6 +11,12 @@ use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 
 use super::grouping::{by_leader, by_topic};
 
+/// Below the timeout of the connection, so that the leader responds even if a replica does not.
+const TRIM_TIMEOUT_MS: i32 = 10_000;
+
+const UNCONFIRMED_TRIM: &str = "not all replicas have confirmed the deletion: start the offline brokers and repeat the \
+                                command, or the records can reappear";
+
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
@@ -165,7 +171,9 @@ async fn trim_once(cluster: &Cluster, before: &Offsets) -> Result<Offsets, Clust
         for topic in response?.topics {
             for entry in topic.partitions {
                 let partition = TopicPartition::new(&*topic.name, entry.partition_index);
-                check(entry.error_code, None).map_err(|error| error.with_context(&partition))?;
+                let is_unconfirmed = entry.error_code == ErrorCode::RequestTimedOut.code();
+                check(entry.error_code, is_unconfirmed.then_some(UNCONFIRMED_TRIM))
+                    .map_err(|error| error.with_context(&partition))?;
                 starts.insert(partition, entry.low_watermark);
             }
         }
@@ -185,7 +193,7 @@ fn delete(partitions: &[TopicPartition], before: &Offsets) -> delete_records::Re
             .collect(),
     };
     let topics = by_topic(partitions).into_iter().map(topic).collect();
-    delete_records::Request { topics, timeout_ms: super::TIMEOUT_MS }
+    delete_records::Request { topics, timeout_ms: TRIM_TIMEOUT_MS }
 }
 
 #[cfg(test)]
