@@ -16,7 +16,7 @@
 mod check;
 pub mod format_version;
 pub mod log_dir;
-mod meta_copy;
+pub(crate) mod meta_copy;
 pub(crate) mod reserve;
 mod reserved_id;
 #[cfg(test)]

@@ -41,6 +41,12 @@ impl MetaCopy {
     }
 }
 
+/// Returns whether `meta.properties` differs from an intact copy.
+pub(crate) fn differs(fs: &dyn Fs, dir: &Path) -> bool {
+    let Ok(MetaCopy::Intact(contents)) = MetaCopy::read(fs, dir) else { return false };
+    read_or_empty(fs, &meta_file(dir)).is_ok_and(|found| found != contents)
+}
+
 /// Writes the copy of a complete `meta.properties`. The next fsync of `dir` makes its name durable.
 pub(super) fn write(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let contents = read_file(fs, &meta_file(dir), FILE_BYTES_MAX)?;

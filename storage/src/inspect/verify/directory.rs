@@ -11,6 +11,7 @@ use super::{
     Offsets, PartitionCheckpoints, ProgressMeter, VerifyOptions, VerifyProgress, partition,
 };
 use crate::TopicPartition;
+use crate::data_dirs::{META_COPY_FILE, meta_copy};
 use crate::files::checkpoint::offsets::{
     self, CLEANER_CHECKPOINT, CONFIRMED_START_CHECKPOINT, LOG_START_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT, ReadCheckpointError,
@@ -115,6 +116,10 @@ pub(super) fn verify(
             None
         }
     };
+    if meta.is_some() && meta_copy::differs(fs, dir) {
+        let message = format!("it differs from {META_COPY_FILE}");
+        report.add_corruption(&dir.join(META_PROPERTIES_FILE), None, Remedy::RestoreFile, message);
+    }
     let mut dirs = Vec::new();
     let mut set_aside = 0;
     for entry in entries.iter().filter(|entry| entry.is_dir) {

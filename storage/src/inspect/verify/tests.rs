@@ -262,6 +262,15 @@ fn a_corrupt_checkpoint_of_the_confirmed_start_offsets_is_found() {
 }
 
 #[test]
+fn a_plausible_change_of_meta_properties_is_found() {
+    let fs = directory(true);
+    let path = Path::new(DIR).join("meta.properties");
+    let text = String::from_utf8(read(&fs, &path)).unwrap();
+    replace_file(&fs, &path, text.replace("node.id=1", "node.id=3").as_bytes()).unwrap();
+    assert!(only_corruption(&fs).contains("differs from barnabas-meta-copy"));
+}
+
+#[test]
 fn checkpoints_beyond_the_log_are_found() {
     for name in [
         "recovery-point-offset-checkpoint",
