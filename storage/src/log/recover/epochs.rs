@@ -1,8 +1,8 @@
 //! Compares the leader epoch checkpoint with the batches.
 //!
-//! Neither the file nor the epoch of a batch has a checksum. Two consecutive batches are unlikely to be damaged in the
-//! same way, so they overrule the file. A single one is *disputed*: the file stays as it is, and an inspection compares
-//! the batch with that of another replica.
+//! Neither the file nor the epoch of a batch has a checksum. The batches overrule the file, because a leader cannot serve
+//! a batch that disagrees with its epochs, although these epochs make its followers truncate it. The exception is a
+//! batch that cannot be right. It is *disputed*: the file stays as it is, and the batch is repaired.
 
 use protocol_codec::records::BatchHeader;
 use protocol_codec::{LeaderEpoch, Offset};
