@@ -257,7 +257,7 @@ pub enum Fault {
     #[error("the Produce request cannot wait any longer for a hung log directory; check the disk")]
     HungDisk,
     #[error(
-        "too many batches of new producers were rejected to keep their retries in order; the client will reconnect and retry"
+        "the first batch of a producer may follow one that was rejected; the client will reconnect and retry them in order"
     )]
     UnknownOrder,
     #[error(transparent)]

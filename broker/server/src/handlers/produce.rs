@@ -264,7 +264,8 @@ impl<'a> ProduceContext<'a> {
                     Err(self.unknown(&topic_response, data.index).into())
                 };
                 let bytes = data.records.as_ref().map_or(0, Records::len) as u64;
-                self.set_result(&mut partition, appended, bytes);
+                let requested = (&*topic_response.name, topic_response.topic_id);
+                self.set_result(requested, &mut partition, appended, bytes);
                 self.count += 1;
                 topic_response.partition_responses.push(partition);
             }
@@ -314,6 +315,7 @@ impl<'a> ProduceContext<'a> {
     /// Writes the result of an append to the response. `None` means that the batch is queued or awaits verification.
     fn set_result(
         &self,
+        topic: admission::RequestedTopic<'_>,
         partition: &mut PartitionProduceResponse,
         appended: Result<Option<AppendInfo>, BatchRejection>,
         bytes: u64,
@@ -329,6 +331,7 @@ impl<'a> ProduceContext<'a> {
                 let metrics = self.broker.metrics();
                 metrics.topics.produce_failed(None, bytes);
                 metrics.requests.record_errors(ApiKey::Produce, rejection.code, 1);
+                self.record_unavailable(topic, partition.index, rejection.code);
                 rejection.write_to(partition);
             }
         }
@@ -402,6 +405,7 @@ impl<'a> ProduceContext<'a> {
         let mut turn = Turn { broker: self.broker, context: self.context, permit };
         let config = log.config();
         if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
+            self.record_retriable(partition, log, records);
             return Err(BatchRejection::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
         }
         let mut copy = config.produce_checks.is_some().then(Vec::new);

@@ -40,7 +40,7 @@ pub(super) enum GaveWay {
     SlowValidation,
     /// The request cannot wait for a hung disk any longer.
     HungDisk,
-    /// The connection has had too many rejections to tell whether a batch follows one of them.
+    /// The connection cannot tell whether a new producer's batch follows a rejected one.
     UnknownOrder,
 }
 

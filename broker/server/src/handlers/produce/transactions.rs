@@ -125,11 +125,14 @@ impl ProduceContext<'_> {
         let mut partitions: Vec<_> = response
             .responses
             .iter_mut()
-            .flat_map(|topic| &mut topic.partition_responses)
+            .flat_map(|topic| {
+                let requested = (&*topic.name, topic.topic_id);
+                topic.partition_responses.iter_mut().map(move |partition| (requested, partition))
+            })
             .collect();
         for (number, appended, bytes) in results {
-            if let Some(partition) = partitions.get_mut(number) {
-                self.set_result(partition, appended, bytes);
+            if let Some((topic, partition)) = partitions.get_mut(number) {
+                self.set_result(*topic, partition, appended, bytes);
             }
         }
     }
