@@ -23,6 +23,8 @@ pub struct CoordinatorsConfig {
     pub state_max_bytes: Option<u64>,
 }
 
+const STATE_MAX_BYTES: &str = "barnabas.state.max.bytes";
+
 /// The configs of one internal topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CoordinatorLogConfig {
@@ -42,7 +44,7 @@ pub struct AddPartitionsRetry {
 
 impl CoordinatorsConfig {
     /// # Errors
-    /// A compression codec is unknown.
+    /// A compression codec is unknown, or the limit for state is 0.
     pub(super) fn read(read: &Reader<'_>) -> Result<Self, ConfigError> {
         let codec = |key: &str| {
             let codec = u8::try_from(read.number(key)).ok().and_then(Compression::from_id);
@@ -57,6 +59,12 @@ impl CoordinatorsConfig {
                 load_buffer_bytes: bytes.unwrap_or(LOAD_BUFFER_BYTES),
             }
         };
+        let state_max_bytes = u64::try_from(read.number(STATE_MAX_BYTES)).ok();
+        if state_max_bytes == Some(0) {
+            let reason =
+                "no producer or group would fit; use a positive size, or -1 for half of the memory";
+            return Err(read.rejected(STATE_MAX_BYTES, reason));
+        }
         Ok(Self {
             offsets_log: log(codec("offsets.topic.compression.codec")?, "offsets.load.buffer.size"),
             transaction_log: log(Compression::None, "transaction.state.log.load.buffer.size"),
@@ -65,7 +73,7 @@ impl CoordinatorsConfig {
                 "share.coordinator.load.buffer.size",
             ),
             share_write_timeout: read.millis("share.coordinator.write.timeout.ms"),
-            state_max_bytes: u64::try_from(read.number("barnabas.state.max.bytes")).ok(),
+            state_max_bytes,
             add_partitions: AddPartitionsRetry {
                 backoff: read.explicit_millis("add.partitions.to.txn.retry.backoff.ms"),
                 timeout: read.explicit_millis("add.partitions.to.txn.retry.backoff.max.ms"),

@@ -99,6 +99,11 @@ fn errors_name_origin_key_value_and_allowed_values() {
              integer from -32768 to 32767",
         ),
         (
+            "barnabas.state.max.bytes=0",
+            "server.properties:1: barnabas.state.max.bytes=0: no producer or group would fit; use a \
+             positive size, or -1 for half of the memory",
+        ),
+        (
             "listeners=9092",
             "server.properties:1: listeners=9092: \"9092\" is not a valid listener; expected NAME://host:port",
         ),
