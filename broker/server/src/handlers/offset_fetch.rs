@@ -244,3 +244,23 @@ fn fill_topic_ids(topics: &TopicsImage, response: &mut OffsetFetchResponseGroup)
         topic.topic_id != Uuid::ZERO
     });
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Hashing the names for each partition would process 64 GB.
+    #[test]
+    fn long_names_are_hashed_once_per_topic() {
+        let name = StrBytes::from("n".repeat(32_000));
+        let topic = OffsetFetchRequestTopics {
+            name: name.clone(),
+            partition_indexes: (0..1_000_000).map(|index| index % 3).collect(),
+            ..Default::default()
+        };
+        let topics = Some(vec![topic]);
+        let group = OffsetFetchRequestGroup { group_id: name, topics, ..Default::default() };
+        let groups = deduplicate(vec![group]);
+        assert_eq!(groups[0].topics.as_ref().unwrap()[0].partition_indexes, [0, 1, 2]);
+    }
+}

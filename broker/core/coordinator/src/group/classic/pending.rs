@@ -39,3 +39,21 @@ impl Deref for PendingMembers {
         &self.ids
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_and_unknown_ids_do_not_change_the_length() {
+        let mut pending = PendingMembers::default();
+        for id in ["a", "bcd", "bcd"] {
+            pending.insert(id.into());
+        }
+        assert_eq!(pending.id_bytes(), 4);
+        for id in ["a", "a", "unknown"] {
+            pending.remove(id);
+        }
+        assert_eq!((pending.len(), pending.id_bytes()), (1, 3));
+    }
+}

@@ -4,7 +4,8 @@
 mod copying;
 
 use node_common::broker_epoch::BrokerEpoch;
-use node_common::clock::Clock;
+use node_common::clock::trust::PeerClock;
+use node_common::clock::{Clock, boot_ms};
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use protocol_codec::{LeaderEpoch, Uuid};
 use storage::fs::MemFs;
@@ -293,8 +294,9 @@ async fn only_a_follower_outside_the_isr_discards_its_log() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_returning_follower_reports_no_loss_of_expired_records_while_its_clock_is_suspect() {
+/// Truncates a follower fully, whose record is expired by its own clock. `peers` are the clocks of the other brokers.
+/// Returns how often the log was kept as the last copy of its records.
+fn truncate_old_record(peers: &[Option<PeerClock>]) -> u64 {
     let logs = open_logs();
     let unconfirmed = Clock::checked(None, 3_600_000);
     let partition = lead_with_clock(&logs, unconfirmed);
@@ -310,10 +312,23 @@ async fn a_returning_follower_reports_no_loss_of_expired_records_while_its_clock
         ..Default::default()
     };
     assert!(matches!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Backoff(_)));
-    unconfirmed.with_trust(|trust| trust.update(&[None], 3_600_000));
+    unconfirmed.with_trust(|trust| trust.update(peers, 3_600_000));
     assert!(unconfirmed.problem().is_some());
     assert_eq!(partition.follow(LeaderEpoch(1), &data, 0), Followup::Advanced);
-    assert_eq!(logs.truncations_below_high_watermark(), 0);
+    logs.truncations_below_high_watermark()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_returning_follower_reports_no_loss_of_expired_records_while_its_clock_is_suspect() {
+    assert_eq!(truncate_old_record(&[None]), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_keeps_records_that_only_its_own_clock_expires() {
+    // The other brokers' clocks show a minute after the record's timestamp.
+    let offset = 60_000 - boot_ms();
+    let peer = Some(PeerClock { system: offset, earliest: Some(offset) });
+    assert_eq!(truncate_old_record(&[peer, peer]), 1);
 }
 
 #[tokio::test(start_paused = true)]
