@@ -182,6 +182,18 @@ fn clients_continue_after_all_disks_were_frozen_for_a_snapshot() {
 fn producers_wait_for_the_frozen_disk_of_a_single_node() {
     let disk = LoopDisk::new(256);
     let node = Node::new().on(&disk.path()).with(SHORT_HANG_TIMEOUT.0, SHORT_HANG_TIMEOUT.1);
+    producers_wait_during_a_freeze(&node, &disk);
+}
+
+#[test]
+#[ignore = "needs root; run ./test full"]
+fn an_idle_directory_that_is_frozen_too_is_no_alternative() {
+    let disk = LoopDisk::new(512);
+    let dirs = ["a", "b"].map(|name| disk.path().join(name).display().to_string());
+    producers_wait_during_a_freeze(&Node::new().with("log.dirs", &dirs.join(",")), &disk);
+}
+
+fn producers_wait_during_a_freeze(node: &Node, disk: &LoopDisk) {
     let mut broker = node.start();
     let mut producers = PlainProducers::new(&node.bootstrap(), "frozen", &[1]);
 

@@ -1,6 +1,6 @@
 //! The only code that marks a log directory as hung, and that returns it to service.
 //!
-//! The monitor never waits for a disk. It parks while no directory has a call in flight, and never probes a healthy disk.
+//! The monitor never waits for a disk. It parks while no directory has a call in flight, and probes only while one is slow.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,15 @@ impl DiskMonitor {
     /// Samples each directory, and probes it, marks it as hung or resumes it.
     pub fn sample(&mut self) -> DiskReport {
         let mut report = DiskReport::default();
-        self.dirs.iter_mut().for_each(|dir| dir.sample(&mut report));
+        let mut needs_probe = false;
+        self.dirs.iter_mut().for_each(|dir| needs_probe |= dir.sample(&mut report));
+        if needs_probe {
+            // An idle directory may be frozen too, and must not count as an alternative for the blocked clients.
+            self.dirs
+                .iter_mut()
+                .filter(|dir| !dir.is_probing())
+                .for_each(MonitoredDir::start_probe);
+        }
         report
     }
 }
@@ -93,14 +101,18 @@ impl MonitoredDir {
             && self.watch.unpark_on_next_call()
     }
 
-    fn sample(&mut self, report: &mut DiskReport) {
+    fn is_probing(&self) -> bool {
+        self.probe_thread.as_ref().is_some_and(|probe| !probe.is_finished())
+    }
+
+    /// Returns whether the directory needs a probe.
+    fn sample(&mut self, report: &mut DiskReport) -> bool {
         let calls = self.sample_calls();
-        let is_probing = self.probe_thread.as_ref().is_some_and(|probe| !probe.is_finished());
+        let is_probing = self.is_probing();
         let is_hung = self.watch.is_hung();
         let action = self.detector.observe(DiskSample { calls, is_probing, is_hung });
         self.watch.set_stall(self.detector.longest_stall());
         match action {
-            Some(MonitorAction::Probe) => self.start_probe(),
             Some(MonitorAction::MarkHung) => {
                 self.watch.mark_hung();
                 report.has_new_hang = true;
@@ -115,10 +127,11 @@ impl MonitoredDir {
                 report.has_resumed = true;
                 tracing::info!(dir = %self.path.display(), "Log directory responds again");
             }
-            Some(MonitorAction::Resume) | None => {}
+            Some(MonitorAction::Probe | MonitorAction::Resume) | None => {}
         }
         report.has_blocked_call |= calls != Calls::Completed;
         report.has_hung_dir |= self.watch.is_hung();
+        matches!(action, Some(MonitorAction::Probe))
     }
 
     fn sample_calls(&mut self) -> Calls {
