@@ -83,6 +83,7 @@ pub(super) fn scrub(config: &BrokerConfig) -> ScrubConfig {
 }
 
 pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
+    let replay_bytes = usize::try_from(memory_limit() / 4 * 3).unwrap_or(usize::MAX);
     let ms = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     let storage = &config.storage;
     let default = LogManagerConfig::default();
@@ -107,7 +108,8 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
             .producers
             .producer_id_expiration_check_interval_ms,
         producer_id_min_idle_ms: config.producers.producer_id_min_idle_ms,
-        producers_max: state_max_bytes(config) / PRODUCER_BYTES,
+        // A dynamic limit is not known yet and may be higher, so this only keeps the replay from exhausting the memory.
+        producers_max: state_max_bytes(config).max(replay_bytes) / PRODUCER_BYTES,
         ..default
     }
 }

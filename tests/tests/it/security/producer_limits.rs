@@ -226,10 +226,30 @@ fn a_crash_does_not_make_old_producers_recent() {
 
     setup.node.set(LIMIT_KEY, &room_for(200));
     let broker = setup.node.start();
-    assert_eq!(setup.used("producer"), 64 * PRODUCER_BYTES);
+    wait_until("the old producers are evicted", || {
+        (setup.used("producer") == 64 * PRODUCER_BYTES).then_some(())
+    });
     let mut alice = setup.connect("alice");
     assert_eq!(retry_transient(|| produce(&mut alice, "t", 1_000, 0)), 0);
     assert_eq!(send(&mut alice, "t", 299, 0).base_offset, 299, "the retry of a backfill");
+    broker.stop();
+}
+
+#[test]
+fn a_restart_evicts_nothing_within_a_dynamic_limit() {
+    let setup = setup_for(200);
+    let (broker, mut alice, _) = setup.start(1);
+    set_for_all_brokers(&mut setup.connect("admin"), LIMIT_KEY, &room_for(1_000));
+    // These timestamps are old enough for an eviction, but not for `producer.id.expiration.ms`.
+    let an_hour_ago = now_ms() - 3_600_000;
+    let send = |client: &mut Client, id| send_at(client, "t", (id, 0), an_hour_ago);
+    (0..300).for_each(|id| assert_eq!(retry_transient(|| send(&mut alice, id).error_code), 0));
+    broker.stop();
+
+    let broker = setup.node.start();
+    let mut alice = setup.connect("alice");
+    assert_eq!(retry_transient(|| send(&mut alice, 299).error_code), 0);
+    assert_eq!(send(&mut alice, 100).base_offset, 100, "the retry is a duplicate");
     broker.stop();
 }
 
