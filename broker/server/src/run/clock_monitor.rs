@@ -66,6 +66,7 @@ pub(super) async fn run(node: Arc<NodeContext>, fs: Arc<dyn Fs>) {
         let inputs = (if confirm_ms > 0 { peers(&node) } else { Vec::new() }, confirm_ms);
         let needs_survey = was_suspect
             || clock.problem().is_some()
+            || clock.with_trust(|trust| trust.awaits_survey()) == Some(true)
             || last_inputs.as_ref() != Some(&inputs)
             || surveyed_at.elapsed() >= SURVEY_INTERVAL;
         if needs_survey {
