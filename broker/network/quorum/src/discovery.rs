@@ -49,12 +49,17 @@ impl Discovery<'_> {
         let mut listened = Duration::ZERO;
         loop {
             // Use only the current responses, because a node that responded earlier may have stopped.
-            let responses = self.peers.handshake_all().await;
+            let mut responses = self.peers.handshake_all().await;
             if uses_config {
                 node.initial_voters = self.peers.configured_ids();
                 self.identity.set_initial_voters(node.initial_voters.clone());
             }
-            let decision = self.decide(&node, responses);
+            let mut decision = self.decide(&node, responses.clone());
+            if matches!(decision, Err(BootstrapError::TooFewCopies { .. })) {
+                // Voters that were added later have copies too.
+                responses.extend(self.peers.handshake_unlisted(&responses).await);
+                decision = self.decide(&node, responses);
+            }
             match &decision {
                 Ok(BootstrapAction::Create(_)) if listened < self.listen_for => {}
                 Ok(action @ (BootstrapAction::Create(_) | BootstrapAction::Join(_))) => {

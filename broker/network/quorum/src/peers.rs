@@ -120,12 +120,28 @@ impl QuorumPeers {
         others.chain(self.own).collect()
     }
 
-    /// Sends a handshake to every connected peer and returns the successful responses.
+    /// Sends a handshake to every configured peer that is connected, and returns the successful responses.
     pub async fn handshake_all(&self) -> Vec<PeerInfo> {
+        self.handshake(&self.peers).await
+    }
+
+    /// Like [`Self::handshake_all`], but for the voters that `responses` name and that the configuration does not list.
+    pub async fn handshake_unlisted(&self, responses: &[PeerInfo]) -> Vec<PeerInfo> {
+        let clusters = responses.iter().filter_map(|peer| peer.membership.as_ref());
+        let mut ids: Vec<_> = clusters.flat_map(|it| &it.voters).map(|it| it.node_id).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        let (listed, local) = (self.configured_ids(), self.identity.local_voter().node_id);
+        ids.retain(|id| *id != local && !listed.contains(id));
+        let unlisted: Vec<_> = ids.into_iter().filter_map(|id| self.find(id)).collect();
+        self.handshake(&unlisted).await
+    }
+
+    async fn handshake(&self, peers: &[Arc<QuorumPeer>]) -> Vec<PeerInfo> {
         let hello = handshake::local_hello(&self.identity);
         let request = quorum_hello::Request { sender: hello };
         let mut responses = Vec::new();
-        for peer in &self.peers {
+        for peer in peers {
             if *peer.commands.link().borrow() != ConnectionState::Connected {
                 continue;
             }

@@ -141,6 +141,19 @@ fn controller_that_has_lost_both_copies_waits_for_both_others() {
     assert_rejoined(&mut cluster, id);
 }
 
+#[test]
+fn controller_that_has_lost_both_copies_finds_a_voter_that_it_does_not_list() {
+    let mut cluster = cluster_with_topic();
+    cluster.kill(1);
+    damage_both_copies(&cluster.data_of(1));
+    let listed = [1, 2].map(|id| format!("{id}@{}", cluster.controller_of(id))).join(",");
+    cluster.configure(1, "controller.quorum.voters", &listed);
+    cluster.launch(1);
+    let _ = cluster.broker(1).process().wait_for_line(FROM_PEERS);
+    cluster.wait_until_serving(1);
+    wait_for_topic(&cluster, 1, "orders");
+}
+
 /// Returns all files of the metadata directory, in groups that do not contain both copies of anything.
 fn file_groups(data: &Path) -> [Vec<PathBuf>; 3] {
     [
