@@ -280,11 +280,11 @@ fn leaders_stop_filling_a_follower_at_its_limit() {
     for topic in ["shared", "other"] {
         assert_eq!(retry_transient(|| send(&mut client, topic, 0, 0).error_code), 0);
     }
-    let mut ids = 1..1_000;
+    // The follower reports its state after a periodic check, so the test adds producers until then.
+    let mut ids = 1..;
     let (id, message) = wait_until("the leader rejects a new producer", || {
-        let attempt =
-            |id| Some((id, send_at(&mut client, "shared", (id, 0), now_ms()).error_message?));
-        ids.by_ref().take(20).find_map(attempt)
+        let id = ids.next()?;
+        Some((id, send_at(&mut client, "shared", (id, 0), now_ms()).error_message?))
     });
     assert!(message.contains("on broker 3"), "{message}");
     assert_eq!(produce(&mut client, "shared", 0, 1), 0, "an existing producer continues");
