@@ -1,12 +1,15 @@
 //! The fetch sessions of followers and consumers skip idle partitions, but miss no change of them.
 
 use protocol_codec::messages::fetch;
+use protocol_codec::records::BatchBuilder;
+use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::tool::kcat;
 use tests::topics::{create_topic, create_topic_on};
+use tests::transactions::produce_request;
 
 const TOPIC: &str = "idle";
 const PARTITIONS: usize = 1_500;
@@ -112,4 +115,30 @@ fn idle_partitions_are_not_read_but_stay_in_sync() {
         assert_eq!(consumed, [partition]);
     }
     assert_eq!(shrinks(), before, "a follower of an idle partition was removed from the ISR");
+}
+
+/// A follower ignores the offsets beside a diverging epoch, and needs the log start offset to rejoin the ISR.
+#[test]
+fn a_session_repeats_the_offsets_after_a_diverging_epoch() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut client = Client::connect(&broker.bootstrap());
+    let _ = create_topic(&mut client, TOPIC, 1, &[]);
+    let _ = client.call(9, &produce_request(BatchBuilder::new(), (TOPIC, &[0]), &[(0, vec![0])]));
+    let mut fetch = |session_id, session_epoch, fetch_offset| {
+        let partition =
+            fetch::FetchPartition { fetch_offset, last_fetched_epoch: 0, ..Default::default() };
+        let partitions = vec![partition];
+        let topics =
+            vec![fetch::FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+        client.call(
+            VERSION,
+            &fetch::Request { session_id, session_epoch, topics, ..Default::default() },
+        )
+    };
+    let diverged = fetch(0, 0, 5);
+    assert_eq!(diverged.responses[0].partitions[0].diverging_epoch.end_offset, 1);
+    let truncated = fetch(diverged.session_id, 1, 1);
+    assert_eq!(truncated.responses[0].partitions[0].high_watermark, 1);
+    broker.stop();
 }

@@ -338,9 +338,12 @@ pub(crate) fn diverging_epoch(
 }
 
 impl PartitionRead {
-    /// Returns the offsets of the log, or `None` if the read failed.
+    /// Returns the offsets of the log, or `None` if the read failed or has diverged. A reader then ignores the offsets,
+    /// so its session must send them again.
     pub(super) fn offsets(&self) -> Option<SentOffsets> {
-        let log_start_offset = self.log_start_offset.filter(|_| self.error == ErrorCode::None)?;
+        let log_start_offset = self
+            .log_start_offset
+            .filter(|_| self.error == ErrorCode::None && self.diverging.is_none())?;
         let confirmed_start = self.tags.confirmed_start.unwrap_or(log_start_offset);
         Some(SentOffsets {
             high_watermark: self.data.high_watermark,
