@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::image::configs::{DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION};
+use controller::image::configs::{DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION, READ_ONLY};
 use controller::state::schedule::DELIVER_TO;
 
 use super::registry::VALIDATION_KEYS;
@@ -118,6 +118,7 @@ pub fn topic_subset(
         (overrides.contains_key(DELIVER_TO) || !schedule::TOPIC_KEYS.contains(&name))
             && (has_validation || !VALIDATION_KEYS.contains(&name))
             && (has_protection || name != DELETION_PROTECTION)
+            && (overrides.contains_key(READ_ONLY) || name != READ_ONLY)
     };
     keys.filter(|key| is_requested(key.name) && applies(key.name)).map(entry).collect()
 }

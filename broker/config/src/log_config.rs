@@ -82,6 +82,7 @@ fn set(config: &mut LogConfig, name: &str, value: &Value) {
     match value {
         Value::Number(number) => set_number(config, name, *number),
         Value::Boolean(flag) => match name {
+            "barnabas.read.only" => config.barnabas_read_only = *flag,
             "unclean.leader.election.enable" => config.unclean_leader_election_enable = *flag,
             "remote.storage.enable" => config.remote_storage_enable = *flag,
             "remote.log.copy.disable" => config.remote_log_copy_disable = *flag,

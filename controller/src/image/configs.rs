@@ -12,6 +12,9 @@ pub const DELIVER_TO: &str = "barnabas.deliver.to";
 /// The topic config that makes DeleteTopics fail.
 pub const DELETION_PROTECTION: &str = "barnabas.deletion.protection";
 
+/// The topic config that makes Produce fail.
+pub const READ_ONLY: &str = "barnabas.read.only";
+
 /// The cluster-wide default of [`DELETION_PROTECTION`].
 pub const DEFAULT_DELETION_PROTECTION: &str = "barnabas.default.deletion.protection";
 

@@ -7,15 +7,19 @@ use protocol_codec::messages::{
     alter_configs, alter_partition_reassignments as reassign, create_partitions, create_topics,
     delete_topics, metadata,
 };
+use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
 use tests::configs::{self, TOPIC};
+use tests::coordinator::retry_transient;
 use tests::environment::{barnabas_binary, workspace};
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
+use tests::schedule::now_ms;
 use tests::tool::{ToolOutput, output_of, run};
 use tests::topics::{create_topic, create_topic_on, try_create_topic};
+use tests::transactions::{Producer, produce_request};
 
 use crate::web_console::post_anonymously;
 
@@ -271,4 +275,28 @@ fn kafka_topics_cannot_delete_a_protected_topic() {
             .failed();
     assert!(output.contains(PROTECTED), "{output}");
     broker.stop();
+}
+
+#[test]
+fn a_read_only_topic_delays_producers_and_lets_transactions_end() {
+    let node = Node::new().with("transaction.state.log.num.partitions", "1");
+    let (_broker, address) = (node.start(), node.bootstrap());
+    let _ = cli(&address, "topic create orders").ok();
+    let client = &mut Client::connect(&address);
+    let mut producer = Producer::start(client, "app");
+    let records = [(now_ms(), b"open".to_vec())];
+    assert_eq!(retry_transient(|| producer.add_partition(client, 3, "orders")), 0);
+    assert_eq!(retry_transient(|| producer.append(client, 9, "orders", &records)), 0);
+
+    let _ = cli(&address, "config set --topic orders barnabas.read.only=true").ok();
+    let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
+    let write = |client: &mut Client| {
+        client.call(9, &request).responses[0].partition_responses[0].error_code
+    };
+    assert_eq!(write(client), ErrorCode::NotEnoughReplicas.code());
+    assert_eq!(producer.append(client, 9, "orders", &records), VIOLATION);
+    assert_eq!(producer.end(client, 3, true), 0);
+    wait_until("the commit", || (cli(&address, "consume orders").ok() == "open\n").then_some(()));
+    let _ = cli(&address, "config set --topic orders barnabas.read.only=false").ok();
+    assert_eq!(write(client), 0);
 }

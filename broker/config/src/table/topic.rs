@@ -25,6 +25,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     string("barnabas.deliver.to").valid(Validator::NonEmpty).implemented(
         "Makes the topic a schedule topic, whose records are delivered to this target topic when they are due. \
          It can be set only when the topic is created, which requires the Write permission on the target."),
+    boolean("barnabas.read.only").default("false").relieves_disks().implemented(
+        "Whether the topic rejects all producers, even super users. They get the retriable NOT_ENOUGH_REPLICAS, \
+         or POLICY_VIOLATION in a transaction. Open transactions can still be committed or aborted."),
     string("barnabas.schema.validation.mode").default("id").one_of(&["id", "full", "count"]).implemented(
         "What confluent.key.schema.validation and confluent.value.schema.validation check. id requires the ID \
          of a schema of the subject, and full also requires data that matches the schema. count accepts all \

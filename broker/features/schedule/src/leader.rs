@@ -102,6 +102,9 @@ async fn commit_progress(
     now_ms: i64,
 ) -> Result<(), String> {
     let (log, _) = partition.leader_log(Some(epoch)).map_err(|error| error.to_string())?;
+    if log.config().barnabas_read_only {
+        return Err("it has barnabas.read.only=true".to_owned());
+    }
     if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
         return Err("it has fewer in-sync replicas than min.insync.replicas".to_owned());
     }

@@ -390,6 +390,19 @@ impl<'a> ProduceContext<'a> {
         BatchRejection::from(ErrorCode::NotEnoughReplicas).with_message(message)
     }
 
+    #[cold]
+    fn reject_by_config(&self, partition: &Partition, log: &Log, records: &[u8]) -> BatchRejection {
+        // Retries would keep the transaction open, and block its other partitions.
+        let code = if BatchHeader::read(records).is_ok_and(|it| it.attributes.is_transactional()) {
+            ErrorCode::PolicyViolation
+        } else {
+            self.record_retriable(partition, log, records);
+            ErrorCode::NotEnoughReplicas
+        };
+        let message = "The topic has barnabas.read.only=true: write to the cluster that it has moved to, or remove that config";
+        BatchRejection::from(code).with_message(message.to_owned())
+    }
+
     /// Validates and appends one batch. `permit` is the turn at the CPU that the request has waited for, if any.
     fn append_records(
         &mut self,
@@ -404,6 +417,9 @@ impl<'a> ProduceContext<'a> {
         }
         let mut turn = Turn { broker: self.broker, context: self.context, permit };
         let config = log.config();
+        if config.barnabas_read_only {
+            return Err(self.reject_by_config(partition, log, records));
+        }
         if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
             self.record_retriable(partition, log, records);
             return Err(BatchRejection::from(ErrorCode::NotEnoughReplicas).with_log_start(log));

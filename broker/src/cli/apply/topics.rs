@@ -8,7 +8,7 @@ use broker_admin::tier::REMOTE_STORAGE_ENABLE;
 use broker_admin::topics::{self, NewTopic};
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_config::schedule;
-use controller::image::configs::DELETION_PROTECTION;
+use controller::image::configs::{DELETION_PROTECTION, READ_ONLY};
 use controller::state::schedule::{DEFAULT_CONFIGS, DELIVER_TO, REQUIRED_CONFIGS};
 use node_common::shell;
 use node_common::sort::{CollectBTree as _, OrderBy as _};
@@ -238,7 +238,7 @@ fn config_operations(
     }
     for (key, value) in old {
         let needs_explicit_change =
-            [DELETION_PROTECTION, REMOTE_STORAGE_ENABLE].contains(&key.as_str());
+            [DELETION_PROTECTION, READ_ONLY, REMOTE_STORAGE_ENABLE].contains(&key.as_str());
         let mut automatic = REQUIRED_CONFIGS.into_iter().chain(DEFAULT_CONFIGS);
         let is_automatic = old.contains_key(DELIVER_TO)
             && automatic.any(|config| config == (key.as_str(), value.as_str()));

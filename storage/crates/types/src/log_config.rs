@@ -29,6 +29,8 @@ pub struct LogConfig {
     pub file_delete_delay_ms: i64,
     /// The largest record batch that is accepted from a producer.
     pub max_message_bytes: i32,
+    /// Whether writers must add no records. Transaction markers and copies of other logs are still appended.
+    pub barnabas_read_only: bool,
     /// The log is fsynced after this many messages.
     pub flush_messages: i64,
     /// The log is fsynced when a message has been unflushed for this long.
@@ -157,6 +159,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             file_delete_delay_ms: 60_000,
             max_message_bytes: (1 << 20) + 12,
+            barnabas_read_only: false,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             cleanup_policy: CleanupPolicy { delete: true, compact: false },

@@ -399,6 +399,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/schedule/delivery.rs", "rate_limit_spreads_records_that_are_due_at_once"),
     ("barnabas.deletion.protection",
      "tests/tests/it/topic_policies.rs", "only_an_explicit_change_removes_deletion_protection"),
+    ("barnabas.read.only",
+     "tests/tests/it/topic_policies.rs", "a_read_only_topic_delays_producers_and_lets_transactions_end"),
     ("barnabas.clock.confirm.ms",
      "tests/tests/it/clock_errors.rs", "nothing_expires_until_a_jump_is_confirmed"),
     ("barnabas.create.topics",

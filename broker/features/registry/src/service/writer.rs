@@ -60,6 +60,13 @@ impl Registry {
             );
             return Ok(RegistryError::new(NOT_PERMITTED, message).into());
         }
+        if log.config().barnabas_read_only {
+            let message = format!(
+                "The schema registry is read-only because {SCHEMAS_TOPIC} has barnabas.read.only=true: \
+                 write to the cluster that it has moved to, or remove that config"
+            );
+            return Ok(RegistryError::new(NOT_PERMITTED, message).into());
+        }
         if image.tier.restoring.is_none()
             && let Some(problem) = self.problem().await?
         {

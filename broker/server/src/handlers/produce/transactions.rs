@@ -143,6 +143,9 @@ impl ProduceContext<'_> {
     ) -> Result<Option<AppendInfo>, BatchRejection> {
         let log = pending.partition.log().ok_or(PartitionError::Offline)?;
         let (target, verified) = ((&pending.partition, log), Verification::Done(pending.guard));
+        if log.config().barnabas_read_only {
+            return Err(self.reject_by_config(&pending.partition, log, &pending.records));
+        }
         if let Some(batch) = pending.batch.as_ref().filter(|_| self.queued.is_empty()) {
             match self.write(target, batch, pending.leader_epoch, verified, pending.number)? {
                 WriteOutcome::Appended(appended) => return Ok(Some(appended)),
