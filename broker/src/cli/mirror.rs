@@ -15,7 +15,7 @@ use clap::{Args, Subcommand};
 use node_common::shell;
 use tokio::time::{Instant, sleep};
 
-use self::cutover::{ChangeArgs, PromoteArgs};
+use self::cutover::{ChangeArgs, PromoteArgs, UnfenceArgs};
 use self::settings::SettingsArgs;
 use self::text::Description;
 use self::wait::WaitArgs;
@@ -27,7 +27,7 @@ use super::style::print_done;
 use super::zone::parse_duration_ms;
 
 pub(super) const EXAMPLES: &str = "Example:\n  barnabas mirror check kafka\n  barnabas mirror create \
-     kafka\n  barnabas mirror wait kafka --max-lag 10000\n  barnabas mirror promote kafka";
+     kafka\n  barnabas mirror wait kafka --max-lag 10000\n  barnabas mirror promote kafka --fence";
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,10 +57,12 @@ pub(super) enum MirrorCommand {
     Resume(Target),
     /// Make mirror topics writable without losing a record.
     ///
-    /// The promotion completes when the source receives no more writes and everything is copied. Until then, producers
-    /// on this cluster get a retriable error. Interrupting the command does not cancel the promotion.
+    /// It needs --fence or --source-stopped, and changes nothing if it could not complete now. Until everything is
+    /// copied, producers on this cluster get a retriable error. Interrupting the command does not cancel the promotion.
     #[command(visible_alias = "stop")]
     Promote(PromoteArgs),
+    /// Let the source topics accept writes again after `promote --fence`. Their new records are not copied.
+    Unfence(UnfenceArgs),
     /// Make mirror topics writable at once, without contacting the source.
     ///
     /// Records that are not copied yet will be missing, and open transactions are aborted.
@@ -163,6 +165,7 @@ impl MirrorCommand {
             Self::Describe(DescribeArgs { target, .. })
             | Self::Wait(WaitArgs { target, .. })
             | Self::Promote(PromoteArgs { target, .. })
+            | Self::Unfence(UnfenceArgs { target, .. })
             | Self::Failover(ChangeArgs { target, .. })
             | Self::Start(ChangeArgs { target, .. })
             | Self::Delete(DeleteArgs { target, .. })
@@ -202,11 +205,13 @@ impl MirrorCommand {
                 target.change(cluster, &request, if is_paused { "Paused" } else { "Resumed" }).await
             }
             Self::Promote(args) => args.promote(cluster).await,
+            Self::Unfence(args) => args.unfence(cluster).await,
             Self::Failover(args) => args.fail_over(cluster).await,
             Self::Start(args) => args.start(cluster).await,
             Self::Delete(DeleteArgs { confirm, target }) => {
                 let status = mirror::describe(cluster, &target.name).await?;
                 check_deletable(&status)?;
+                cutover::print_remaining_fences(&status);
                 let plan = vec![Summary::of(&status)];
                 let prompt = "Delete the mirror and its cutover offsets, which a failback needs?";
                 if confirm.confirm(&plan, &OutputArgs::TABLE, prompt)? {

@@ -254,6 +254,8 @@ impl ChangeDecision<'_> {
             is_forced: false,
             complete_at_ms: self.context.now_ms,
             cutover_ms: 0,
+            promotion: None,
+            source_fence: None,
         })
     }
 

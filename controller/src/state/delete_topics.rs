@@ -91,6 +91,13 @@ impl Decide for DeleteTopics {
                         image.topics.by_id(&id).map_or(0, |topic| topic.partitions().len());
                     // Deleting a mirror topic is the way to copy it again.
                     let allowed = match image.mirrors.read_only(&id) {
+                        Some(topic) if topic.source_fence.is_some() => {
+                            Err(ApiError::invalid(format!(
+                                "Topic {name} stores the original configs of its fenced source. First run `barnabas \
+                             mirror unfence {}`, or fail over if the source is lost.",
+                                topic.mirror
+                            )))
+                        }
                         Some(_) => Ok(()),
                         None => protect_records(image, &name, "deleted"),
                     };

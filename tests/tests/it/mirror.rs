@@ -5,6 +5,7 @@ mod copying;
 mod cutover;
 mod ecosystem;
 mod groups;
+mod promotion;
 mod schemas;
 mod security;
 

@@ -54,7 +54,9 @@ fn access(request: &MirrorRequest) -> (Operation, bool) {
         | MirrorRequest::Alter { .. }
         | MirrorRequest::SetPaused { .. }
         | MirrorRequest::Delete { .. }
-        | MirrorRequest::Stop { .. }
+        | MirrorRequest::Promote { .. }
+        | MirrorRequest::Failover { .. }
+        | MirrorRequest::Unfence { .. }
         | MirrorRequest::CancelStop { .. } => (Operation::Alter, true),
     }
 }

@@ -8,7 +8,7 @@ use broker_config::registry::VALIDATION_KEYS;
 use broker_config::table::{self, Scope};
 use broker_config::{BrokerConfig, value};
 use controller::config_rules::ConfigMap;
-use controller::image::configs::{ConfigResourceType, DELETION_PROTECTION, DELIVER_TO};
+use controller::image::configs::{ConfigResourceType, DELETION_PROTECTION, DELIVER_TO, READ_ONLY};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResult, Request,
@@ -97,9 +97,14 @@ pub(crate) fn translate(
 ) -> Translated {
     let defaults = topic_subset(broker, &Overrides::new(), &|name| INHERITED_KEYS.contains(&name));
     let mut translated = Translated::default();
+    let fenced = crate::fence::replaced_configs(source);
     for config in source.iter().filter(|config| !overrides.contains_key(config.name.as_str())) {
         // Deleting the source topic must not remove the default protection of its copy.
         if config.name == DELETION_PROTECTION && config.value == "false" {
+            continue;
+        }
+        if config.name == READ_ONLY || fenced.contains(&config.name.as_str()) {
+            translated.skipped.insert(config.name.clone(), "a source topic is fenced".to_owned());
             continue;
         }
         let default = defaults.iter().find(|entry| entry.name == config.name);

@@ -1,80 +1,150 @@
 //! Begins promotions, failovers and failbacks. The partition leaders and the sync task complete them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use broker_client::ClientConfig;
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::call;
 use broker_client::json_api::mirror::{
-    MirrorRequest, PartitionCutover, PeerRequest, Selection, StartedTopic, TopicCutover, Truncation,
+    MirrorRequest, PartitionCutover, PeerRequest, Safeguard, Selection, StartedTopic, TopicCutover,
+    Truncation,
 };
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
-use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState};
+use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState, Promotion};
 use controller::image::configs::{ConfigResource, DELIVER_TO};
 use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::context::{Context, LocalTopic, source_error};
-use crate::rewind;
 use crate::selection::Matcher;
 use crate::source::client_config;
-use crate::sync::has_cutover;
+use crate::sync::{has_cutover, is_cut_over};
 use crate::topics::SourceTopics;
+use crate::{fence, preflight, rewind};
 
 /// An attempt fails if a topic changes its state at the same time.
 const STOP_ATTEMPTS: usize = 3;
 
-/// Begins a promotion, or a failover if `force` is set, and returns the selected topics.
+/// The checks of a promotion end before the CLI's default timeout, so that it does not begin after a reported failure.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// Begins a promotion, or a failover if there is no `safeguard`, and returns the selected topics.
 pub(crate) async fn stop(
     context: &Context,
     mirror: &Mirror,
     selection: &Selection,
-    force: bool,
+    safeguard: Option<Safeguard>,
 ) -> Result<Vec<String>, ApiError> {
-    for _ in 1..STOP_ATTEMPTS {
-        match try_stop(context, mirror, selection, force).await {
-            Err(error) if error.code == ErrorCode::InvalidUpdateVersion => {}
-            result => return result,
+    let mut attempts = 0;
+    loop {
+        let (names, changes) = match safeguard {
+            None => plan_failover(context, mirror, selection)?,
+            Some(safeguard) => {
+                let plan = Box::pin(plan_promotion(context, mirror, selection, safeguard));
+                let plan = tokio::time::timeout(CHECK_TIMEOUT, plan).await;
+                plan.map_err(|_| refusal("the source does not respond in time".to_owned()))??
+            }
+        };
+        attempts += 1;
+        match context.submit_all(changes).await {
+            Err(it) if it.code == ErrorCode::InvalidUpdateVersion && attempts < STOP_ATTEMPTS => {}
+            result => return result.map(|()| names),
         }
     }
-    try_stop(context, mirror, selection, force).await
 }
 
-async fn try_stop(
+fn refusal(reason: String) -> ApiError {
+    ApiError::invalid(format!(
+        "the promotion was refused, so do not move the clients yet: {reason}"
+    ))
+}
+
+async fn connect(context: &Context, mirror: &Mirror) -> Result<Cluster, String> {
+    // A source advertises the Mirror API only to the client IDs of Barnabas's tools.
+    let config = ClientConfig { client_id: "barnabas".into(), ..client_config(&mirror.name) };
+    let source = context.sources.open_with(&mirror.name, Some(&*mirror.source_cluster_id), config);
+    source.cluster().await.map_err(|error| error.to_string())
+}
+
+/// Returns the selected topics, and the changes that begin their failover.
+fn plan_failover(
     context: &Context,
     mirror: &Mirror,
     selection: &Selection,
-    force: bool,
-) -> Result<Vec<String>, ApiError> {
-    let (image, name) = (context.node.image(), &mirror.name);
-    let selected = select(&image, name, selection, MirrorState::is_copying)?;
-    let mut changes = Vec::new();
-    for local in &selected {
-        match &local.mirrored.state {
-            MirrorState::Stopping | MirrorState::Stopped => {}
-            MirrorState::Fenced if force => changes.push(local.change(MirrorTopicChange::Unfence)),
-            _ if force => changes.push(local.change(MirrorTopicChange::Failover)),
-            _ if mirror.is_paused => {
-                return Err(ApiError::invalid(format!(
-                    "mirror {name} is paused, so it cannot catch up; run `barnabas mirror resume {name}`"
-                )));
-            }
-            MirrorState::Mirroring => changes.push(local.change(MirrorTopicChange::Drain)),
-            MirrorState::Draining => {}
-            state
-            @ (MirrorState::Fenced | MirrorState::Truncating | MirrorState::Failed { .. }) => {
-                return Err(ApiError::invalid(format!(
-                    "topic {} has the state {}, but a promotion needs the state mirroring; see `barnabas mirror \
-                     describe {name}`, or select other topics",
-                    local.name(),
-                    state.name()
-                )));
-            }
-        }
+) -> Result<(Vec<String>, Vec<MirrorChange>), ApiError> {
+    let image = context.node.image();
+    let selected = select(&image, &mirror.name, selection, MirrorState::is_copying)?;
+    let changes = selected.iter().filter_map(|local| match local.mirrored.state {
+        MirrorState::Stopping | MirrorState::Stopped => None,
+        MirrorState::Fenced => Some(local.change(MirrorTopicChange::Unfence)),
+        _ => Some(local.change(MirrorTopicChange::Failover)),
+    });
+    Ok((selected.iter().map(|local| local.name().to_owned()).collect(), changes.collect()))
+}
+
+/// Returns the selected topics, and the changes that begin their promotion if it can complete.
+async fn plan_promotion(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+    safeguard: Safeguard,
+) -> Result<(Vec<String>, Vec<MirrorChange>), ApiError> {
+    let name = &mirror.name;
+    let mut source = None;
+    if !mirror.is_paused && !is_cut_over(&context.node.image(), name) {
+        let matcher = Matcher::new(&selection.include, &selection.exclude)?;
+        let source = source.insert(connect(context, mirror).await.map_err(refusal)?);
+        preflight::sync(context, mirror, source, &matcher).await.map_err(refusal)?;
     }
-    context.submit_all(changes).await?;
-    Ok(selected.iter().map(|local| local.name().to_owned()).collect())
+    let image = context.node.image();
+    let mut topics = select(&image, name, selection, MirrorState::is_copying)?;
+    let names = topics.iter().map(|local| local.name().to_owned()).collect();
+    topics.retain(|it| !matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
+    let Some(first) = topics.first() else { return Ok((names, Vec::new())) };
+    if let Some(local) = topics.iter().find(|local| !local.mirrored.state.is_fetching()) {
+        return Err(refusal(format!(
+            "topic {} has the state {}, but a promotion needs the state mirroring; see `barnabas mirror describe \
+             {name}`, or select other topics",
+            local.name(),
+            local.mirrored.state.name()
+        )));
+    }
+    let source = source.ok_or_else(|| {
+        refusal(format!(
+            "mirror {name} is paused, so it cannot catch up; run `barnabas mirror resume {name}`"
+        ))
+    })?;
+    // Promotions that share a topic become one.
+    let joined: BTreeSet<_> =
+        topics.iter().filter_map(|it| Some(it.mirrored.promotion?.id)).collect();
+    let id = joined.first().copied().unwrap_or((first.topic.id, first.mirrored.state_epoch));
+    let mut members = LocalTopic::all(&image, name);
+    members.retain(|local| local.mirrored.promotion.is_some_and(|it| joined.contains(&it.id)));
+    let mut changes = Vec::new();
+    let selected: BTreeSet<Uuid> = topics.iter().map(|local| local.topic.id).collect();
+    members.retain(|local| !selected.contains(&local.topic.id));
+    for local in &members {
+        let promotion = local.mirrored.promotion.map(|it| Promotion { id, ..it });
+        changes.extend(promotion.map(|it| local.change(MirrorTopicChange::Drain(it, None))));
+    }
+    if topics.iter().any(|local| local.mirrored.state == MirrorState::Mirroring) {
+        members.extend(&topics);
+        preflight::check(context, mirror, &source, &members).await.map_err(refusal)?;
+    }
+    let mut fences = Vec::new().into_iter();
+    if safeguard != Safeguard::SourceStopped {
+        let advice = "correct that, or stop all producers and pass --source-stopped";
+        let plan = fence::plan(&source, &topics).await;
+        let plan = plan.map_err(|it| refusal(format!("cannot fence the source: {it}; {advice}")));
+        fences = plan?.into_iter();
+    }
+    let promotion = Promotion { id, waits_for_idle: safeguard != Safeguard::Fence };
+    for local in &topics {
+        changes.push(local.change(MirrorTopicChange::Drain(promotion, fences.next())));
+    }
+    Ok((names, changes))
 }
 
 /// Cancels the promotion of the selected topics that are still draining, and returns them.
@@ -88,11 +158,12 @@ pub(crate) async fn cancel(
     selected.retain(|local| local.mirrored.state == MirrorState::Draining);
     let changes = selected.iter().map(|it| it.change(MirrorTopicChange::CancelDrain)).collect();
     context.submit_all(changes).await?;
+    fence::wait_until_lifted(context, mirror, selection).await?;
     Ok(selected.iter().map(|local| local.name().to_owned()).collect())
 }
 
 /// Returns the selected topics of a mirror. `is_affected` accepts the states that the operation changes.
-fn select<'a>(
+pub(crate) fn select<'a>(
     image: &'a MetadataImage,
     mirror: &'a str,
     selection: &Selection,
@@ -201,10 +272,7 @@ pub(crate) async fn restart(
     dry_run: bool,
     confirmed: Option<(usize, i64)>,
 ) -> Result<Vec<StartedTopic>, ApiError> {
-    // A source advertises the Mirror API only to the client IDs of Barnabas's tools.
-    let config = ClientConfig { client_id: "barnabas".into(), ..client_config(&mirror.name) };
-    let source = context.sources.open_with(&mirror.name, Some(&*mirror.source_cluster_id), config);
-    let source = &source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let source = &connect(context, mirror).await.map_err(ApiError::invalid)?;
     let (started, topics) = plan(context, mirror, selection, source).await?;
     check_confirmed(&started, confirmed)?;
     if dry_run {
@@ -226,6 +294,7 @@ pub(crate) async fn restart(
     unfence(context, &ids).await?;
     let started = result?;
     fail_cycles(context, mirror, source).await?;
+    fence::wait_until_lifted(context, mirror, selection).await?;
     Ok(started)
 }
 

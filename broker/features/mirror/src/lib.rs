@@ -11,6 +11,8 @@
 //! | `configs.rs` | the topic configs that are copied |
 //! | `fetcher.rs` | copying the partitions that this broker leads |
 //! | `topics.rs`, `offsets.rs`, `acls.rs` | the sync of topics, committed offsets and ACLs |
+//! | `preflight.rs` | deciding whether a promotion can begin |
+//! | `fence.rs` | making the source reject its producers |
 //! | `promotion.rs` | deciding when a draining topic can stop |
 //! | `cutover.rs` | beginning a promotion, a failover or a failback |
 //! | `rewind.rs` | preparing groups and transactions for a failback |
@@ -28,8 +30,10 @@ mod configs;
 mod context;
 mod cutover;
 mod definition;
+mod fence;
 mod fetcher;
 mod offsets;
+mod preflight;
 mod promotion;
 mod rewind;
 mod selection;

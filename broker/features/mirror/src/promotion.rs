@@ -8,13 +8,15 @@ use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::list_offsets::{self, Isolation, OffsetQueries};
 use controller::{ApiError, MetadataImage};
 use protocol_codec::codes::offset_spec::LATEST;
+use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::{TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use crate::context::LocalTopic;
+use crate::preflight::CATCH_UP_TIMEOUT;
 use crate::topics::SourceTopics;
 
-/// How long the source's end offsets must be unchanged before a promotion.
+/// How long the source's end offsets must be unchanged before a promotion that waits for an idle source.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 
 const LIST_OFFSETS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,15 +82,34 @@ impl SourceEnds {
         Some(self.0.get(&topic_id)?.as_ref().ok()?.iter().map(|end| end.offset).collect())
     }
 
-    /// Returns what the promotion of each topic waits for, or an empty map if all can be promoted. The topics wait for
-    /// each other, because transactions, groups and schedule topics span several of them.
+    /// Returns the unmet condition of each topic of a promotion, or an empty map if all can be promoted.
     pub(crate) fn blockers(
         &self,
         draining: &[LocalTopic<'_>],
         progress: &BTreeMap<String, Vec<PartitionProgress>>,
     ) -> BTreeMap<String, String> {
+        let mut promotions = draining.iter().filter_map(|local| local.mirrored.promotion);
+        let waits_for_idle = promotions.any(|it| it.waits_for_idle);
+        self.reasons(draining, progress, &|end, progress| blocker(end, progress, waits_for_idle))
+    }
+
+    /// Returns a reason for each topic that lacks an observed record, or the end of that record's transaction.
+    pub(crate) fn refusals(
+        &self,
+        topics: &[LocalTopic<'_>],
+        progress: &BTreeMap<String, Vec<PartitionProgress>>,
+    ) -> BTreeMap<String, String> {
+        self.reasons(topics, progress, &refusal)
+    }
+
+    fn reasons(
+        &self,
+        topics: &[LocalTopic<'_>],
+        progress: &BTreeMap<String, Vec<PartitionProgress>>,
+        rule: &dyn Fn(&End, &PartitionProgress) -> Option<String>,
+    ) -> BTreeMap<String, String> {
         let mut blockers = BTreeMap::new();
-        for local in draining {
+        for local in topics {
             let progress = progress.get(local.name()).map_or(&[][..], Vec::as_slice);
             let reason = match self.0.get(&local.topic.id) {
                 None => Some("the source's end offsets are not known yet".to_owned()),
@@ -100,7 +121,13 @@ impl SourceEnds {
                 )),
                 Some(Ok(ends)) => (0_i32..).zip(ends).find_map(|(index, end)| {
                     let position = progress.binary_search_by_key(&index, |it| it.partition).ok();
-                    let reason = blocker(end, position.and_then(|at| progress.get(at)))?;
+                    let reason = match position.and_then(|at| progress.get(at)) {
+                        None => "has no available leader in this cluster".to_owned(),
+                        Some(PartitionProgress { error: Some(error), .. }) => {
+                            format!("is not being copied: {error}")
+                        }
+                        Some(progress) => rule(end, progress)?,
+                    };
                     Some(format!("partition {}-{index} {reason}", local.name()))
                 }),
             };
@@ -130,7 +157,8 @@ impl SourceEnds {
     }
 }
 
-/// Returns the high watermarks of the source's partitions whose leaders report them.
+/// Returns the log end offsets of the source's partitions whose leaders report them. The high watermark would omit
+/// records that were acknowledged with `acks=1`.
 async fn end_offsets(
     source: &Cluster,
     listed: &SourceTopics,
@@ -147,6 +175,7 @@ async fn end_offsets(
     let mut requests = Vec::new();
     for (leader, led) in &queries {
         let mut request = list_offsets::request(led, Isolation::ReadUncommitted);
+        request.replica_id = DEBUGGING_CONSUMER;
         // With the epoch, a broker that has missed an election rejects the request instead of returning an old offset.
         for topic in &mut request.topics {
             let Ok(known) = listed.get(&topic.name, Uuid::ZERO) else { continue };
@@ -170,15 +199,29 @@ async fn end_offsets(
     offsets
 }
 
-/// Returns why a partition cannot be promoted, as a phrase that follows its name.
-fn blocker(end: &End, progress: Option<&PartitionProgress>) -> Option<String> {
-    let Some(progress) = progress else {
-        return Some("has no available leader in this cluster".to_owned());
-    };
+/// Returns why a promotion of a partition cannot begin, as a phrase that follows its name.
+fn refusal(end: &End, progress: &PartitionProgress) -> Option<String> {
     let (copied, stable) = (progress.high_watermark, progress.last_stable_offset);
-    Some(if let Some(error) = &progress.error {
-        format!("is not being copied: {error}")
-    } else if end.unchanged_for < QUIET_PERIOD {
+    let seconds = CATCH_UP_TIMEOUT.as_secs();
+    Some(if copied < end.offset {
+        let lag = end.offset.saturating_sub(copied);
+        format!("is still {lag} offset(s) behind after {seconds} s; run `barnabas mirror wait`")
+    } else if progress.source_end_offset.is_none() {
+        "has not been compared with the source by its current leader yet".to_owned()
+    } else if stable < end.offset {
+        format!(
+            "has a transaction at offset {stable} that has been open for more than {seconds} s; complete or abort it \
+             on the source"
+        )
+    } else {
+        return None;
+    })
+}
+
+/// Returns why a partition cannot be promoted, as a phrase that follows its name.
+fn blocker(end: &End, progress: &PartitionProgress, waits_for_idle: bool) -> Option<String> {
+    let (copied, stable) = (progress.high_watermark, progress.last_stable_offset);
+    Some(if waits_for_idle && end.unchanged_for < QUIET_PERIOD {
         let seconds = QUIET_PERIOD.as_secs();
         format!("has not been idle on the source for {seconds} s; stop its producers there")
     } else if copied != end.offset {
@@ -208,19 +251,20 @@ mod tests {
             source_end_offset: Some(9),
             ..Default::default()
         };
-        assert_eq!(blocker(&end, Some(&ready())), None);
-        assert!(blocker(&end, None).unwrap().contains("no available leader"));
+        assert_eq!(blocker(&end, &ready(), true), None);
         let busy = End { unchanged_for: Duration::from_secs(2), ..end };
-        assert!(blocker(&busy, Some(&ready())).unwrap().contains("stop its producers"));
+        assert!(blocker(&busy, &ready(), true).unwrap().contains("stop its producers"));
+        assert_eq!(blocker(&busy, &ready(), false), None);
         for (progress, expected) in [
             (PartitionProgress { high_watermark: 8, ..ready() }, "up to offset 8"),
             (PartitionProgress { high_watermark: 10, ..ready() }, "up to offset 10"),
             (PartitionProgress { last_stable_offset: 4, ..ready() }, "transaction at offset 4"),
             (PartitionProgress { source_end_offset: None, ..ready() }, "not been compared"),
             (PartitionProgress { source_start_offset: Some(1), ..ready() }, "has deleted"),
-            (PartitionProgress { error: Some("denied".into()), ..ready() }, "denied"),
         ] {
-            assert!(blocker(&end, Some(&progress)).unwrap().contains(expected), "{expected}");
+            assert!(blocker(&end, &progress, false).unwrap().contains(expected), "{expected}");
         }
+        let later = PartitionProgress { high_watermark: 12, ..ready() };
+        assert_eq!(refusal(&end, &later), None, "a transaction that began later is tolerated");
     }
 }

@@ -30,7 +30,7 @@ use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, SummarizeShare
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
 use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
-use crate::{acls, check, cutover, definition, offsets, rewind, topics};
+use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics};
 
 /// How long a request waits for the source's new topics.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -129,12 +129,15 @@ impl Mirroring {
                 }
                 encode_body(&statuses)
             }
-            MirrorRequest::Stop { mirror, topics, force } => {
+            MirrorRequest::Promote { mirror, topics, safeguard } => {
                 let mirror = self.find(&mirror)?;
-                if !force && !is_cut_over(&context.node.image(), &mirror.name) {
-                    let _reported_later = self.discover(&mirror).await;
-                }
-                encode_body(&cutover::stop(context, &mirror, &topics, force).await?)
+                encode_body(&cutover::stop(context, &mirror, &topics, Some(safeguard)).await?)
+            }
+            MirrorRequest::Failover { mirror, topics } => {
+                encode_body(&cutover::stop(context, &*self.find(&mirror)?, &topics, None).await?)
+            }
+            MirrorRequest::Unfence { mirror, topics } => {
+                encode_body(&fence::lift(context, &*self.find(&mirror)?, &topics).await?)
             }
             MirrorRequest::CancelStop { mirror, topics } => {
                 let mirror = self.find(&mirror)?;
@@ -255,6 +258,7 @@ impl Mirroring {
                 MirrorState::Failed { reason } => (TopicState::Failed, Some(reason.to_string())),
             };
             let partitions = progress.remove(local.name()).filter(|_| state != TopicState::Stopped);
+            let fence = local.mirrored.source_fence.as_ref();
             topics.push(TopicStatus {
                 topic: local.name().to_owned(),
                 state,
@@ -262,6 +266,7 @@ impl Mirroring {
                 partition_count: local.topic.partition_count(),
                 partitions: partitions.unwrap_or_default(),
                 cutover: cutover::points(&image, local.topic.id),
+                fenced_configs: fence.map(|it| it.original_configs.clone()).unwrap_or_default(),
             });
         }
         MirrorStatus {

@@ -71,7 +71,7 @@ pub(crate) fn client_config(name: &str) -> ClientConfig {
     ClientConfig {
         client_id: format!("barnabas-mirror-{name}").into(),
         lost_after: CONNECT_TIMEOUT,
-        // A mirror only reads, and a promotion needs a long series of requests to succeed.
+        // All requests of a mirror can be repeated, and a promotion needs a long series of requests to succeed.
         resends_max: 3,
         ..ClientConfig::default()
     }

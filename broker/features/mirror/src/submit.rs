@@ -1,6 +1,6 @@
 //! Submits the commands of cluster mirroring.
 
-use controller::command::{ChangeMirrors, MirrorChange};
+use controller::command::{ChangeMirrors, MirrorChange, MirrorTopicChange};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
 
 /// A command ends with the change that reaches this number of partitions and configs. It bounds the size of a metadata
@@ -32,6 +32,8 @@ fn split(image: &MetadataImage, changes: Vec<MirrorChange>) -> Vec<Vec<MirrorCha
         weight += match &change {
             MirrorChange::CreateTopic(topic) => topic.source_epochs.len() + topic.configs.len(),
             MirrorChange::Fence(topic) | MirrorChange::Truncate(topic) => topic.partitions.len(),
+            // The topics of a promotion must begin to drain together, or the first ones could complete alone.
+            MirrorChange::Topic { change: MirrorTopicChange::Drain(..), .. } => 1,
             MirrorChange::Topic { topic_id, .. } => {
                 image.topics.by_id(topic_id).map_or(1, |topic| topic.partitions().len())
             }

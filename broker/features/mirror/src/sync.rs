@@ -22,7 +22,7 @@ use crate::context::{Context, LocalTopic, message};
 use crate::offsets::{self, OffsetSync};
 use crate::promotion::SourceEnds;
 use crate::source::Source;
-use crate::{acls, topics};
+use crate::{acls, fence, topics};
 
 /// The interval for committed offsets and end offsets.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -176,6 +176,9 @@ impl MirrorSync {
         let mut checkpoints = Checkpoints::default();
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
+            let all = LocalTopic::all(&image, &self.name);
+            let unfence_error = fence::restore(&self.context, &source, &all).await.err();
+            self.status.lock().unfence_error = unfence_error;
             let waiting_for =
                 match self.watch_round(&source, &mut ends, &mut checkpoints, &image).await {
                     Ok(waiting_for) => waiting_for,
@@ -204,7 +207,7 @@ impl MirrorSync {
         topics
     }
 
-    /// Observes the source, and promotes the draining topics if that is safe. Otherwise returns what they wait for.
+    /// Observes the source, and completes each promotion if that is safe. Returns the unmet conditions of the others.
     async fn watch_round(
         &self,
         source: &Source,
@@ -219,22 +222,56 @@ impl MirrorSync {
         let now_ms = self.context.node.clock.wall_ms();
         ends.observe(&cluster, &all).await.map_err(message)?;
         checkpoints.advance(&self.context, &self.name, &all, ends, now_ms).await;
-        if draining.is_empty() {
-            return Ok(BTreeMap::new());
+        let mut promotions: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for local in draining {
+            promotions.entry(local.mirrored.promotion.map(|it| it.id)).or_default().push(local);
         }
+        let mut waiting_for = BTreeMap::new();
+        for topics in promotions.values() {
+            match self.promote(mirror, &cluster, ends, topics, &all).await {
+                Ok(blockers) => waiting_for.extend(blockers),
+                Err(reason) => {
+                    waiting_for
+                        .extend(topics.iter().map(|it| (it.name().to_owned(), reason.clone())));
+                }
+            }
+        }
+        Ok(waiting_for)
+    }
+
+    /// Completes one promotion, or returns the unmet conditions of its `topics`. `all` has every topic of the mirror.
+    async fn promote(
+        &self,
+        mirror: &Mirror,
+        source: &Cluster,
+        ends: &mut SourceEnds,
+        topics: &[LocalTopic<'_>],
+        all: &[LocalTopic<'_>],
+    ) -> Result<BTreeMap<String, String>, String> {
         let progress = self.context.progress(&self.name).await;
-        let mut blockers = ends.blockers(&draining, &progress);
-        if blockers.is_empty() {
-            self.final_sync(mirror, &cluster, &draining).await?;
-            // A producer may have written during the final sync.
-            ends.observe(&cluster, &all).await.map_err(message)?;
-            let progress = self.context.progress(&self.name).await;
-            blockers = ends.blockers(&draining, &progress);
+        let blockers = ends.blockers(topics, &progress);
+        let mut due = topics.to_vec();
+        if !blockers.is_empty() {
+            due.retain(|local| local.mirrored.promotion.is_some_and(|it| !it.waits_for_idle));
         }
+        fence::set(source, &due).await?;
+        if !blockers.is_empty() {
+            return Ok(blockers);
+        }
+        let before: Vec<_> = topics.iter().map(|local| ends.offsets(local.topic.id)).collect();
+        self.final_sync(mirror, source, topics).await?;
+        fence::verify(source, topics).await?;
+        // A producer may have written during the final sync, or a transaction may have committed offsets.
+        ends.observe(source, all).await.map_err(message)?;
+        let progress = self.context.progress(&self.name).await;
+        let blockers = ends.blockers(topics, &progress);
         if blockers.is_empty() {
-            let changes = draining.iter().map(|it| it.change(MirrorTopicChange::Promote)).collect();
+            if topics.iter().zip(before).any(|(it, before)| ends.offsets(it.topic.id) != before) {
+                return Err("the source has received a write during the final sync".to_owned());
+            }
+            let changes = topics.iter().map(|it| it.change(MirrorTopicChange::Promote)).collect();
             self.context.submit_all(changes).await.map_err(message)?;
-            tracing::info!(mirror = %self.name, topics = draining.len(), "Promoting mirror topics");
+            tracing::info!(mirror = %self.name, topics = topics.len(), "Promoting mirror topics");
         }
         Ok(blockers)
     }
@@ -293,7 +330,9 @@ impl MirrorSync {
             out.gauge("barnabas_mirror_topics", help, &[label, ("state", state)], count as f64);
         }
         let acl_error = status.acls.as_ref().and_then(|acls| acls.error.as_ref());
-        let errors = [status.error.as_ref(), status.offsets.error.as_ref(), acl_error];
+        let unfence_error = status.unfence_error.as_ref();
+        let errors =
+            [status.error.as_ref(), status.offsets.error.as_ref(), acl_error, unfence_error];
         let errors = errors.iter().flatten().count() + status.topic_errors.len();
         let help = "Errors in the last sync of topics, committed offsets and ACLs.";
         out.gauge("barnabas_mirror_sync_errors", help, &[label], errors as f64);

@@ -54,6 +54,15 @@ impl SourceTopics {
         }
         Ok(topic)
     }
+
+    /// Returns whether the source of a mirror topic was deleted or recreated. The metadata must be read by name,
+    /// because a full listing also omits the topics that the user may not describe.
+    pub(crate) fn is_gone(&self, local: LocalTopic<'_>) -> bool {
+        self.0.get(local.name()).is_some_and(|topic| match topic.error_code {
+            0 => self.get(local.name(), local.mirrored.source_topic_id).is_err(),
+            code => code == ErrorCode::UnknownTopicOrPartition.code(),
+        })
+    }
 }
 
 /// The problems that one sync has found.
@@ -214,7 +223,14 @@ fn wanted_configs(
         // A schema registry needs all records in the local log.
         overrides.retain(|key, _| !matches!(&**key, "cleanup.policy" | "remote.storage.enable"));
     }
-    let translated = configs::translate(source, &overrides, &context.node.config());
+    let mut translated = configs::translate(source, &overrides, &context.node.config());
+    // The mirror topic keeps the values that it had before a fence.
+    let image = context.node.image();
+    for name in crate::fence::replaced_configs(source) {
+        if let Some(value) = image.configs.value(&ConfigResource::topic(topic), name) {
+            translated.configs.entry((*name).into()).or_insert_with(|| value.clone());
+        }
+    }
     report.skipped_configs.extend(translated.skipped);
     Ok(translated.configs)
 }

@@ -399,7 +399,8 @@ impl<'a> ProduceContext<'a> {
             self.record_retriable(partition, log, records);
             ErrorCode::NotEnoughReplicas
         };
-        let message = "The topic has barnabas.read.only=true: write to the cluster that it has moved to, or remove that config";
+        let message = "The topic has barnabas.read.only=true: write to the cluster that it has moved to, \
+             or remove that config";
         BatchRejection::from(code).with_message(message.to_owned())
     }
 

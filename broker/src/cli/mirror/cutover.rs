@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use broker_admin::mirror::{self, Summary};
 use broker_client::cluster::Cluster;
-use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, StartedTopic, TopicState};
+use broker_client::json_api::mirror::{
+    MirrorRequest, MirrorStatus, Safeguard, StartedTopic, TopicState,
+};
 use clap::Args;
 use node_common::shell;
 
@@ -22,17 +24,34 @@ use crate::cli::style::{counted, print_done};
 pub(in crate::cli) struct PromoteArgs {
     #[command(flatten)]
     selected: TopicsArgs,
+    /// Make the source topics reject all producers, by changing their configs. `barnabas mirror unfence` reverses it.
+    #[arg(long)]
+    fence: bool,
+    /// Fence the source only after 5 seconds without a write, so that running producers can move without an error.
+    #[arg(long, requires = "fence")]
+    when_idle: bool,
+    /// Confirm that every producer of these topics has stopped. A later write to the source is not copied.
+    #[arg(long, conflicts_with_all = ["fence", "when_idle"])]
+    source_stopped: bool,
     /// Fail if the promotion has not completed after this time. The promotion continues.
     #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_limit)]
     limit: Duration,
     /// Begin the promotion and exit.
     #[arg(long, conflicts_with = "limit")]
     no_wait: bool,
-    /// Cancel a promotion that still waits for the source. The writes that producers are retrying then fail.
-    #[arg(long, conflicts_with_all = ["limit", "no_wait"])]
+    /// Cancel a promotion that still waits, and lift its source fence. The writes that producers are retrying then fail.
+    #[arg(long, conflicts_with_all = ["limit", "no_wait", "fence", "when_idle", "source_stopped"])]
     cancel: bool,
     #[command(flatten)]
     output: OutputArgs,
+    #[command(flatten)]
+    pub(super) target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct UnfenceArgs {
+    #[command(flatten)]
+    selected: TopicsArgs,
     #[command(flatten)]
     pub(super) target: Target,
 }
@@ -58,12 +77,10 @@ impl PromoteArgs {
             print_done(&format!("Cancelled the promotion of {count}."));
             return Ok(());
         }
-        self.reject_missing_topics(&mirror::describe(cluster, &mirror).await?)?;
-        let names = submit(cluster, &MirrorRequest::Stop { mirror, topics, force: false }).await?;
-        print_done(&format!(
-            "Promoting {}. Move the producers to this cluster now.",
-            counted(names.len(), "topic")
-        ));
+        let safeguard = self.safeguard()?;
+        let names = submit(cluster, &MirrorRequest::Promote { mirror, topics, safeguard }).await?;
+        let advice = if self.when_idle { " Move the producers to this cluster now." } else { "" };
+        print_done(&format!("Promoting {}.{advice}", counted(names.len(), "topic")));
         if self.no_wait {
             return Ok(());
         }
@@ -83,20 +100,25 @@ impl PromoteArgs {
         show_cutover(&status, &self.output)
     }
 
-    /// Fails if the mirror could not create a selected topic, whose clients would move without their records.
-    fn reject_missing_topics(&self, status: &MirrorStatus) -> Result<(), Failure> {
-        let selection = self.selected.selection();
-        // The errors can be older than the last change of the mirror's selection.
-        let (is_selected, is_in_mirror) = (matcher(&selection)?, matcher(&status.settings.topics)?);
-        for (name, reason) in status.sync.iter().flat_map(|sync| &sync.topic_errors) {
-            let exists = status.topics.iter().any(|entry| entry.topic == *name);
-            if !exists && is_selected(name) && is_in_mirror(name) {
-                return Err(Failure::new(format!(
-                    "topic {name} is not mirrored ({reason}); to promote only the other topics, omit it with \
-                     --exclude"
-                )));
-            }
+    fn safeguard(&self) -> Result<Safeguard, Failure> {
+        match (self.fence, self.source_stopped) {
+            (true, _) if self.when_idle => Ok(Safeguard::FenceWhenIdle),
+            (true, _) => Ok(Safeguard::Fence),
+            (false, true) => Ok(Safeguard::SourceStopped),
+            (false, false) => Err(Failure::usage(
+                "a record that reaches the source after the promotion is not copied; pass --fence to make the source \
+                 reject it, or --source-stopped to confirm that all producers have stopped",
+            )),
         }
+    }
+}
+
+impl UnfenceArgs {
+    pub(super) async fn unfence(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let mirror = self.target.name.clone();
+        let request = MirrorRequest::Unfence { mirror, topics: self.selected.selection() };
+        let count = counted(submit(cluster, &request).await?.len(), "topic");
+        print_done(&format!("Lifted the source fence of {count}."));
         Ok(())
     }
 }
@@ -113,8 +135,7 @@ impl ChangeArgs {
                 return Ok(());
             }
         }
-        let names =
-            submit(cluster, &MirrorRequest::Stop { mirror: name, topics, force: true }).await?;
+        let names = submit(cluster, &MirrorRequest::Failover { mirror: name, topics }).await?;
         let status =
             wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
         show_cutover(&status, &self.output)
@@ -135,6 +156,22 @@ impl ChangeArgs {
             print_done(&format!("Started to mirror {}.", counted(started.len(), "topic")));
         }
         Ok(())
+    }
+}
+
+/// Prints how to lift the source fences by hand, because their original configs are deleted with the mirror.
+pub(super) fn print_remaining_fences(status: &MirrorStatus) {
+    for topic in status.topics.iter().filter(|topic| !topic.fenced_configs.is_empty()) {
+        let options = topic.fenced_configs.iter().map(|(name, value)| match value {
+            Some(value) => shell::option("--set", &format!("{name}={value}")),
+            None => format!("--unset {name}"),
+        });
+        print_stderr(&format!(
+            "topic {} stays fenced; to lift the fence without the mirror, run this against the source: barnabas topic \
+             alter {}",
+            topic.topic,
+            shell::operand_with(&topic.topic, &options.collect::<Vec<_>>().join(" "))
+        ));
     }
 }
 

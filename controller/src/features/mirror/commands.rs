@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigMap;
-use crate::features::mirror::image::{Cutover, CutoverPoint, Mirror, PartitionId};
+use crate::features::mirror::image::{
+    Cutover, CutoverPoint, Mirror, PartitionId, Promotion, SourceFence,
+};
 
 /// Changes the metadata of cluster mirroring.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -95,10 +97,15 @@ pub enum MirrorTopicChange {
     AddPartitions(Vec<LeaderEpoch>),
     /// Replaces the configs of the topic. Omitted [local configs](crate::features::mirror::image::is_local_config) are kept.
     SetConfigs(ConfigMap),
-    /// Changes `Mirroring` to `Draining`.
-    Drain,
-    /// Changes `Draining` back to `Mirroring`.
+    /// Changes `Mirroring` to `Draining`, or replaces the promotion of a draining topic. Without a new source fence, the
+    /// topic keeps its current one.
+    Drain(Promotion, Option<SourceFence>),
+    /// Changes `Draining` back to `Mirroring`, and begins to lift the source fence.
     CancelDrain,
+    /// Begins to lift the source fence of a topic that is not draining.
+    LiftSourceFence,
+    /// Removes a source fence that has been lifted.
+    ForgetSourceFence,
     /// Changes `Fenced` to `Stopped`. The topic keeps its cutover points, if it has any.
     Unfence,
     /// Changes `Draining` to `Stopping`.

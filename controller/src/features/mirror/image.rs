@@ -125,6 +125,35 @@ pub struct MirrorTopic {
     pub complete_at_ms: i64,
     /// The records after the cutover points were written after this time. It is 0 before `Stopping`.
     pub cutover_ms: i64,
+    /// Set in `Draining`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
+    /// Set before the source topic is changed, and until its original configs are verified again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_fence: Option<SourceFence>,
+}
+
+/// The promotion to which a draining topic belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Promotion {
+    /// The topics with the same ID complete together. It is the ID and the state epoch that one of them had at the start.
+    pub id: (Uuid, u64),
+    /// Whether the source must be idle for some time before it is fenced, and before the promotion completes.
+    pub waits_for_idle: bool,
+}
+
+/// Values of topic configs by name. `None` means that the config is not set on the topic.
+pub type FencedConfigs = BTreeMap<String, Option<String>>;
+
+/// The changed configs that make a source topic reject its producers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SourceFence {
+    /// The configs that the fence sets, with their previous values.
+    pub original_configs: FencedConfigs,
+    /// Whether the previous values must be restored.
+    pub is_lifting: bool,
 }
 
 /// The progress of one partition through a cutover or a failback.
@@ -230,7 +259,7 @@ impl MirrorsImage {
         let reason = "The topic was restored from a backup. Fail over to make it writable, or delete it and resume the \
                       mirror to copy it again.";
         let state = MirrorState::Failed { reason: reason.into() };
-        Some(MirrorTopic { state, is_forced: false, ..previous.clone() })
+        Some(MirrorTopic { state, is_forced: false, promotion: None, ..previous.clone() })
     }
 
     /// Returns the topics of a mirror with their local IDs. Takes time linear in the topics of all mirrors.

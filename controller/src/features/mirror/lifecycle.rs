@@ -12,7 +12,7 @@ use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
 use crate::features::mirror::image::{
     Cutover, CutoverPoint, MirrorPartition, MirrorRecord, MirrorState, MirrorTopic, PartitionId,
-    is_local_config,
+    SourceFence, is_local_config,
 };
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
@@ -32,9 +32,14 @@ impl ChangeDecision<'_> {
         use MirrorTopicChange as Change;
 
         let (topic, current) = find(self.image, topic_id)?;
+        let is_lifting = current.source_fence.as_ref().is_some_and(|it| it.is_lifting);
         match (change, &current.state) {
-            (Change::Drain, Draining)
-            | (Change::CancelDrain, Mirroring)
+            (Change::Drain(promotion, fence), Draining)
+                if current.promotion == Some(*promotion)
+                    && (fence.is_none() || *fence == current.source_fence) => {}
+            (Change::LiftSourceFence | Change::ForgetSourceFence, _)
+                if current.source_fence.is_none() => {}
+            (Change::CancelDrain, Mirroring)
             | (Change::Unfence, Stopped)
             | (Change::Promote | Change::Failover, Stopping | Stopped)
             | (Change::Fail(_), Failed { .. }) => {}
@@ -53,8 +58,22 @@ impl ChangeDecision<'_> {
                     self.write(MirrorRecord::Topic(topic_id, next));
                 }
             }
-            (Change::Drain, Mirroring) => self.enter(topic_id, current, Draining),
-            (Change::CancelDrain, Draining) => self.enter(topic_id, current, Mirroring),
+            (Change::Drain(promotion, fence), Mirroring | Draining) => {
+                let source_fence = fence.clone().or_else(|| current.source_fence.clone());
+                let promotion = Some(*promotion);
+                let next = MirrorTopic { promotion, source_fence, ..current.clone() };
+                self.enter(topic_id, &next, Draining);
+            }
+            (Change::CancelDrain, Draining) => self.enter(topic_id, &lifting(current), Mirroring),
+            (Change::LiftSourceFence, state) if *state != Draining => {
+                if !is_lifting {
+                    self.write(MirrorRecord::Topic(topic_id, lifting(current)));
+                }
+            }
+            (Change::ForgetSourceFence, _) if is_lifting => {
+                let next = MirrorTopic { source_fence: None, ..current.clone() };
+                self.write(MirrorRecord::Topic(topic_id, next));
+            }
             (Change::Promote, Draining) => self.stop(topic, current),
             (Change::Unfence, Fenced) => {
                 self.advance_epochs(topic);
@@ -73,7 +92,8 @@ impl ChangeDecision<'_> {
 
     fn enter(&mut self, topic_id: Uuid, current: &MirrorTopic, state: MirrorState) {
         let (state_epoch, state_since_ms) = (current.state_epoch + 1, self.context.now_ms);
-        let next = MirrorTopic { state, state_epoch, state_since_ms, ..current.clone() };
+        let promotion = current.promotion.filter(|_| state == MirrorState::Draining);
+        let next = MirrorTopic { state, state_epoch, state_since_ms, promotion, ..current.clone() };
         self.write(MirrorRecord::Topic(topic_id, next));
     }
 
@@ -185,8 +205,11 @@ impl ChangeDecision<'_> {
             self.write(MirrorRecord::Partition(id, entry));
         }
         let state_epoch = current.state_epoch;
-        let previous =
-            MirrorTopic { state_epoch, complete_at_ms: request.complete_at_ms, ..initial };
+        // The source receives the writes again. The source of a previous mirror stays fenced.
+        let source_fence =
+            lifting(current).source_fence.filter(|_| current.mirror == request.mirror);
+        let complete_at_ms = request.complete_at_ms;
+        let previous = MirrorTopic { state_epoch, complete_at_ms, source_fence, ..initial };
         self.enter(topic.id, &previous, MirrorState::Truncating);
         Ok(())
     }
@@ -250,6 +273,11 @@ impl ChangeDecision<'_> {
         }
         Ok(())
     }
+}
+
+fn lifting(topic: &MirrorTopic) -> MirrorTopic {
+    let source_fence = topic.source_fence.clone().map(|it| SourceFence { is_lifting: true, ..it });
+    MirrorTopic { source_fence, ..topic.clone() }
 }
 
 fn check_truncation(

@@ -11,6 +11,7 @@ use crate::command::{
 };
 use crate::delta::MetadataDelta;
 use crate::features::mirror::image::{Cutover, CutoverPoint, Mirror};
+use crate::features::mirror::image::{Promotion, SourceFence};
 use crate::features::tier::image::{ManifestPointer, TierRecord};
 use crate::image::configs::{ConfigResource, DELIVER_TO};
 
@@ -108,11 +109,39 @@ impl ScenarioCluster {
     }
 }
 
+fn drain(fence: Option<SourceFence>) -> Change {
+    Change::Drain(Promotion { id: (ID, 0), waits_for_idle: false }, fence)
+}
+
+#[test]
+fn a_source_fence_is_forgotten_only_after_it_was_lifted() {
+    let mut cluster = ScenarioCluster::mirroring();
+    let fence = SourceFence { original_configs: [("a".into(), None)].into(), is_lifting: false };
+    let is_lifting = |cluster: &ScenarioCluster| {
+        cluster.image.mirrors.topic(&ID).unwrap().source_fence.as_ref().map(|it| it.is_lifting)
+    };
+    assert_eq!(cluster.change_mirrored(0, drain(Some(fence.clone()))), OK);
+    for change in [Change::LiftSourceFence, Change::ForgetSourceFence] {
+        assert_eq!(cluster.change_mirrored(1, change), ErrorCode::InvalidRequest);
+    }
+    assert_eq!(cluster.change_mirrored(1, Change::CancelDrain), OK);
+    assert_eq!(is_lifting(&cluster), Some(true));
+    assert_eq!(cluster.change_mirrored(2, drain(Some(fence))), OK);
+    let stale = cluster.change_mirrored(2, Change::ForgetSourceFence);
+    assert_eq!(stale, ErrorCode::InvalidUpdateVersion);
+    assert_eq!(cluster.change_mirrored(3, Change::Promote), OK);
+    assert_eq!(is_lifting(&cluster), Some(false));
+    for change in [Change::LiftSourceFence, Change::ForgetSourceFence] {
+        assert_eq!(cluster.change_mirrored(4, change), OK);
+    }
+    assert_eq!(is_lifting(&cluster), None);
+}
+
 #[test]
 fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.change_mirrored(0, Change::Promote), ErrorCode::InvalidRequest);
-    for (epoch, change) in (0..).zip([Change::Drain, Change::CancelDrain, Change::Drain]) {
+    for (epoch, change) in (0..).zip([drain(None), Change::CancelDrain, drain(None)]) {
         assert_eq!(cluster.change_mirrored(epoch, change), OK);
     }
     assert_eq!(cluster.change_mirrored(1, Change::Promote), ErrorCode::InvalidUpdateVersion);
@@ -134,7 +163,7 @@ fn a_promotion_fences_stale_senders_and_ends_with_the_last_report() {
 fn a_checkpoint_applies_only_to_the_state_in_which_it_was_taken() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.change_mirrored(0, Change::Checkpoint(77)), OK);
-    assert_eq!(cluster.change_mirrored(0, Change::Drain), OK);
+    assert_eq!(cluster.change_mirrored(0, drain(None)), OK);
     assert_eq!(cluster.change_mirrored(0, Change::Checkpoint(78)), ErrorCode::InvalidUpdateVersion);
     assert_eq!(cluster.image.mirrors.topic(&ID).unwrap().complete_at_ms, 77);
 }
@@ -143,7 +172,7 @@ fn a_checkpoint_applies_only_to_the_state_in_which_it_was_taken() {
 fn a_failed_topic_can_only_fail_over() {
     let mut cluster = ScenarioCluster::mirroring();
     assert_eq!(cluster.report_mirrored((ID, 0), 1050, MirrorReport::Failed("gap".into())), OK);
-    assert_eq!(cluster.change_mirrored(1, Change::Drain), ErrorCode::InvalidRequest);
+    assert_eq!(cluster.change_mirrored(1, drain(None)), ErrorCode::InvalidRequest);
     assert_eq!(cluster.change_mirrored(1, Change::Failover), OK);
     assert_eq!(cluster.change_mirrored(2, Change::Fail("late".into())), ErrorCode::InvalidRequest);
     assert!(cluster.image.mirrors.topic(&ID).unwrap().is_forced);

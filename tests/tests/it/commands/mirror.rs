@@ -63,7 +63,7 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     assert_contains(&cli("mirror delete kafka --dry-run").failed(), "orders is not stopped");
     assert_contains(&cli("mirror failover kafka").failed(), "confirmation required");
     assert_contains(&cli("mirror failover kafka --dry-run").ok(), "orders mirroring");
-    assert_contains(&cli("mirror promote kafka").ok(), "orders 0 3 -");
+    assert_contains(&cli("mirror promote kafka --fence").ok(), "orders 0 3 -");
     let _ = produce(new, &[], "4\n").ok();
     assert_contains(&cli("mirror start kafka --dry-run").ok(), "orders 0 3 to 3");
     assert_contains(&cli("mirror start kafka").failed(), "confirmation required");
@@ -91,9 +91,9 @@ fn promote_rejects_a_selection_with_a_topic_that_is_not_mirrored() {
     run_cli_until(new, "mirror describe kafka", "already exists");
     run_cli_until(new, "mirror describe kafka", "mirroring");
 
-    assert_contains(&cli("mirror promote kafka").failed(), "topic taken is not mirrored");
+    assert_contains(&cli("mirror promote kafka --fence").failed(), "topic taken is not mirrored");
     assert_contains(&cli("mirror describe kafka").ok(), "orders mirroring");
-    let _ = cli("mirror promote kafka --exclude taken --no-wait").ok();
+    let _ = cli("mirror promote kafka --fence --exclude taken --no-wait").ok();
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn rejected_write(site: &Site) -> ErrorCode {
 }
 
 /// Begins a transaction with one record in each of these partitions.
-fn begin(site: &Site, partitions: (&str, &[i32])) -> Producer {
+pub(super) fn begin(site: &Site, partitions: (&str, &[i32])) -> Producer {
     let client = &mut site.client();
     let mut producer = Producer::start(client, "app");
     let records = [(now_ms(), b"open".to_vec())];
@@ -60,7 +60,7 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
     let _ = run_cli(&destination.address, "topic trim orders --before end --yes").failed();
 
     source.commit("billing", 42);
-    mirror.run("promote");
+    mirror.run("promote --source-stopped");
     assert_eq!(committed_offset(&destination.address, "billing", ("orders", 0)), Some(42));
     (50..100).for_each(|offset| destination.write("orders", offset..offset + 1));
     assert_eq!(destination.log("orders").batches.len(), 100);
@@ -72,7 +72,7 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
     });
 
     source.run("topic create later");
-    mirror.run("promote");
+    mirror.run("promote --source-stopped");
     assert!(!destination.run("topic list").contains("later"));
     mirror.run("alter --topics later");
     mirror.wait_for_state("later", "mirroring");
@@ -82,19 +82,22 @@ fn a_promotion_keeps_all_offsets_and_new_producers_are_not_duplicates() {
 fn a_promotion_delays_new_producers_until_the_source_is_drained() {
     let pair = Pair::mirroring(&["orders", "busy"]);
     let Pair { source, destination, mirror, .. } = &pair;
-    // The open transaction prevents the promotion, however slowly this test writes.
-    let mut producer = begin(source, ("orders", &[0]));
     let mut forgotten = PartitionClient::new(&source.address, "busy");
-    wait_until("the error names the partition that still receives records", || {
-        forgotten.write(&[Record::new("late")]);
-        let error = mirror.try_run("promote --for 2s").failed();
-        error.contains("busy-0 has not been idle").then_some(())
-    });
+    forgotten.write(&[Record::new("late")]);
+    mirror.run("promote --source-stopped --no-wait");
     assert!(rejected_write(destination).is_retriable());
     mirror.run("promote --cancel");
     mirror.wait_for_state("orders", "mirroring");
 
-    mirror.run("promote --no-wait");
+    forgotten.write(&[Record::new("late")]);
+    mirror.run("promote --source-stopped --no-wait");
+    // The open transaction prevents the promotion, however slowly this test writes.
+    let mut producer = begin(source, ("orders", &[0]));
+    wait_until("the error names the partition that still receives records", || {
+        forgotten.write(&[Record::new("late")]);
+        let error = mirror.try_run("promote --source-stopped --for 2s").failed();
+        error.contains("busy-0 has not been idle").then_some(())
+    });
     assert!(rejected_write(destination).is_retriable());
     let address = destination.address.clone();
     let moved = std::thread::spawn(move || write(&address, "orders", 21..30));
@@ -216,7 +219,7 @@ fn a_failback_replaces_the_records_and_offsets_after_the_cutover() {
     back.wait_for_state("orders", "mirroring");
     wait_for_commit(&original.address, "billing", ("orders", 0), 12);
     assert_contains(pair.mirror.try_run("start --yes").failed(), "still mirrors topic orders");
-    back.run("promote");
+    back.run("promote --fence");
     assert_eq!(original.log("orders"), standby.log("orders"));
     original.write("orders", 30..31);
 }

@@ -56,7 +56,7 @@ fn all_replicas_are_identical_after_leaders_are_killed_in_both_clusters() {
     }
     producer.finish();
     let _ = run_cli(&from, "group seek billing --topic orders --to 1234 --yes").ok();
-    mirror.run("promote");
+    mirror.run("promote --fence");
     wait_until_identical(&from, &destination.bootstrap(), ORDERS, 0);
     wait_for_commit(&destination.bootstrap(), "billing", ORDERS, 1_234);
     producer.check(&destination.bootstrap());
@@ -172,7 +172,8 @@ fn thousands_of_partitions_resume_beside_a_local_producer() {
     remote.finish();
     pair.mirror.run("resume");
     (0..100).for_each(|offset| pair.destination.write("local", offset..offset + 1));
-    pair.mirror.run("promote");
+    pair.mirror.run("wait --for 3m");
+    pair.mirror.run("promote --fence");
     // `NumberedProducer::check` reads one partition at a time, which would take minutes.
     let copied = pair.destination.run("consume orders --format %p:%o:%s\\n");
     assert_eq!(copied.lines().count(), remote.acked());
@@ -192,7 +193,7 @@ fn each_scheduled_record_is_delivered_once_across_a_promotion() {
     let mut topics = Topics::new(&pair.source.address);
     topics.schedule.write(&[Record::new("before").delay(0), Record::new("after").delay(20_000)]);
     topics.target.read_until(|record| record.value() == "before");
-    pair.mirror.run("promote");
+    pair.mirror.run("promote --fence");
     pair.source.kill();
     run_cli_until(&pair.destination.address, "consume orders", "after");
     assert_eq!(Topics::new(&pair.destination.address).due_values(), ["before", "after"]);

@@ -39,7 +39,7 @@ fn a_promotion_waits_for_the_first_commit_of_a_group_in_another_topic() {
     assert_eq!(retry_transient(|| producer.add_offsets(client, 3, "billing")), 0);
     assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "billing", ("refunds", 7))), 0);
 
-    pair.mirror.run("promote --no-wait");
+    pair.mirror.run("promote --fence --no-wait");
     pair.mirror.wait_for("the promotion names the pending commit", |status| {
         assert_ne!(topic_status(status, "refunds")["state"], "stopped");
         let reason = status["sync"]["waiting_for"]["refunds"].as_str().unwrap_or_default();

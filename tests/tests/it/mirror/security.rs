@@ -140,3 +140,22 @@ fn a_topic_is_not_copied_before_its_acls() {
         topic_status(status, "orders")["partitions"][0]["high_watermark"] == 1
     });
 }
+
+#[test]
+fn a_fence_without_its_permissions_is_refused_before_anything_changes() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let (pair, admin) = (secured_pair(&secured), secured.admin());
+    let grant = |acl: &str| run_as(&admin, &pair.source, &format!("acl add --user bob {acl}"), "");
+    grant("--operation Describe --group * --cluster");
+    grant("--operation Read --operation DescribeConfigs --topic * --group *");
+    pair.sources.set(MIRROR, &pair.source.address, &secured.access("bob").java());
+    pair.mirror.run("create");
+    for operation in ["AlterConfigs", "Write"] {
+        let error = pair.mirror.try_run("promote --fence").failed();
+        assert_contains(error, &format!("needs {operation} on"));
+        assert_eq!(pair.mirror.wait_for_state("orders", "mirroring")["fenced_configs"], json!({}));
+        run_as(&admin, &pair.source, "produce orders", "record\n");
+        grant(&format!("--operation {operation} --topic orders"));
+    }
+    pair.mirror.run("promote --fence");
+}

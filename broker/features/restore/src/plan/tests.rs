@@ -97,6 +97,8 @@ fn a_mirror_topic_stays_read_only_but_does_not_resume() {
             is_forced: false,
             complete_at_ms: 0,
             cutover_ms: 0,
+            promotion: None,
+            source_fence: None,
         };
         let record = MetadataRecord::Mirror(MirrorRecord::Topic(ORDERS, mirrored));
         let mut backup = backup(Vec::new());

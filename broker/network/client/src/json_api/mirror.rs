@@ -30,11 +30,16 @@ pub enum MirrorRequest {
     Delete { mirror: String },
     /// Returns a [`MirrorStatus`] for each mirror, or only for `mirror`.
     Describe { mirror: Option<String> },
-    /// Begins a promotion, or a failover if `force` is set, and returns the names of the topics. They are writable once
-    /// `Describe` reports [`TopicState::Stopped`]. A promotion waits until it succeeds or is cancelled.
-    Stop { mirror: String, topics: Selection, force: bool },
-    /// Cancels the promotion of the topics that are still draining, and returns their names.
+    /// Begins a promotion and returns the names of its topics, which complete together. They are writable once
+    /// `Describe` reports [`TopicState::Stopped`]. It fails without a change if the promotion could not complete now.
+    Promote { mirror: String, topics: Selection, safeguard: Safeguard },
+    /// Begins a failover and returns the names of its topics.
+    Failover { mirror: String, topics: Selection },
+    /// Cancels the promotion of the topics that are still draining, lifts their source fences, and returns their names.
     CancelStop { mirror: String, topics: Selection },
+    /// Lifts the source fences of the topics, and returns the names of those that had one. If the source is
+    /// unavailable, the request fails and the brokers keep trying.
+    Unfence { mirror: String, topics: Selection },
     /// Mirrors existing topics again: stopped ones, and those that the source has taken over from this cluster
     /// (failback). Unless `dry_run` is set, it discards their records after the cutover point. Returns a
     /// [`StartedTopic`] for each. It fails if `confirmed` is set and differs from their [`StartedTopic::totals`].
@@ -43,6 +48,18 @@ pub enum MirrorRequest {
     Cutovers { source_cluster_id: String },
     /// A request of another broker.
     Peer(PeerRequest),
+}
+
+/// The evidence that the source receives no record after a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Safeguard {
+    /// The mirror changes the configs of the source topics, so that they reject all producers.
+    Fence,
+    /// Like `Fence`, but only after the topics have been idle for some seconds.
+    FenceWhenIdle,
+    /// The operator confirms that all producers have stopped. The topics must also be idle for some seconds.
+    SourceStopped,
 }
 
 /// A request between the brokers of the destination cluster.
@@ -123,6 +140,8 @@ pub struct SyncStatus {
     pub skipped_configs: BTreeMap<String, String>,
     /// What the promotion of each draining topic waits for.
     pub waiting_for: BTreeMap<String, String>,
+    /// The reason why a source fence cannot be lifted.
+    pub unfence_error: Option<String>,
     /// The number of offsets that the source has beyond the cutover point, for each stopped topic that has any.
     pub written_after_cutover: BTreeMap<String, i64>,
     pub offsets: OffsetsStatus,
@@ -156,6 +175,9 @@ pub struct TopicStatus {
     pub partitions: Vec<PartitionProgress>,
     /// The partitions that have stopped, ordered by index.
     pub cutover: Vec<PartitionCutover>,
+    /// The configs that a source fence replaces, with their original values. `None` stands for the source's default. It
+    /// is empty unless the source topic may be fenced.
+    pub fenced_configs: BTreeMap<String, Option<String>>,
 }
 
 /// The partitions of a mirror topic that one broker leads.

@@ -104,6 +104,18 @@ impl Summary {
                  are copied; run barnabas mirror resume {name}"
             ));
         }
+        let fenced = status.topics.iter().filter(|topic| !topic.fenced_configs.is_empty());
+        let fenced: Vec<String> = fenced.map(|topic| topic.topic.clone()).collect();
+        if !fenced.is_empty() {
+            summary.notes.push(format!(
+                "these topics have a source fence: {}; to let the source accept writes again, run \
+                 barnabas mirror unfence {name}",
+                abbreviate(&fenced)
+            ));
+        }
+        if let Some(error) = status.sync.as_ref().and_then(|sync| sync.unfence_error.as_ref()) {
+            summary.problems.push(format!("a source fence cannot be lifted: {error}"));
+        }
         let is_finished = !status.topics.is_empty()
             && status.topics.iter().all(|topic| topic.state == TopicState::Stopped);
         if is_finished {

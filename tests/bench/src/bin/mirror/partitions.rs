@@ -41,7 +41,7 @@ pub(crate) fn promote() -> Figures {
         fill(&source.address, PROMOTED, &batches::plain(1, 100), PROMOTED);
         std::thread::sleep(QUIET_TIME);
         let (written, started) = (disk_writes(cluster.directory_of(1)), Instant::now());
-        mirror.run("promote");
+        mirror.run("promote --source-stopped");
         figures.add(
             "promoting 1,000 partitions with 3 replicas",
             "s",

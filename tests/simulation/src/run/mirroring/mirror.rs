@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::json_api::mirror::{
-    MirrorRequest, MirrorStatus, Selection, Settings, TopicState,
+    MirrorRequest, MirrorStatus, Safeguard, Selection, Settings, TopicState,
 };
 use broker_client::json_api::{JsonResponse as _, decode_response, encode_request};
 
@@ -17,6 +17,15 @@ use crate::run::topics::Topic;
 use crate::run::world::{LIVENESS_TIMEOUT, World, poll};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
+
+fn stop_request(topics: Selection, force: bool) -> MirrorRequest {
+    let mirror = MIRROR.into();
+    if force {
+        MirrorRequest::Failover { mirror, topics }
+    } else {
+        MirrorRequest::Promote { mirror, topics, safeguard: Safeguard::SourceStopped }
+    }
+}
 
 pub(super) struct Mirror {
     /// The only topic that has a reason to fail.
@@ -73,7 +82,7 @@ impl Mirror {
 
     pub(super) async fn begin_promotion(&mut self) -> Result<(), String> {
         let topics = Selection::default();
-        self.send(MirrorRequest::Stop { mirror: MIRROR.into(), topics, force: false }).await
+        self.send(stop_request(topics, false)).await
     }
 
     pub(super) async fn cancel_promotion(&mut self) -> Result<(), String> {
@@ -134,7 +143,7 @@ impl Mirror {
         begun.extend((!force).then_some(TopicState::Draining));
         let topics = self.topics_outside(&status, &begun);
         if !topics.include.is_empty() {
-            self.send(MirrorRequest::Stop { mirror: MIRROR.into(), topics, force }).await?;
+            self.send(stop_request(topics, force)).await?;
         }
         self.check_state(&status, TopicState::Stopped).map(|()| status)
     }

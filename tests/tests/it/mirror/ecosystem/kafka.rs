@@ -1,13 +1,18 @@
 //! Mirrors and the CLI with several releases of Apache Kafka as the source.
 
+use protocol_codec::ErrorCode;
 use serde_json::{Value, json};
 use tests::barnabas::Node;
+use tests::client::Client;
 use tests::cluster::wait_until;
+use tests::coordinator::retry_transient;
 use tests::kafka::{Kafka, ZooKeeperKafka};
 use tests::mirror::{Mirror, Sources, read_log, wait_for_commit, wait_until_identical};
 use tests::tool::{kcat, run_kcat};
+use tests::transactions::Producer;
 
 use crate::commands::{run_cli, run_cli_until};
+use crate::mirror::promotion::try_write;
 use crate::mirror::{MIRROR, Site, assert_contains, lines};
 
 const ORDERS: (&str, i32) = ("orders", 0);
@@ -20,6 +25,7 @@ const KEEP_FOREVER: (&str, &str) = ("log.retention.ms", "-1");
 fn mirrors_kafka_2_8_and_converts_old_message_formats() {
     let kafka = ZooKeeperKafka::start("2.8.2", 1, &[KEEP_FOREVER]);
     migrate(&kafka.bootstrap());
+    fence(&kafka.bootstrap(), ErrorCode::NotEnoughReplicas);
     migrate_old_formats(&kafka.bootstrap());
 }
 
@@ -28,6 +34,7 @@ fn mirrors_kafka_2_8_and_converts_old_message_formats() {
 fn mirrors_kafka_3_9() {
     let kafka = ZooKeeperKafka::start("3.9.1", 1, &[KEEP_FOREVER]);
     migrate(&kafka.bootstrap());
+    fence(&kafka.bootstrap(), ErrorCode::MessageTooLarge);
 }
 
 #[test]
@@ -39,6 +46,7 @@ fn mirrors_kafka_4_4() {
         ("transaction.state.log.num.partitions", "1"),
     ]);
     migrate(&kafka.bootstrap());
+    fence(&kafka.bootstrap(), ErrorCode::MessageTooLarge);
 }
 
 fn start_destination(sources: &Sources, source: &str) -> (Site, Mirror) {
@@ -75,10 +83,45 @@ fn migrate(source: &str) {
     let described = run_cli_until(&destination.address, "topic describe orders", "compact,delete");
     assert_contains(described, "retention.ms");
 
-    mirror.run("promote --for 3m");
+    mirror.run("promote --fence --for 3m");
     destination.write("orders", 11..12);
     destination.write("trimmed", 5..6);
     assert_eq!(destination.run("consume orders -p 0"), lines(0..10) + "11\n");
+
+    // A forgotten transactional producer can still abort.
+    let client = &mut Client::connect(source);
+    let mut forgotten =
+        wait_until("a producer ID", || Producer::uninitialized("forgotten").init(client, 3).ok());
+    assert_eq!(retry_transient(|| forgotten.add_partition(client, 3, "orders")), 0);
+    assert_eq!(retry_transient(|| forgotten.end(client, 3, false)), 0);
+    wait_until("the marker", || (read_log(source, ORDERS, 0).high_watermark == 12).then_some(()));
+}
+
+/// Fences a topic without transactions, whose producers with `acks=all` must get `expected`.
+fn fence(source: &str, expected: ErrorCode) {
+    let sources = Sources::default();
+    let (destination, mirror) = start_destination(&sources, source);
+    let _ = run_cli(source, "topic create plain --set max.message.bytes=5000").ok();
+    let _ = kcat(source, "-P -t plain", "0\n");
+    mirror.run("create --topics plain");
+    mirror.run("wait --for 3m");
+    let configs = |address: &str| run_cli(address, "config get --topic plain").ok();
+    let before = [source, &destination.address].map(configs);
+    assert_contains(&before[1], "5000");
+
+    mirror.run("promote --fence --for 3m");
+    assert_eq!(try_write(source, "plain", 1), ErrorCode::MessageTooLarge);
+    assert_eq!(try_write(source, "plain", -1), expected);
+    for codec in ["gzip", "snappy", "lz4", "zstd"] {
+        let produce = format!("-P -t plain -z {codec} -X acks=1");
+        assert!(!run_kcat(source, &produce, &format!("{}\n", "0".repeat(100))).success);
+    }
+    assert_eq!(configs(&destination.address), before[1]);
+    destination.write("plain", 1..2);
+
+    mirror.run("unfence");
+    assert_eq!(configs(source), before[0]);
+    wait_until("a write", || (try_write(source, "plain", -1) == ErrorCode::None).then_some(()));
 }
 
 /// Writes ten records and a transaction marker to `orders`, commits an offset, and empties `trimmed` at offset 5.
@@ -111,6 +154,7 @@ fn migrate_old_formats(source: &str) {
     assert_contains(mirror.run("check --topics format-."), "formats 0 and 1");
     mirror.run("create --topics format-.");
     mirror.run("wait --for 3m");
+    assert_contains(mirror.try_run("promote --fence").failed(), "message.format.version");
 
     for (topic, _) in TOPICS {
         let raise = format!("topic alter {topic} --set message.format.version=2.8 --yes");
@@ -119,7 +163,7 @@ fn migrate_old_formats(source: &str) {
         let produce = format!("-P -t {topic} -X enable.idempotence=true");
         wait_until("format 2", || run_kcat(source, &produce, "new\n").success.then_some(()));
     }
-    mirror.run("promote --for 3m");
+    mirror.run("promote --fence --for 3m");
     for (topic, _) in TOPICS {
         // librdkafka reports the missing timestamp of format 0 as 0, and that of format 2 as -1.
         let timestamp = if topic == "format-0" { "" } else { "%T" };

@@ -121,6 +121,7 @@ fn prepare_source(old: &Clients<'_>) {
         ("bob", "--consume --topic lines --group billing"),
         // These are the permissions that the guide lists.
         (COPIER, "--operation Read --operation DescribeConfigs --topic *"),
+        (COPIER, "--operation AlterConfigs --operation Write --topic *"),
         (COPIER, "--operation Describe --group * --cluster"),
     ] {
         old.run(&format!("acl add --user {user} {acl}"));
@@ -170,7 +171,8 @@ fn a_kafka_cluster_moves_under_load_without_losing_repeating_or_reordering_a_rec
     let _ = streams.terminate();
 
     // Step 4. The second producer prevents the promotion while the first already buffers its records.
-    let mut promotion = Process::start("promote", &mut new.command("mirror promote kafka"));
+    let mut promotion =
+        Process::start("promote", &mut new.command("mirror promote kafka --fence --when-idle"));
     for node in &mirrors {
         node.wait_for_state("lines", "draining");
     }

@@ -1,0 +1,264 @@
+//! Source fences: the configs that make a topic of the source reject its producers.
+//!
+//! A request stores the original values in the metadata, and only the sync task changes the source. A fence is
+//! therefore never set without a way back, and any broker can continue to set or lift it.
+
+mod requests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker_client::cluster::Cluster;
+use broker_client::json_api::mirror::Selection;
+use controller::ApiError;
+use controller::command::MirrorTopicChange;
+use controller::features::mirror::image::{FencedConfigs, Mirror, MirrorState, SourceFence};
+use controller::image::configs::READ_ONLY;
+use protocol_codec::{ApiKey, ErrorCode};
+use tokio::time::{Instant, sleep};
+
+use self::requests::{Change, explicit};
+use crate::configs::SourceConfig;
+use crate::context::{Context, LocalTopic, message};
+use crate::cutover;
+use crate::source::Source;
+use crate::topics::SourceTopics;
+
+/// The size of a transaction marker. If Kafka rejected a marker, its transaction would hang even after the fence.
+const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "78");
+
+/// Kafka compresses every batch except a marker, and then checks the size again. The batch header and the gzip framing
+/// alone take 79 bytes.
+const COMPRESSION: (&str, &str) = ("compression.type", "gzip");
+
+/// Before version 3.7, Kafka does not cap this config at the replication factor, and checks it before the size. Producers
+/// with `acks=all` then get a retriable error.
+const MIN_ISR: (&str, &str) = ("min.insync.replicas", "32767");
+
+/// The Produce version that Kafka 3.7 added.
+const CAPS_MIN_ISR_FROM: i16 = 10;
+
+const BARNABAS: (&str, &str) = (READ_ONLY, "true");
+
+/// All configs that a fence can set.
+const CONFIGS: [(&str, &str); 4] = [SIZE_LIMIT, COMPRESSION, MIN_ISR, BARNABAS];
+
+/// Compressed messages in these formats can be smaller than a transaction marker.
+const OLD_FORMATS: (&str, [&str; 3]) = ("message.format.version", ["0.8", "0.9", "0.10"]);
+
+/// How long a request waits for the sync task to lift a fence.
+const LIFT_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns the names of the configs whose values in `source` may come from a fence. It needs no metadata, because
+/// another cluster may have set the fence.
+pub(crate) fn replaced_configs(source: &[SourceConfig]) -> &'static [&'static str] {
+    if source.iter().any(|it| (it.name.as_str(), it.value.as_str()) == SIZE_LIMIT) {
+        &[SIZE_LIMIT.0, COMPRESSION.0, MIN_ISR.0]
+    } else {
+        &[]
+    }
+}
+
+/// Returns the fence of each topic, in the same order. It changes nothing.
+///
+/// # Errors
+/// The reason why a topic cannot be fenced, such as a missing permission.
+pub(crate) async fn plan(
+    source: &Cluster,
+    topics: &[LocalTopic<'_>],
+) -> Result<Vec<SourceFence>, String> {
+    let listed = list(source, topics).await?;
+    let is_barnabas = requests::version(source, ApiKey::Mirror).await?.is_some();
+    let caps_min_isr = requests::version(source, ApiKey::Produce).await? >= Some(CAPS_MIN_ISR_FROM);
+    let mut keys = if is_barnabas { vec![READ_ONLY] } else { vec![SIZE_LIMIT.0, COMPRESSION.0] };
+    // A raised minimum ISR would also block the markers of open transactions.
+    if !is_barnabas && !caps_min_isr && !requests::has_transactions(source, &listed, topics).await {
+        keys.push(MIN_ISR.0);
+    }
+    let mut described = requests::describe(source, &listed, topics).await;
+    let mut fences = Vec::new();
+    for local in topics {
+        let name = local.name();
+        let mut original_configs = FencedConfigs::new();
+        for (_, configs) in described.remove(name).unwrap_or_else(|| Err(unreported(name)))? {
+            if local.mirrored.source_fence.is_none()
+                && explicit(&configs, SIZE_LIMIT.0) == Some(SIZE_LIMIT.1)
+            {
+                return Err(format!("topic {name} already has a fence from another mirror"));
+            }
+            let format = configs.iter().find(|it| it.name == OLD_FORMATS.0);
+            if format.is_some_and(|it| OLD_FORMATS.1.iter().any(|old| it.value.starts_with(old))) {
+                return Err(format!("topic {name} needs {} 0.11.0 or newer", OLD_FORMATS.0));
+            }
+            for key in &keys {
+                original_configs.insert((*key).into(), explicit(&configs, key).map(str::to_owned));
+            }
+        }
+        if let Some(previous) = &local.mirrored.source_fence {
+            original_configs.clone_from(&previous.original_configs);
+        }
+        fences.push(SourceFence { original_configs, is_lifting: false });
+    }
+    let changes: Vec<_> = topics.iter().copied().zip(fences.iter().map(fenced_values)).collect();
+    requests::alter(source, &changes, true).await?;
+    requests::check_write_permission(source, &listed, topics).await?;
+    Ok(fences)
+}
+
+/// Sets the fences of those `topics` that have one.
+///
+/// # Errors
+/// An online replica does not report its fence yet. Call it again later.
+pub(crate) async fn set(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(), String> {
+    let topics = with_fence(topics, false);
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let listed = list(source, &topics).await?;
+    let mut changes = changes(&topics, fenced_values);
+    let mut missing = differences(source, &listed, &changes).await;
+    // Configs are changed by name, so a recreated topic must be left alone.
+    changes.retain(|(it, _)| missing.contains_key(it.name()) && !listed.is_gone(*it));
+    requests::alter(source, &changes, false).await?;
+    missing
+        .pop_first()
+        .map_or(Ok(()), |(_, reason)| Err(format!("the source is not fenced yet: {reason}")))
+}
+
+/// Checks that the leaders enforce the fences of `topics`. Kafka describes a new config before its logs use it.
+pub(crate) async fn verify(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<(), String> {
+    let topics = with_fence(topics, false);
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let fence = topics.first().and_then(|local| local.mirrored.source_fence.as_ref());
+    let is_barnabas = fence.is_some_and(|it| it.original_configs.contains_key(READ_ONLY));
+    let expected =
+        if is_barnabas { ErrorCode::NotEnoughReplicas } else { ErrorCode::MessageTooLarge };
+    requests::probe(source, &list(source, &topics).await?, &topics, expected).await
+}
+
+/// Restores the original configs of those `topics` whose fences are being lifted, and forgets each fence that no replica
+/// reports any more.
+pub(crate) async fn restore(
+    context: &Context,
+    source: &Source,
+    topics: &[LocalTopic<'_>],
+) -> Result<(), String> {
+    let mut topics = with_fence(topics, true);
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let source = &source.cluster().await.map_err(|error| error.to_string())?;
+    let listed = list(source, &topics).await?;
+    let mut changes = changes(&topics, |fence| fence.original_configs.clone());
+    changes.retain(|(local, _)| !listed.is_gone(*local));
+    // An operator may have restored the configs after the mirror's user had lost the permission.
+    let altered = requests::alter(source, &changes, false).await;
+    let mut remaining = differences(source, &listed, &changes).await;
+    topics.retain(|local| !remaining.contains_key(local.name()));
+    let lifted = topics.iter().map(|it| it.change(MirrorTopicChange::ForgetSourceFence)).collect();
+    context.submit_all(lifted).await.map_err(message)?;
+    remaining.pop_first().map_or(Ok(()), |(_, reason)| altered.and(Err(reason)))
+}
+
+/// Lifts the fences of the selected topics, and returns the topics that had one.
+pub(crate) async fn lift(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+) -> Result<Vec<String>, ApiError> {
+    let image = context.latest_image().await?;
+    let mut topics = cutover::select(&image, &mirror.name, selection, |_| false)?;
+    topics.retain(|local| local.mirrored.source_fence.is_some());
+    let is_needed = |local: &&LocalTopic<'_>| local.mirrored.state == MirrorState::Draining;
+    if let Some(local) = topics.iter().find(is_needed) {
+        return Err(ApiError::invalid(format!(
+            "topic {} is being promoted; run `barnabas mirror promote {} --cancel`, which also lifts its source fence",
+            local.name(),
+            mirror.name
+        )));
+    }
+    let changes = topics.iter().map(|it| it.change(MirrorTopicChange::LiftSourceFence)).collect();
+    context.submit_all(changes).await?;
+    wait_until_lifted(context, mirror, selection).await?;
+    Ok(topics.iter().map(|local| local.name().to_owned()).collect())
+}
+
+/// Waits until the sync task has lifted those fences of the selected topics that are no longer wanted.
+pub(crate) async fn wait_until_lifted(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+) -> Result<(), ApiError> {
+    let deadline = Instant::now() + LIFT_TIMEOUT;
+    loop {
+        let image = context.node.image();
+        let topics = cutover::select(&image, &mirror.name, selection, |_| false)?;
+        let Some(local) = with_fence(&topics, true).pop() else { return Ok(()) };
+        if Instant::now() >= deadline {
+            return Err(ApiError::invalid(format!(
+                "the change has taken effect in this cluster, but the source fence of topic {} is not lifted yet; the \
+                 brokers keep trying, and `barnabas mirror describe {}` shows the reason",
+                local.name(),
+                mirror.name
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn with_fence<'a>(topics: &[LocalTopic<'a>], is_lifting: bool) -> Vec<LocalTopic<'a>> {
+    let matches = |local: &LocalTopic<'_>| {
+        local.mirrored.source_fence.as_ref().is_some_and(|it| it.is_lifting == is_lifting)
+    };
+    topics.iter().copied().filter(matches).collect()
+}
+
+fn fenced_values(fence: &SourceFence) -> FencedConfigs {
+    let used = CONFIGS.iter().filter(|(name, _)| fence.original_configs.contains_key(*name));
+    used.map(|(name, value)| ((*name).to_owned(), Some((*value).to_owned()))).collect()
+}
+
+fn changes<'a>(
+    topics: &[LocalTopic<'a>],
+    values: fn(&SourceFence) -> FencedConfigs,
+) -> Vec<Change<'a>> {
+    topics.iter().filter_map(|it| Some((*it, values(it.mirrored.source_fence.as_ref()?)))).collect()
+}
+
+async fn list(source: &Cluster, topics: &[LocalTopic<'_>]) -> Result<SourceTopics, String> {
+    let names: Vec<&str> = topics.iter().map(|local| local.name()).collect();
+    SourceTopics::read(source, Some(&names)).await.map_err(message)
+}
+
+fn unreported(topic: &str) -> String {
+    format!("no online replica has reported the configs of topic {topic}")
+}
+
+/// Returns a reason for each topic whose change has not reached all its online replicas. An offline broker reads the
+/// configs before it can lead a partition.
+async fn differences(
+    source: &Cluster,
+    listed: &SourceTopics,
+    changes: &[Change<'_>],
+) -> BTreeMap<String, String> {
+    let topics: Vec<_> = changes.iter().map(|(local, _)| *local).collect();
+    let mut described = requests::describe(source, listed, &topics).await;
+    let mut reasons = BTreeMap::new();
+    for (local, wanted) in changes {
+        let name = local.name();
+        let reason = match described.remove(name).unwrap_or_else(|| Err(unreported(name))) {
+            Err(reason) => Some(reason),
+            Ok(replicas) => replicas.iter().find_map(|(broker, configs)| {
+                let (key, _) = wanted
+                    .iter()
+                    .find(|(key, value)| explicit(configs, key) != value.as_deref())?;
+                Some(format!("broker {broker} has not changed {key} of topic {name}"))
+            }),
+        };
+        reasons.extend(reason.map(|reason| (name.to_owned(), reason)));
+    }
+    reasons
+}

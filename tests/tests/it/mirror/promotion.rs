@@ -1,0 +1,189 @@
+//! Source fences, and the checks before a promotion.
+
+use std::thread;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::records::BatchBuilder;
+use serde_json::json;
+use tests::barnabas::Node;
+use tests::client::Client;
+use tests::cluster::{Cluster, wait_until};
+use tests::mirror::{Mirror, Sources, read_log, topic_status};
+use tests::schedule::{PartitionClient, Record, now_ms};
+use tests::transactions::produce_request;
+
+use super::cutover::begin;
+use super::{MIRROR, Pair, Site, assert_contains, lines, write};
+use crate::commands::run_cli;
+
+/// Writes the smallest possible batch to partition 0, and returns the error code.
+pub(super) fn try_write(address: &str, topic: &str, acks: i16) -> ErrorCode {
+    let mut request = produce_request(BatchBuilder::new(), (topic, &[0]), &[(now_ms(), vec![])]);
+    request.acks = acks;
+    let response = Client::connect(address).call(8, &request);
+    ErrorCode::from_code(response.responses[0].partition_responses[0].error_code).unwrap()
+}
+
+fn assert_unchanged(pair: &Pair, topic: &str) {
+    let status = pair.mirror.wait_for_state(topic, "mirroring");
+    assert_eq!(status["fenced_configs"], json!({}));
+    assert_eq!(try_write(&pair.source.address, topic, 1), ErrorCode::None);
+}
+
+#[test]
+fn a_slow_producer_cannot_write_to_the_source_after_a_promotion() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    assert_contains(mirror.try_run("promote").failed(), "--source-stopped");
+    assert_unchanged(&pair, "orders");
+
+    mirror.run("promote --fence");
+    for acks in [1, -1] {
+        assert_eq!(try_write(&source.address, "orders", acks), ErrorCode::NotEnoughReplicas);
+    }
+    assert_eq!(destination.log("orders"), source.log("orders"));
+    destination.write("orders", 11..12);
+    assert_contains(mirror.run("describe"), "mirror unfence");
+    let deletion = mirror.try_run("delete --dry-run");
+    assert_contains(deletion.stderr, "topic alter orders --unset barnabas.read.only");
+
+    mirror.run("start --yes");
+    assert_unchanged(&pair, "orders");
+    mirror.run("promote --fence");
+    mirror.run("unfence");
+    source.write("orders", 12..13);
+    assert!(!source.run("topic describe orders").contains("barnabas.read.only"));
+}
+
+#[test]
+fn a_fence_is_lifted_after_both_clusters_have_crashed() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.mirror.run("promote --fence");
+    pair.source.kill();
+    let mirror = pair.mirror.clone();
+    let request = thread::spawn(move || mirror.try_run("unfence --timeout 2000"));
+    pair.mirror.wait_for("the error", |status| status["sync"]["unfence_error"].is_string());
+    pair.destination.kill();
+    assert!(!request.join().unwrap().success);
+    pair.source.restart();
+    pair.destination.restart();
+    pair.mirror.wait_for("the fence is lifted", |status| {
+        topic_status(status, "orders")["fenced_configs"] == json!({})
+    });
+    pair.source.write("orders", 10..11);
+}
+
+#[test]
+fn a_promotion_waits_only_for_its_own_topics() {
+    let pair = Pair::mirroring(&["orders", "busy", "partner"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    source.write("busy", 10..11);
+    mirror.run("promote --topics busy|partner --source-stopped --no-wait");
+    let mut producer = begin(source, ("busy", &[0]));
+    mirror.run("promote --topics orders --fence");
+    destination.write("orders", 10..11);
+
+    // A repeated command can add a fence, and does not separate the topics.
+    mirror.run("promote --topics partner --fence --no-wait");
+    wait_until("the fence", || {
+        (try_write(&source.address, "partner", 1) == ErrorCode::NotEnoughReplicas).then_some(())
+    });
+    assert_contains(mirror.try_run("unfence --topics partner").failed(), "--cancel");
+    assert_contains(
+        run_cli(&destination.address, "topic delete partner --yes").failed(),
+        "unfence",
+    );
+    mirror.wait_for_state("partner", "draining");
+    mirror.run("promote --cancel");
+    assert_unchanged(&pair, "partner");
+    assert_eq!(producer.end(&mut source.client(), 3, false), 0);
+}
+
+#[test]
+fn a_short_transaction_does_not_prevent_a_promotion() {
+    let pair = Pair::mirroring(&["orders"]);
+    let mut producer = begin(&pair.source, ("orders", &[0]));
+    pair.wait_for_copy("orders");
+    thread::scope(|scope| {
+        let promotion = scope.spawn(|| pair.mirror.run("promote --fence"));
+        // The command normally begins its checks during this write.
+        pair.source.write("orders", 11..12);
+        let _ = pair.mirror.run("describe");
+        assert_eq!(producer.end(&mut pair.source.client(), 3, true), 0);
+        promotion.join().unwrap();
+    });
+    assert_eq!(pair.destination.run("consume orders"), lines(0..10) + "open\n11\n");
+}
+
+#[test]
+fn a_promotion_is_refused_while_the_mirror_is_paused_or_the_source_is_down() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.mirror.run("pause");
+    assert_contains(pair.mirror.try_run("promote --fence").failed(), "is paused");
+    pair.mirror.run("resume");
+    pair.source.kill();
+    let error = pair.mirror.try_run("promote --source-stopped --no-wait").failed();
+    assert_contains(error, "cannot connect to the source");
+    pair.source.restart();
+    pair.mirror.wait_for_state("orders", "mirroring");
+}
+
+#[test]
+#[ignore = "run ./test full"]
+fn an_abandoned_transaction_or_a_large_lag_is_refused_before_anything_changes() {
+    let pair = Pair::mirroring(&["orders", "large"]);
+    let _abandoned = begin(&pair.source, ("orders", &[0]));
+    pair.wait_for_copy("orders");
+    pair.mirror.run("alter --rate-limit 1KB");
+    let mut large = PartitionClient::new(&pair.source.address, "large");
+    for _ in 0..30 {
+        large.write(&[Record::new("x".repeat(500_000))]);
+    }
+    let error = pair.mirror.try_run("promote --fence --no-wait").failed();
+    assert_contains(&error, "orders-0 has a transaction at offset 10");
+    assert_contains(&error, "large-0 is still");
+    assert_unchanged(&pair, "orders");
+}
+
+#[test]
+#[ignore = "run ./test full"]
+fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
+    let pair = Pair::mirroring(&["orders"]);
+    pair.source.write("orders", 10..11);
+    pair.mirror.run("promote --fence --when-idle --no-wait");
+    pair.mirror.wait_for("the promotion waits", |status| {
+        assert_eq!(try_write(&pair.source.address, "orders", 1), ErrorCode::None);
+        status["sync"]["waiting_for"]["orders"].as_str().is_some_and(|it| it.contains("idle"))
+    });
+    pair.mirror.wait_for_state("orders", "stopped");
+    assert_eq!(try_write(&pair.source.address, "orders", 1), ErrorCode::NotEnoughReplicas);
+    assert_eq!(pair.destination.log("orders"), pair.source.log("orders"));
+}
+
+#[test]
+#[ignore = "run ./test full"]
+fn a_fence_covers_a_replica_that_was_offline() {
+    let (sources, mut source) = (Sources::default(), Cluster::start(&[]));
+    source.wait_until_healthy();
+    let from = source.bootstrap();
+    let _ = run_cli(&from, "topic create orders --partitions 1").ok();
+    write(&from, "orders", 0..10);
+    sources.set(MIRROR, &from, &[]);
+    let destination = Site::start(Node::new(), &sources);
+    let mirror = Mirror::new(MIRROR, &destination.address);
+    mirror.run("create");
+    let first = source.leader("orders", 0, -1);
+    source.stop(first);
+    mirror.run("wait");
+    mirror.run("promote --fence");
+
+    source.start_all();
+    source.wait_until_healthy();
+    wait_until("the replica leads again", || {
+        let _ = run_cli(&from, "cluster elect");
+        let code = try_write(&source.bootstrap_of(first), "orders", 1);
+        assert_ne!(code, ErrorCode::None);
+        (code == ErrorCode::NotEnoughReplicas).then_some(())
+    });
+    assert_eq!(destination.log("orders"), read_log(&from, ("orders", 0), 0));
+}
