@@ -3,6 +3,10 @@
 //! `protox-parse` parses the text. Names and options are resolved here, because the descriptor pool of `prost-reflect` does
 //! not bound its recursion or memory. Every schema is compiled from its canonical text in the end, so both encodings give
 //! the same result, and stored text can always be parsed again.
+//!
+//! A record names its type by its index among the nested types. Java's deserializer counts the messages in the text, and
+//! Python's counts those in the descriptor, so both must have the same order. A descriptor therefore keeps its map entries
+//! as messages in the text if they affect an index, and the entries of the `map` syntax come last in the descriptor.
 
 mod built_in;
 mod compatibility;
@@ -16,8 +20,9 @@ mod validate;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use node_common::sort::OrderBy as _;
 use prost_reflect::prost::Message as _;
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 
 use self::options::Form;
 use self::print::Style;
@@ -35,6 +40,8 @@ pub(crate) struct ProtoFile {
     canonical: String,
     normalized: String,
     descriptor: Vec<u8>,
+    /// Whether the indexes of records count map entries.
+    has_explicit_maps: bool,
 }
 
 impl ProtoFile {
@@ -64,14 +71,19 @@ impl ProtoFile {
     fn compile(text: &str, imports: &[(&str, &Symbols)]) -> Result<Self, InvalidSchema> {
         let work = &mut Budget::new(WORK_BYTES_MAX);
         let mut file = text::parse(text, work)?;
-        let symbols = Symbols::link(&mut file, imports, work)?;
-        let bytes = file.encode_to_vec();
-        let printable = decode(&options::convert(&bytes, Form::Text, &symbols, work)?)?;
         let explicit_maps = file.message_type.iter().any(print::needs_explicit_maps);
+        if explicit_maps {
+            move_implicit_entries(&mut file.message_type);
+        }
+        let symbols = Symbols::link(&mut file, imports, work)?;
+        let printable =
+            decode(&options::convert(&file.encode_to_vec(), Form::Text, &symbols, work)?)?;
+        move_implicit_entries(&mut file.message_type);
         Ok(Self {
             canonical: print::file(&printable, Style { sorted: false, explicit_maps }),
             normalized: print::file(&printable, Style { sorted: true, explicit_maps: false }),
-            descriptor: options::convert(&bytes, Form::Binary, &symbols, work)?,
+            descriptor: options::convert(&file.encode_to_vec(), Form::Binary, &symbols, work)?,
+            has_explicit_maps: explicit_maps,
             symbols,
         })
     }
@@ -102,7 +114,17 @@ fn decompile(bytes: &[u8], imports: &[(&str, &Symbols)]) -> Result<String, Inval
     }
     let symbols = Symbols::link(&mut file, imports, work)?;
     let printable = decode(&options::convert(bytes, Form::Text, &symbols, work)?)?;
-    Ok(print::file(&printable, Style { sorted: false, explicit_maps: false }))
+    Ok(print::file(&printable, Style { sorted: false, explicit_maps: true }))
+}
+
+/// Moves the entry types that the parser has added for the `map` syntax behind the declared messages.
+fn move_implicit_entries(messages: &mut [DescriptorProto]) {
+    for message in messages {
+        message
+            .nested_type
+            .order_by_key(|nested| nested.options.as_ref().is_some_and(|it| it.map_entry()));
+        move_implicit_entries(&mut message.nested_type);
+    }
 }
 
 fn decode(bytes: &[u8]) -> Result<FileDescriptorProto, InvalidSchema> {

@@ -12,7 +12,7 @@ use prost_reflect::prost_types::{
     UninterpretedOption,
 };
 
-use super::symbols::is_set;
+use super::symbols::{is_map_entry, is_set};
 use super::text::{camel_case, quote};
 use super::validate::FIELD_NUMBER_MAX;
 
@@ -37,13 +37,12 @@ pub(super) struct Style {
 /// Returns true if parsed text declares a map entry type before another message. A client that counts the messages in the
 /// text would compute a different index for that message if the entry were replaced with the `map` syntax.
 pub(super) fn needs_explicit_maps(message: &DescriptorProto) -> bool {
-    let entries = message.nested_type.iter().map(|nested| {
-        nested
-            .options
-            .as_ref()
-            .is_some_and(|options| is_set(&options.uninterpreted_option, "map_entry"))
-    });
-    !entries.is_sorted() || message.nested_type.iter().any(needs_explicit_maps)
+    let is_declared_entry = |nested: &DescriptorProto| {
+        let options = nested.options.as_ref();
+        options.is_some_and(|options| is_set(&options.uninterpreted_option, "map_entry"))
+    };
+    let mut rest = message.nested_type.iter().skip_while(|nested| !is_declared_entry(nested));
+    rest.any(|nested| !is_map_entry(nested)) || message.nested_type.iter().any(needs_explicit_maps)
 }
 
 pub(super) fn file(file: &FileDescriptorProto, style: Style) -> String {
@@ -108,7 +107,7 @@ struct Printer {
 /// The messages of a file or of a message.
 struct Scope<'a> {
     name: String,
-    remaining: std::slice::Iter<'a, DescriptorProto>,
+    remaining: std::vec::IntoIter<&'a DescriptorProto>,
     /// The map entries and groups, by the name of the field that declares them.
     inline: HashMap<&'a str, &'a DescriptorProto>,
     /// The other messages, by name.
@@ -145,6 +144,8 @@ impl Printer {
         let mut ordinary: HashMap<_, _> =
             messages.iter().map(|message| (message.name(), message)).collect();
         let (mut inline, prefix) = (HashMap::new(), format!("{name}."));
+        // The sorted text must not depend on the position of a map among the messages.
+        let mut unplaced = HashSet::new();
         for field in fields.iter().chain(extensions) {
             let local =
                 field.type_name().strip_prefix(prefix.as_str()).unwrap_or(field.type_name());
@@ -160,8 +161,12 @@ impl Printer {
                 ordinary.remove(local);
                 inline.insert(field.name(), message);
             }
+            if is_map && self.style.sorted {
+                unplaced.insert(local);
+            }
         }
-        Scope { name, remaining: messages.iter(), inline, ordinary }
+        let placed: Vec<_> = messages.iter().filter(|it| !unplaced.contains(it.name())).collect();
+        Scope { name, remaining: placed.into_iter(), inline, ordinary }
     }
 
     /// Prints the messages up to the next map entry or group.
@@ -175,7 +180,8 @@ impl Printer {
     }
 
     fn messages_before(&mut self, field: &FieldDescriptorProto, scope: &mut Scope<'_>) {
-        if scope.inline.contains_key(field.name()) {
+        let is_placed = !self.style.sorted || field.r#type() == Type::Group;
+        if is_placed && scope.inline.contains_key(field.name()) {
             self.messages(scope);
         }
     }

@@ -328,7 +328,7 @@ pub(super) fn is_set(options: &[UninterpretedOption], name: &str) -> bool {
     })
 }
 
-fn is_map_entry(message: &DescriptorProto) -> bool {
+pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
     message.options.as_ref().is_some_and(|options| {
         options.map_entry() || is_set(&options.uninterpreted_option, "map_entry")
     })

@@ -216,7 +216,7 @@ fn validation_agrees_with_a_decoder_on_damaged_messages() {
 
 #[test]
 fn validation_checks_indexes_required_fields_and_groups() {
-    let name = parse(ORDER).record_name(Payload { indexes: None, body: &[4, 0, 4] });
+    let name = parse(ORDER).record_name(Payload { indexes: None, body: &[4, 0, 2] });
     assert_eq!(name.unwrap(), "shop.Order.Note");
     let file = parse(LEGACY);
     let check =
@@ -242,4 +242,26 @@ fn indexes_may_count_or_skip_map_entries() {
     assert_eq!(file.record_name(Payload { indexes: None, body }).unwrap(), "M.A");
     let codec = crate::ProtobufSchema::parse(&[file.serialized()], &mut Budget::new(32 << 20));
     assert_eq!(codec.unwrap().to_json(body, 1 << 20).unwrap().0, r#"{"a":1}"#);
+}
+
+#[test]
+fn the_text_the_descriptor_and_the_decoders_agree_on_indexes() {
+    let outer = |map: &str| {
+        parse(&format!(
+            "syntax = 'proto3'; message Outer {{ {map} message Inner {{}} message Other {{}} }}"
+        ))
+    };
+    let entry = "repeated MEntry m = 1; \
+                 message MEntry { option map_entry = true; string key = 1; string value = 2; }";
+    for (file, index) in [(outer("map<string, string> m = 1;"), 1), (outer(entry), 2)] {
+        let body = &[4, 0, 2 * index];
+        for file in [&file, &parse(&file.serialized())] {
+            let declared = file.canonical.split("message ").nth(2 + usize::from(index));
+            assert!(declared.unwrap().starts_with("Other"), "{}", file.canonical);
+            assert_eq!(file.record_name(Payload { indexes: None, body }).unwrap(), "Outer.Other");
+            let codec =
+                crate::ProtobufSchema::parse(&[file.serialized()], &mut Budget::new(32 << 20));
+            assert_eq!(codec.unwrap().to_json(body, 1 << 20).unwrap().1.unwrap(), "Outer.Other");
+        }
+    }
 }

@@ -27,7 +27,7 @@ impl ProtoFile {
     pub(crate) fn validate(&self, payload: Payload<'_>) -> Result<(), InvalidPayload> {
         let unknown = || InvalidPayload("the message indexes match no message type".to_owned());
         let mut failure: Option<(&Message, String)> = None;
-        for counts_entries in [true, false] {
+        for counts_entries in [self.has_explicit_maps, !self.has_explicit_maps] {
             if let Some((message, mut body)) = self.select(payload, counts_entries)
                 && failure.as_ref().is_none_or(|(tried, _)| tried.name != message.name)
             {
@@ -42,14 +42,16 @@ impl ProtoFile {
 
     /// Returns the full name of the payload's message type.
     pub(crate) fn record_name(&self, payload: Payload<'_>) -> Option<String> {
-        let (message, _) = self.select(payload, true).or_else(|| self.select(payload, false))?;
+        let select = |counts_entries| self.select(payload, counts_entries);
+        let (message, _) =
+            select(self.has_explicit_maps).or_else(|| select(!self.has_explicit_maps))?;
         Some(message.name.trim_start_matches('.').to_owned())
     }
 
     /// Reads the position of a message type in the file and in each enclosing type. An empty list means the first type.
     ///
-    /// Serializers that read a descriptor count the entry types of maps, and those that read text do not. An entry type is
-    /// never the type of a record.
+    /// Most serializers count the entry types that their schema declares, but Go's always counts them, and JavaScript's
+    /// never does. An entry type is never the type of a record.
     fn select<'a>(
         &self,
         payload: Payload<'a>,
