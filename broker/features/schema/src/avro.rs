@@ -12,11 +12,13 @@
 mod compatibility;
 mod decode;
 mod encode;
+mod inline;
 mod print;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub(crate) use self::inline::inline;
 pub(crate) use self::print::print;
 use crate::document::Json;
 use crate::{Budget, SchemaError, check_name};

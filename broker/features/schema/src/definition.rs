@@ -2,6 +2,7 @@
 //!
 //! Neither schemas nor payloads are trusted. Every operation is bounded in depth, work and memory, and performs no I/O.
 
+mod identity;
 #[cfg(test)]
 mod tests;
 

@@ -10,6 +10,7 @@
 
 mod built_in;
 mod compatibility;
+mod identity;
 mod options;
 mod print;
 mod symbols;
@@ -17,6 +18,9 @@ mod symbols;
 mod tests;
 mod text;
 mod validate;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -38,7 +42,10 @@ const WORK_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct ProtoFile {
     symbols: Symbols,
     canonical: String,
-    normalized: String,
+    normalized: Arc<str>,
+    /// The name and normalized text of each direct or indirect import. Only some serializers register the built-in
+    /// files, so those are omitted.
+    imports: BTreeSet<(String, Arc<str>)>,
     descriptor: Vec<u8>,
     /// Whether the indexes of records count map entries.
     has_explicit_maps: bool,
@@ -63,8 +70,19 @@ impl ProtoFile {
         if file.canonical != text {
             file = Self::compile(&file.canonical, &imports)?;
         }
+        let mut seen = BTreeSet::new();
+        for (name, import) in references {
+            if file.symbols.by_name.contains_key(format!("/{name}").as_str())
+                && built_in::FILES.iter().all(|built_in| built_in.name != *name)
+                && seen.insert(*name)
+            {
+                file.imports.insert(((*name).to_owned(), Arc::clone(&import.normalized)));
+                file.imports.extend(import.imports.iter().cloned());
+            }
+        }
+        let imported: usize = file.imports.iter().map(|(name, text)| name.len() + text.len()).sum();
         let text_bytes = file.canonical.len() + file.normalized.len() + file.descriptor.len();
-        charge(budget, 2 * text_bytes + file.symbols.estimated_bytes())?;
+        charge(budget, 2 * text_bytes + imported + file.symbols.estimated_bytes())?;
         Ok(file)
     }
 
@@ -81,7 +99,9 @@ impl ProtoFile {
         move_implicit_entries(&mut file.message_type);
         Ok(Self {
             canonical: print::file(&printable, Style { sorted: false, explicit_maps }),
-            normalized: print::file(&printable, Style { sorted: true, explicit_maps: false }),
+            normalized: print::file(&printable, Style { sorted: true, explicit_maps: false })
+                .into(),
+            imports: BTreeSet::new(),
             descriptor: options::convert(&file.encode_to_vec(), Form::Binary, &symbols, work)?,
             has_explicit_maps: explicit_maps,
             symbols,
@@ -95,7 +115,7 @@ impl ProtoFile {
 
     /// Returns the canonical text with sorted imports, fields, enum values and reservations.
     pub(crate) fn normalized(&self) -> String {
-        self.normalized.clone()
+        self.normalized.to_string()
     }
 
     /// Returns the `FileDescriptorProto` in base64.
