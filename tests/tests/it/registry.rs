@@ -7,6 +7,7 @@ mod cluster;
 mod compatibility;
 mod ecosystem;
 mod hostile;
+mod identity;
 mod tools;
 mod topic;
 mod validation;

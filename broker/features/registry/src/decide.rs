@@ -132,7 +132,10 @@ impl Change<'_> {
                 "Version {number} of subject '{subject}' is already soft-deleted. Set permanent=true to delete it permanently."
             );
         }
-        self.check_unreferenced(version, permanent, None)?;
+        // Another registry may have soft-deleted a referenced version, which still resolves.
+        if permanent || !self.is_importing(subject) {
+            self.check_unreferenced(version, permanent, None)?;
+        }
         if permanent {
             self.purge(subject, &[version]);
         } else {

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 pub use self::access::Caller;
 use self::read::Reader;
-use self::route::{Action, Route};
+use self::route::{Action, Rendering, Route};
 pub use crate::decide::Limits;
 use crate::decide::{self, Candidate, Change, SchemaRequest};
 use crate::error::{RegistryError, Result, fail};
@@ -51,7 +51,7 @@ impl<'a> Request<'a> {
 
     /// Returns whether the request neither parses a schema nor builds a list.
     pub fn is_cheap(&self) -> bool {
-        self.route().is_ok_and(|route| is_immutable(route.action) && !route.wants_serialized())
+        self.route().is_ok_and(|route| is_immutable(route.action) && route.rendering().is_none())
     }
 
     /// Returns whether a successful response is valid even if the store lacks the newest records.
@@ -166,7 +166,9 @@ fn follow_alias(store: &Store, caller: &Caller<'_>, route: &mut Route<'_>) -> Re
 fn dispatch(reader: Reader<'_>, change: &mut Change<'_>, body: &[u8]) -> Result<String> {
     let route = reader.route;
     let subject = route.subject.as_str();
-    if matches!(route.action, Action::Register | Action::Set(_)) {
+    if matches!(route.action, Action::Register | Action::Set(_))
+        && reader.store.versions(subject).next().is_none()
+    {
         route.check_subject()?;
     }
     let json = match route.action {
@@ -174,7 +176,7 @@ fn dispatch(reader: Reader<'_>, change: &mut Change<'_>, body: &[u8]) -> Result<
         Action::Types => json!(Format::ALL),
         // Serializers ask for these. After a 404, the JavaScript client tries every URL, and fails if the last is down.
         Action::Associations => json!([]),
-        Action::Contexts => reader.contexts(),
+        Action::Contexts => return reader.contexts(),
         Action::Schemas | Action::Subjects => return reader.search(),
         Action::ById | Action::ByGuid => reader.show(reader.identified()?.as_ref())?,
         Action::TextById => return reader.text(reader.identified()?.as_ref()),
@@ -231,13 +233,18 @@ fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest
             RegistryError::new(error.code, message)
         })?;
     }
-    let candidate = Candidate::new(store, &route.subject, request, route.flag("normalize"))?;
+    let mut candidate = Candidate::new(store, &route.subject, request, route.flag("normalize"))?;
+    // This is equivalent to changing the compatibility level.
+    if route.flag("force") {
+        caller.require(Operation::AlterConfigs, &route.subject)?;
+        candidate.force();
+    }
     let mut version = change.register(&candidate)?;
     // Clients cache this response under the ID, and one that sends descriptors cannot parse text.
-    if (request.is_descriptor() || route.wants_serialized())
-        && let Some(serialized) = candidate.parsed.serialized()
-    {
-        version["schema"] = Value::String(serialized);
+    let rendering = request.is_descriptor().then_some(Rendering::Serialized).or(route.rendering());
+    if let Some(rendering) = rendering.filter(|it| it.applies_to(&candidate.content)) {
+        version["schema"] =
+            rendering.apply(candidate.parsed.as_ref().map_err(Clone::clone)?)?.into();
     }
     // All subjects share the IDs, so the owner of one subject must not be able to exhaust them or reuse a deleted one.
     let context = subject::qualify(route.context(), "");
@@ -255,7 +262,8 @@ fn lookup(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
     let deleted = route.flag("deleted");
     decide::versions(store, &route.subject, deleted)?;
     let candidate = Candidate::new(store, &route.subject, request, route.flag("normalize"))?;
-    let Some(version) = candidate.find(deleted) else {
+    let Some(version) = candidate.look_up(deleted)? else {
+        candidate.parsed?;
         fail!(SCHEMA_NOT_FOUND, "Schema not found in subject '{}'.", route.subject);
     };
     reader.show(version)
@@ -265,15 +273,16 @@ fn check(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
     let Reader { store, route, .. } = reader;
     let subject = route.subject.as_str();
     let candidate = Candidate::new(store, subject, request, route.flag("normalize"))?;
-    let conflicts = if route.argument.is_empty() {
-        // The verdict is that of a registration, which accepts every existing version.
-        if candidate.find(false).is_some() { Vec::new() } else { candidate.conflicts(None)? }
+    let only = if route.argument.is_empty() {
+        None
     } else if let Some(number) = route.version()? {
-        decide::version(store, subject, Some(number), false)?;
-        candidate.conflicts(Some(number))?
+        Some(decide::version(store, subject, Some(number), false)?.version)
     } else {
-        candidate.conflicts(store.latest(subject).map(|latest| latest.version))?
+        store.latest(subject).map(|latest| latest.version)
     };
+    // The verdict is that of a registration, which accepts every existing version.
+    let existing = candidate.existing(&|v| !v.deleted && only.is_none_or(|it| v.version == it))?;
+    let conflicts = if existing.is_some() { Vec::new() } else { candidate.conflicts(only)? };
     let mut verdict = json!({ "is_compatible": conflicts.is_empty() });
     if route.flag("verbose") {
         verdict["messages"] = json!(conflicts);

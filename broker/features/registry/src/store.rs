@@ -14,9 +14,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-pub(crate) use self::parse::REFERENCES_MAX;
 pub use self::version::Version;
-pub(crate) use self::version::{Content, Object, digest};
+pub(crate) use self::version::{Comparison, Content, Object, digest};
 use crate::records::{Key, KeyType, OWNER, RESERVED_IDS};
 use crate::subject;
 

@@ -1,19 +1,25 @@
 //! The schema of a request, and its comparison with stored versions.
 
+mod rules;
+mod search;
+
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use broker_schema::definition::{Format, ParsedSchema};
 use serde::Deserialize;
-use serde_json::Value;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use super::settings::parse_object;
 use crate::cpu_limit::{CPU_TIME_MAX, CpuLimit};
 use crate::error::{Result, fail};
 use crate::records::{KeyType, Reference};
-use crate::store::{Content, Object, REFERENCES_MAX, Store, Version, digest};
+use crate::store::{Content, Object, Store, digest};
 use crate::subject;
+
+/// The metadata property that holds the number of its version. The registry updates it if it is present.
+const VERSION_PROPERTY: &str = "confluent:version";
 
 /// The body of a registration, lookup or compatibility check.
 #[derive(Debug, Deserialize)]
@@ -27,6 +33,9 @@ pub(crate) struct SchemaRequest {
     pub id: Option<i32>,
     pub version: Option<i32>,
     pub guid: Option<String>,
+    schema_tags_to_add: Option<Vec<IgnoredAny>>,
+    schema_tags_to_remove: Option<Vec<IgnoredAny>>,
+    propagate_schema_tags: Option<bool>,
 }
 
 impl SchemaRequest {
@@ -40,14 +49,15 @@ impl SchemaRequest {
     }
 }
 
-/// A valid schema for a subject.
+/// A schema for a subject.
 pub(crate) struct Candidate<'a> {
     store: &'a Store,
     pub(super) subject: &'a str,
     pub(super) request: &'a SchemaRequest,
     /// The content of a new version, with the metadata and rules that it inherits.
-    pub(super) content: Content,
-    pub parsed: ParsedSchema,
+    pub content: Content,
+    /// Another registry may have stored a schema that Barnabas cannot parse, so only a new version fails with this error.
+    pub parsed: Result<ParsedSchema>,
     fingerprint: [u8; 16],
     normalize: bool,
     config: Value,
@@ -63,24 +73,34 @@ impl<'a> Candidate<'a> {
     ) -> Result<Self> {
         let limit = CpuLimit::start();
         let config = store.effective(KeyType::Config, subject);
-        let normalize = normalize || config["normalize"] == true;
+        // An import keeps the text, unless it is a descriptor in base64, and inherits nothing.
+        let is_import = request.id.is_some_and(|id| id > 0);
+        let normalize = !is_import && (normalize || config["normalize"] == true);
         let context = subject::split(subject).0;
         let latest = store.latest(subject).map(|latest| &*latest.content);
         let mut content = submitted(request, latest)?;
         for reference in &mut content.references {
-            reference.version = store.referenced(context, reference)?.version;
+            if let Ok(target) = store.referenced(context, reference) {
+                reference.version = target.version;
+            }
         }
         if normalize {
             content.references = BTreeSet::from_iter(content.references).into_iter().collect();
         }
-        let parsed = store.parse(context, &content)?;
-        let printed = if normalize { parsed.normalized() } else { parsed.canonical() };
-        let fingerprint = digest(printed.as_bytes());
-        // An import keeps the text, unless it is a descriptor in base64, and inherits nothing.
-        let is_import = request.id.is_some_and(|id| id > 0);
-        if !is_import || request.is_descriptor() {
-            content.text = printed;
+        let mut parsed = store.parse(context, &content);
+        if let Ok(schema) = &parsed
+            && (!is_import || request.is_descriptor())
+        {
+            content.text = if normalize { schema.normalized() } else { schema.canonical() };
         }
+        // The normalized text has no map entries, which changes the indexes of the other messages.
+        if normalize && parsed.as_ref().is_ok_and(ParsedSchema::has_maps) {
+            parsed = store.parse(context, &content);
+        }
+        let identity = parsed
+            .as_ref()
+            .map_or_else(|_| ParsedSchema::spelling(&content.text), ParsedSchema::identity);
+        let fingerprint = digest(identity.as_bytes());
         if !is_import {
             let metadata =
                 latest.filter(|_| request.metadata.is_none()).unwrap_or(&content).metadata.value();
@@ -91,51 +111,27 @@ impl<'a> Candidate<'a> {
             content.rule_set =
                 merged([&config["defaultRuleSet"], &rules, &config["overrideRuleSet"]]);
         }
-        let candidate = Self {
-            store,
-            subject,
-            request,
-            content,
-            parsed,
-            fingerprint,
-            normalize,
-            config,
-            limit,
-        };
-        // The first search parses the versions. Their fingerprints are kept, so a retry gets further.
-        for version in store.versions(subject).rev() {
-            let is_slow = !version.has_fingerprint(normalize);
-            if candidate.matches(version) && !version.deleted {
-                break;
-            }
-            if is_slow && version.has_fingerprint(normalize) && candidate.limit.is_exceeded() {
-                fail!(
-                    TIMEOUT,
-                    "The versions of subject '{subject}' are still being parsed. Retry the request."
-                );
-            }
+        Ok(Self { store, subject, request, content, parsed, fingerprint, normalize, config, limit })
+    }
+
+    /// Disables the comparison with earlier versions.
+    pub(crate) fn force(&mut self) {
+        self.config["compatibilityLevel"] = json!("NONE");
+    }
+
+    /// Returns the content that the new version `number` stores.
+    pub(super) fn content_of(&self, number: i32) -> Content {
+        let mut metadata = self.content.metadata.value();
+        let properties = metadata.get_mut("properties");
+        if let Some(property) = properties.and_then(|all| all.get_mut(VERSION_PROPERTY)) {
+            *property = json!(number.to_string());
         }
-        Ok(candidate)
-    }
-
-    /// Returns the newest version of the subject that has this schema.
-    pub(crate) fn find(&self, deleted: bool) -> Option<&'a Arc<Version>> {
-        self.store.versions(self.subject).rfind(|v| (deleted || !v.deleted) && self.matches(v))
-    }
-
-    /// Serializers know only the schema, so absent metadata and rules match any.
-    pub(super) fn matches(&self, version: &Version) -> bool {
-        let (ours, theirs) = (&self.content, &*version.content);
-        ours.schema_type == theirs.schema_type
-            && BTreeSet::from_iter(&ours.references) == BTreeSet::from_iter(&theirs.references)
-            && (self.request.metadata.is_none() || ours.metadata == theirs.metadata)
-            && (self.request.rule_set.is_none() || ours.rule_set == theirs.rule_set)
-            && (ours.text == theirs.text
-                || self.store.fingerprint(version, self.normalize) == Some(self.fingerprint))
+        Content { metadata: Object::new(metadata), ..self.content.clone() }
     }
 
     /// Returns the conflicts with the newest incompatible version, among `only` or those that the subject's level selects.
     pub(crate) fn conflicts(&self, only: Option<i32>) -> Result<Vec<String>> {
+        let parsed = self.valid()?;
         let level = self.config["compatibilityLevel"].as_str().unwrap_or_default();
         let count = match level {
             "NONE" => 0,
@@ -148,11 +144,9 @@ impl<'a> Candidate<'a> {
         };
         let group = group_of(&self.content);
         let versions = self.store.versions(self.subject).rev().filter(|v| {
-            !v.deleted
-                && only.is_none_or(|only| v.version == only)
-                && (group.is_none() || group_of(&v.content) == group)
+            !v.deleted && only.is_none_or(|only| v.version == only) && group_of(&v.content) == group
         });
-        let mut conflicts = Vec::new();
+        let mut conflicts = self.reservation_conflicts(parsed);
         for (compared, version) in versions.take(count).enumerate() {
             if compared > 0 && self.limit.is_exceeded() {
                 fail!(
@@ -169,14 +163,14 @@ impl<'a> Candidate<'a> {
                 ),
             };
             if !level.starts_with("FORWARD") {
-                for conflict in ParsedSchema::incompatibilities(&self.parsed, &old) {
+                for conflict in ParsedSchema::incompatibilities(parsed, &old) {
                     conflicts.push(format!(
                         "The new schema cannot read version {number} ({level}): {conflict}"
                     ));
                 }
             }
             if !level.starts_with("BACKWARD") {
-                for conflict in ParsedSchema::incompatibilities(&old, &self.parsed) {
+                for conflict in ParsedSchema::incompatibilities(&old, parsed) {
                     conflicts.push(format!(
                         "Version {number} cannot read the new schema ({level}): {conflict}"
                     ));
@@ -192,6 +186,17 @@ impl<'a> Candidate<'a> {
 
 /// Returns the content of a request. One with only metadata or rules applies them to the latest schema.
 fn submitted(request: &SchemaRequest, latest: Option<&Content>) -> Result<Content> {
+    if request
+        .schema_tags_to_add
+        .iter()
+        .chain(&request.schema_tags_to_remove)
+        .any(|it| !it.is_empty())
+    {
+        fail!(
+            BAD_REQUEST,
+            "The fields 'schemaTagsToAdd' and 'schemaTagsToRemove' are not supported. Write the tags into the schema."
+        );
+    }
     let object = |raw: Option<&RawValue>| {
         raw.map_or_else(
             || Ok(Object::default()),
@@ -207,13 +212,6 @@ fn submitted(request: &SchemaRequest, latest: Option<&Content>) -> Result<Conten
         return Ok(Content { metadata, rule_set, ..latest.clone() });
     };
     let references = request.references.clone().unwrap_or_default();
-    if references.len() > REFERENCES_MAX {
-        fail!(
-            INVALID_SCHEMA,
-            "The schema has {} references, but the limit is {REFERENCES_MAX}.",
-            references.len()
-        );
-    }
     let schema_type = request.schema_type.as_deref().filter(|name| !name.is_empty());
     let schema_type = schema_type.unwrap_or(Format::Avro.name()).to_owned();
     Ok(Content { schema_type, text, references, metadata, rule_set })

@@ -18,12 +18,11 @@ impl Change<'_> {
         // Clients send 0 or -1 for an absent number.
         let id = candidate.request.id.filter(|id| *id > 0);
         let requested = candidate.request.version.filter(|number| *number > 0);
-        let existing = store.versions(subject).rfind(|v| {
+        let existing = candidate.existing(&|v| {
             (!v.deleted || (id.is_some() && requested.is_some()))
                 && id.is_none_or(|id| v.id == id)
                 && requested.is_none_or(|number| v.version == number)
-                && candidate.matches(v)
-        });
+        })?;
         if let Some(existing) = existing {
             return Ok(existing.to_json());
         }
@@ -59,28 +58,6 @@ impl Change<'_> {
     fn issued(&self, candidate: &Candidate<'_>, number: i32) -> Result<Version> {
         let (store, subject) = (self.store, candidate.subject);
         let context = subject::split(subject).0;
-        for reference in &candidate.content.references {
-            if store.referenced(context, reference)?.deleted {
-                fail!(
-                    INVALID_SCHEMA,
-                    "The reference '{}' names a deleted version. Register that schema again.",
-                    reference.name
-                );
-            }
-        }
-        // A subject that was imported with such a name must be able to evolve.
-        let is_inherited = || {
-            let latest = store.latest(subject).and_then(|latest| store.parsed(latest).ok());
-            latest.is_some_and(|parsed| parsed.invalid_name().is_some())
-        };
-        if let Some(name) = candidate.parsed.invalid_name()
-            && !is_inherited()
-        {
-            fail!(
-                INVALID_SCHEMA,
-                "The Avro name {name:?} is invalid. Use letters, digits and underscores, and do not start with a digit."
-            );
-        }
         let conflicts = candidate.conflicts(None)?;
         if !conflicts.is_empty() {
             // Applications and scripts search for the start of this message.
@@ -90,14 +67,14 @@ impl Change<'_> {
                 conflicts.join("; ")
             );
         }
-        if let Some(same) = store.with_content(&candidate.content).find(|v| v.context() == context)
-        {
+        let content = candidate.content_of(number);
+        if let Some(same) = store.with_content(&content).find(|v| v.context() == context) {
             return Ok(self.copy_of(same, subject, number));
         }
         let Some(id) = store.max_id().checked_add(1) else {
             fail!(NOT_PERMITTED, "No schema ID is left, because the highest ID is {}.", i32::MAX);
         };
-        Ok(self.new_version(candidate, number, id))
+        Ok(self.new_version(subject, content, number, id))
     }
 
     fn imported(&self, candidate: &Candidate<'_>, number: i32, id: i32) -> Result<Version> {
@@ -111,7 +88,8 @@ impl Change<'_> {
             }
             return Ok(self.copy_of(used, candidate.subject, number));
         }
-        let mut version = self.new_version(candidate, number, id);
+        let mut version =
+            self.new_version(candidate.subject, candidate.content.clone(), number, id);
         if let Some(text) = candidate.request.guid.as_deref().filter(|text| !text.is_empty()) {
             let Some(guid) =
                 parse_guid(text).filter(|guid| !self.is_taken(*guid, &version.content))
@@ -126,10 +104,8 @@ impl Change<'_> {
         Ok(version)
     }
 
-    fn new_version(&self, candidate: &Candidate<'_>, number: i32, id: i32) -> Version {
-        let content = candidate.content.clone();
-        let mut version =
-            Version::new(candidate.subject, number, id, content, self.principal.to_owned());
+    fn new_version(&self, subject: &str, content: Content, number: i32, id: i32) -> Version {
+        let mut version = Version::new(subject, number, id, content, self.principal.to_owned());
         while self.is_taken(version.guid, &version.content) {
             version.guid = digest(&version.guid);
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_schema::definition::Format;
 use serde_json::{Value, json};
 
 use super::access::Caller;
@@ -104,7 +103,9 @@ impl<'a> Reader<'a> {
     pub(super) fn version_numbers(self) -> Result<String> {
         let deleted = self.route.flag("deleted") || self.route.flag("deletedOnly");
         let versions = decide::versions(self.store, &self.route.subject, deleted)?;
-        self.page(&self.visible(&mut versions.into_iter()), &|v| json!(v.version))
+        let sign = if self.route.flag("deletedAsNegative") { -1 } else { 1 };
+        let number = |v: &Version| json!(i64::from(v.version) * if v.deleted { sign } else { 1 });
+        self.page(&self.visible(&mut versions.into_iter()), &number)
     }
 
     /// Lists the subjects or schemas that `subjectPrefix` selects. By default, subjects are listed for all contexts.
@@ -137,11 +138,13 @@ impl<'a> Reader<'a> {
         self.page(&versions, &Version::to_json)
     }
 
-    pub(super) fn contexts(self) -> Value {
+    pub(super) fn contexts(self) -> Result<String> {
         let readable = self.store.with_prefix(":.").filter(|v| self.caller.may_read(&v.subject));
         let contexts: BTreeSet<&str> =
             readable.map(|v| v.context()).chain([DEFAULT_CONTEXT]).collect();
-        json!(contexts)
+        let prefix = self.route.parameter("contextPrefix").unwrap_or_default();
+        let contexts: Vec<_> = contexts.into_iter().filter(|it| it.starts_with(&prefix)).collect();
+        self.page(&contexts, &|context| json!(context))
     }
 
     /// Returns the newest version whose metadata has the properties in the query.
@@ -180,19 +183,23 @@ impl<'a> Reader<'a> {
 
     /// Returns the schema in the requested format.
     pub(super) fn text(self, version: &Version) -> Result<String> {
-        if self.route.wants_serialized()
-            && version.content.schema_type == Format::Protobuf.name()
-            && let Some(serialized) = self.store.parsed(version)?.serialized()
-        {
-            return Ok(serialized);
+        match self.route.rendering().filter(|it| it.applies_to(&version.content)) {
+            Some(rendering) => rendering.apply(self.store.parsed(version)?.as_ref()),
+            None => Ok(version.content.text.clone()),
         }
-        Ok(version.content.text.clone())
     }
 
     pub(super) fn show(self, version: &Version) -> Result<Value> {
         let mut json = version.to_json();
-        if self.route.wants_serialized() {
+        if self.route.rendering().is_some() {
             json["schema"] = Value::String(self.text(version)?);
+        }
+        if self.route.has("referenceFormat", "qualified") {
+            let mut references = version.content.references.clone();
+            for reference in &mut references {
+                reference.subject = subject::qualify(version.context(), &reference.subject);
+            }
+            json["references"] = json!(references);
         }
         if self.route.flag("fetchMaxId") {
             json["maxId"] = json!(self.store.max_id());
@@ -214,17 +221,17 @@ impl<'a> Reader<'a> {
         selected.filter(|v| self.caller.may_read(&v.subject)).map(|v| &**v).collect()
     }
 
-    /// Returns the JSON array of the items that `offset` and `limit` select. A negative limit selects all.
-    fn page(self, versions: &[&Version], item: &dyn Fn(&Version) -> Value) -> Result<String> {
+    /// Returns the JSON array of the items that `offset` and `limit` select. A limit below 1 selects all.
+    fn page<T: ?Sized>(self, items: &[&T], item: &dyn Fn(&T) -> Value) -> Result<String> {
         let number = |name: &str| self.route.parameter(name)?.parse::<usize>().ok();
-        let (offset, limit) =
-            (number("offset").unwrap_or(0), number("limit").unwrap_or(usize::MAX));
+        let offset = number("offset").unwrap_or(0);
+        let limit = number("limit").filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let mut list = String::from("[");
-        for version in versions.iter().skip(offset).take(limit) {
+        for entry in items.iter().copied().skip(offset).take(limit) {
             if list.len() > 1 {
                 list.push(',');
             }
-            list.push_str(&item(version).to_string());
+            list.push_str(&item(entry).to_string());
             if list.len() > LIST_BYTES_MAX {
                 fail!(
                     TOO_LARGE,

@@ -1,9 +1,11 @@
 //! Maps the method and path of a request to an operation.
 
+use broker_schema::definition::{Format, ParsedSchema};
 use percent_encoding::percent_decode_str;
 
 use crate::error::{Result, fail};
 use crate::records::KeyType;
+use crate::store::Content;
 use crate::subject::{self, DEFAULT_CONTEXT};
 
 const SUBJECT_BYTES_MAX: usize = 1024;
@@ -82,6 +84,41 @@ const ROUTES: &[(&str, &[&str], Action)] = &[
     ("POST", &[], Action::Root),
 ];
 
+/// A form of a schema other than its stored text.
+#[derive(Clone, Copy)]
+pub(super) enum Rendering {
+    /// An Avro schema with the definitions from its references.
+    Resolved,
+    /// A Protobuf descriptor in base64.
+    Serialized,
+}
+
+impl Rendering {
+    /// A client may not know the type of the schema that it requests, so other types are returned as they are stored.
+    pub(super) fn applies_to(self, content: &Content) -> bool {
+        match self {
+            Self::Resolved => {
+                content.schema_type == Format::Avro.name() && !content.references.is_empty()
+            }
+            Self::Serialized => content.schema_type == Format::Protobuf.name(),
+        }
+    }
+
+    pub(super) fn apply(self, schema: &ParsedSchema) -> Result<String> {
+        let text = match self {
+            Self::Resolved => schema.resolved(),
+            Self::Serialized => schema.serialized(),
+        };
+        let Some(text) = text else {
+            fail!(
+                INVALID_SCHEMA,
+                "The references define a name in different ways, or are nested too deeply. Request the schema without 'format'."
+            );
+        };
+        Ok(text)
+    }
+}
+
 /// A parsed request line.
 #[derive(Debug)]
 pub(super) struct Route<'a> {
@@ -152,7 +189,7 @@ impl<'a> Route<'a> {
         matches!(self.action, Action::Get(_) | Action::Set(_) | Action::Unset(_))
     }
 
-    /// Checks a subject before it is stored. Subjects from another registry can be read and deleted regardless.
+    /// Checks a subject before it is stored. Subjects from another registry can be used regardless.
     pub(super) fn check_subject(&self) -> Result<()> {
         let name = subject::split(&self.subject).1;
         if self.subject.len() > SUBJECT_BYTES_MAX
@@ -185,11 +222,11 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Returns the values of a query parameter.
+    /// Returns the values of a query parameter. Python's client spells some names with underscores.
     pub(super) fn parameters(&self, name: &str) -> Vec<String> {
-        let values =
-            self.query.split('&').filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-        values.map(|value| decode(&value.replace('+', " "))).collect()
+        let pairs = self.query.split('&').filter_map(|pair| pair.split_once('='));
+        let pairs = pairs.filter(|(key, _)| key.replace('_', "").eq_ignore_ascii_case(name));
+        pairs.map(|(_, value)| decode(&value.replace('+', " "))).collect()
     }
 
     pub(super) fn parameter(&self, name: &str) -> Option<String> {
@@ -198,12 +235,17 @@ impl<'a> Route<'a> {
 
     /// Python clients send `True`.
     pub(super) fn flag(&self, name: &str) -> bool {
-        self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.has(name, "true")
     }
 
-    /// Returns whether the client requests Protobuf schemas as descriptors.
-    pub(super) fn wants_serialized(&self) -> bool {
-        self.parameter("format").is_some_and(|format| format == "serialized")
+    /// Returns whether a parameter has this value, in any case.
+    pub(super) fn has(&self, name: &str, expected: &str) -> bool {
+        self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case(expected))
+    }
+
+    pub(super) fn rendering(&self) -> Option<Rendering> {
+        let resolved = self.has("format", "resolved").then_some(Rendering::Resolved);
+        resolved.or(self.has("format", "serialized").then_some(Rendering::Serialized))
     }
 }
 

@@ -153,6 +153,26 @@ fn a_producer_cannot_repeat_a_subject_in_another_context() {
 }
 
 #[test]
+fn a_producer_cannot_force_an_incompatible_schema() {
+    let mut registry = Fixture { denied: Some(Operation::AlterConfigs), ..Fixture::default() };
+    assert_eq!(registry.send("POST /subjects/a/versions?force=false", avro("int"))["id"], 1);
+    let forced = registry.send("POST /subjects/a/versions?force=true", avro("string"));
+    assert_eq!(forced["error_code"], 40301);
+}
+
+#[test]
+fn only_an_import_can_soft_delete_a_referenced_version() {
+    let mut registry = Fixture::default();
+    registry.register("f", json!({ "schema": r#"{"type":"fixed","name":"F","size":1}"# }));
+    let references = json!([{ "name": "F", "subject": "f", "version": 1 }]);
+    registry.register("a", json!({ "schema": r#"["F"]"#, "references": references }));
+    assert_eq!(registry.call("DELETE /subjects/f/versions/1")["error_code"], 42206);
+    registry.send("PUT /mode/f?force=true", json!({ "mode": "IMPORT" }));
+    assert_eq!(registry.call("DELETE /subjects/f/versions/1"), 1);
+    assert_eq!(registry.call("DELETE /subjects/f/versions/1?permanent=true")["error_code"], 42206);
+}
+
+#[test]
 fn the_memory_limit_of_a_principal_survives_a_restart() {
     let limits = Limits { max_bytes: 3000, max_principal_bytes: 2000, ..Limits::default() };
     let mut registry = Fixture { limits, tenant: Some("a"), ..Fixture::default() };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_schema::definition::{Format, ParsedSchema};
 
-use super::{Content, Store, Version, digest};
+use super::{Comparison, Content, Store, Version, digest};
 use crate::error::{Result, fail};
 use crate::records::Reference;
 use crate::subject;
@@ -13,7 +13,7 @@ use crate::subject;
 const CACHE_BYTES_MAX: usize = 64 << 20;
 
 /// The maximum number of versions that a schema references, directly or indirectly. It also ends cycles.
-pub(crate) const REFERENCES_MAX: usize = 200;
+const REFERENCES_MAX: usize = 200;
 
 /// The maximum size of the text of those versions.
 const REFERENCED_BYTES_MAX: usize = 4 << 20;
@@ -56,14 +56,14 @@ impl Store {
         parse(content, &self.imports(context, content, &mut Resolution::default())?)
     }
 
-    /// Returns the hash of the canonical or normalized text, or `None` if the schema is invalid.
-    ///
-    /// The stored text may differ from both, because another registry may have printed it.
-    pub(crate) fn fingerprint(&self, version: &Version, normalize: bool) -> Option<[u8; 16]> {
-        let cell = if normalize { &version.derived.normalized } else { &version.derived.canonical };
+    /// Returns the hash of the structure or the spelling. A schema that cannot be parsed has no structure.
+    pub(crate) fn fingerprint(&self, version: &Version, kind: Comparison) -> Option<[u8; 16]> {
+        let cell = &version.derived.fingerprints[kind as usize];
         cell.get().copied().or_else(|| {
-            let parsed = self.parsed(version).ok()?;
-            let text = if normalize { parsed.normalized() } else { parsed.canonical() };
+            let text = match kind {
+                Comparison::Structure => self.parsed(version).ok()?.identity(),
+                Comparison::Spelling => ParsedSchema::spelling(&version.content.text),
+            };
             Some(*cell.get_or_init(|| digest(text.as_bytes())))
         })
     }
@@ -118,6 +118,13 @@ impl Store {
         content: &Content,
         resolution: &mut Resolution<'a>,
     ) -> Result<Imports> {
+        if content.references.len() > REFERENCES_MAX {
+            fail!(
+                INVALID_SCHEMA,
+                "The schema has {} references, but the limit is {REFERENCES_MAX}.",
+                content.references.len()
+            );
+        }
         let mut imports = Vec::new();
         for reference in &content.references {
             let target = self.referenced(context, reference)?;

@@ -76,8 +76,17 @@ pub(super) struct Derived {
     pub parsed: Mutex<Weak<ParsedSchema>>,
     /// The error in the text. A missing reference is not kept, because it can arrive later.
     pub failure: OnceLock<Box<RegistryError>>,
-    pub canonical: OnceLock<[u8; 16]>,
-    pub normalized: OnceLock<[u8; 16]>,
+    /// The hash for each [`Comparison`].
+    pub fingerprints: [OnceLock<[u8; 16]>; 2],
+}
+
+/// The property by which two schemas are compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Comparison {
+    /// See [`ParsedSchema::identity`].
+    Structure,
+    /// See [`ParsedSchema::spelling`].
+    Spelling,
 }
 
 /// One version of a subject.
@@ -129,9 +138,9 @@ impl Version {
     }
 
     /// Returns whether the store knows the fingerprint, or that there is none, without parsing.
-    pub(crate) fn has_fingerprint(&self, normalize: bool) -> bool {
-        let cell = if normalize { &self.derived.normalized } else { &self.derived.canonical };
-        cell.get().is_some() || self.derived.failure.get().is_some()
+    pub(crate) fn has_fingerprint(&self, kind: Comparison) -> bool {
+        self.derived.fingerprints[kind as usize].get().is_some()
+            || (kind == Comparison::Structure && self.derived.failure.get().is_some())
     }
 
     pub(crate) fn context(&self) -> &str {

@@ -1,0 +1,153 @@
+//! Which schemas are the same, and which message type an index denotes.
+
+use serde_json::{Value, json};
+use tests::registry::{Registry, framed, schema};
+use tests::schedule::{PartitionClient, Record};
+
+use super::tools::run;
+use super::{proto3, referring, start};
+
+/// The descriptor of [`OUTER`] that Python's serializer sends. The map's entry type is the first nested type.
+const OUTER_DESCRIPTOR: &str = "\
+    CgdvLnByb3RvInsKBU91dGVyEhgKAW0YASADKAsyDS5PdXRlci5NRW50cnkaKAoGTUVudHJ5EgsKA2tleRgBIAEoCR\
+    INCgV2YWx1ZRgCIAEoCToCOAEaFgoFSW5uZXISDQoFaW5uZXIYASABKAUaFgoFT3RoZXISDQoFb3RoZXIYASABKAViBnByb3RvMw==";
+
+const OUTER: &str = "message Outer { map<string, string> m = 1; \
+                     message Inner { int32 inner = 1; } message Other { int32 other = 1; } }";
+
+/// Returns the nested message that Java's deserializer selects, which counts the messages in the text.
+fn nested_message(text: &str, index: usize) -> &str {
+    text.split("message ").nth(2 + index).unwrap().split(' ').next().unwrap()
+}
+
+#[test]
+fn an_index_denotes_the_message_that_its_serializer_meant() {
+    let (node, broker, registry) = start();
+    let text = |id: i32| registry.get(&format!("/schemas/ids/{id}/schema")).body;
+    let python = registry.register("t-value", &schema("PROTOBUF", OUTER_DESCRIPTOR));
+    assert_eq!(nested_message(&text(python), 1), "Inner");
+    let java = schema("PROTOBUF", &text(python));
+    assert_eq!(registry.register("t-value", &java), python);
+
+    // With `normalize.schemas`, Java sends the same text, but does not count the entry type.
+    assert_eq!(registry.post("/subjects/t-value?normalize=true", &java).error_code(), 40403);
+    let normalized = registry.post("/subjects/t-value/versions?normalize=true", &java).id();
+    assert_eq!(nested_message(&text(normalized), 0), "Inner");
+    assert_eq!(registry.register("t-value", &proto3(OUTER)), normalized);
+
+    // The CLI reads descriptors, as Python's deserializer does. The indexes are zigzag-encoded.
+    let _ = run(&broker, "topic create t --partitions 1", "").ok();
+    let records =
+        [(python, 1), (python, 2), (normalized, 0), (normalized, 1)].map(|(id, index)| {
+            Record::new(String::from_utf8(framed(id, &[4, 0, 2 * index, 8, 7])).unwrap())
+        });
+    PartitionClient::new(&node.bootstrap(), "t").write(&records);
+    let pair = format!("{}\n{}\n", json!({"inner": 7}), json!({"other": 7}));
+    assert_eq!(run(&broker, "consume t", "").ok(), pair.repeat(2));
+}
+
+/// Stores a schema as another registry has printed it, as the next version of `subject`.
+pub(super) fn import(registry: &Registry, subject: &str, id: i32, mut body: Value) {
+    body["id"] = json!(id);
+    registry.put(&format!("/mode/{subject}?force=true"), &json!({"mode": "IMPORT"})).ok();
+    assert_eq!(registry.register(subject, &body), id);
+    registry.delete(&format!("/mode/{subject}")).ok();
+}
+
+/// Asserts that serializers find the ID, whether or not they register their schema.
+#[track_caller]
+pub(super) fn assert_found(registry: &Registry, subject: &str, body: &Value, id: i32) {
+    assert_eq!(registry.post(&format!("/subjects/{subject}"), body).id(), id);
+    assert_eq!(registry.register(subject, body), id);
+}
+
+#[test]
+fn an_avro_schema_is_found_with_its_reference_inlined() {
+    let (_node, _broker, registry) = start();
+    let avro = |text: &Value| schema("AVRO", &text.to_string());
+    let money = |size: u8| json!({"type": "fixed", "name": "shop.Money", "size": size});
+    let order = |price: Value| {
+        let fields = json!([{"name": "price", "type": price}, {"name": "tax", "type": "Money"}]);
+        avro(&json!({"type": "record", "name": "shop.Order", "fields": fields}))
+    };
+    registry.register("shop.Money", &avro(&money(8)));
+    let referrer = referring(order(json!("shop.Money")), "shop.Money");
+    let id = registry.register("a", &referrer);
+    assert_found(&registry, "a", &order(money(8)), id);
+    assert_eq!(registry.post("/subjects/a", &order(money(4))).error_code(), 40403);
+    let inlined = registry.register("b", &order(money(8)));
+    assert_found(&registry, "b", &referrer, inlined);
+    assert_eq!(
+        registry.get(&format!("/schemas/ids/{id}?format=resolved")).ok()["schema"],
+        registry.get(&format!("/schemas/ids/{inlined}")).ok()["schema"]
+    );
+
+    // A registration can still move a reference to another subject.
+    registry.register("moved", &avro(&money(8)));
+    let mut moved = referrer.clone();
+    moved["references"][0]["subject"] = json!("moved");
+    assert_eq!(registry.post("/subjects/a", &moved).id(), id);
+    assert_ne!(registry.register("a", &moved), id);
+    assert_found(&registry, "a", &referrer, id);
+}
+
+#[test]
+fn a_schema_is_found_as_another_registry_has_printed_it() {
+    let (_node, _broker, registry) = start();
+    let rows = [
+        (
+            "AVRO",
+            r#"{"logicalType":"decimal","precision":4,"scale":2,"type":"bytes"}"#,
+            r#"{"type":"bytes","scale":2,"precision":4,"logicalType":"decimal"}"#,
+            r#"{"type":"bytes","scale":3,"precision":4,"logicalType":"decimal"}"#,
+        ),
+        (
+            "JSON",
+            r#"{"minimum":1.0,"type":"number"}"#,
+            r#"{"type":"number","minimum":1}"#,
+            r#"{"type":"number","minimum":1.5}"#,
+        ),
+        (
+            "PROTOBUF",
+            "message A { optional A a = 1; optional B b = 2; } message B {}",
+            "message A { optional B b = 2; optional A a = 1; } message B {}",
+            "message B {} message A { optional A a = 1; optional B b = 2; }",
+        ),
+    ];
+    for ((format, stored, same, other), id) in rows.into_iter().zip(1..) {
+        import(&registry, format, id, schema(format, stored));
+        assert_found(&registry, format, &schema(format, same), id);
+        let path = format!("/subjects/{format}");
+        assert_eq!(registry.post(&path, &schema(format, other)).error_code(), 40403);
+        // Confluent's registry can have both spellings, and their producers keep their IDs.
+        import(&registry, format, 10 + id, schema(format, same));
+        assert_found(&registry, format, &schema(format, stored), id);
+        assert_found(&registry, format, &schema(format, same), 10 + id);
+    }
+
+    // Karapace omits the option that marks the entry type of a map.
+    let entry =
+        "repeated .Outer.MEntry m = 1; message MEntry { string key = 1; string value = 2; }";
+    import(&registry, "map", 20, proto3(&OUTER.replace("map<string, string> m = 1;", entry)));
+    assert_found(&registry, "map", &schema("PROTOBUF", OUTER_DESCRIPTOR), 20);
+
+    // Only some serializers register the built-in files.
+    let file = "google/protobuf/empty.proto";
+    registry.register(file, &proto3("package google.protobuf; message Empty {}"));
+    let user = proto3(&format!("import '{file}'; message A {{ google.protobuf.Empty a = 1; }}"));
+    let id = registry.register("user", &referring(user.clone(), file));
+    assert_found(&registry, "user", &user, id);
+}
+
+#[test]
+fn metadata_is_found_without_its_defaults_and_its_version() {
+    let (_node, _broker, registry) = start();
+    let with = |metadata: Value| json!({"schema": "\"int\"", "metadata": metadata});
+    let stored = json!({"properties": {"owner": "a", "confluent:version": "1"}});
+    let id = registry.register("a", &with(stored));
+    assert_found(&registry, "a", &with(json!({"properties": {"owner": "a"}, "tags": {}})), id);
+    let other = with(json!({"properties": {"owner": "b"}}));
+    assert_eq!(registry.post("/subjects/a", &other).error_code(), 40403);
+    let next = registry.try_register("a", &schema("AVRO", "\"long\"")).ok();
+    assert_eq!(next["metadata"]["properties"]["confluent:version"], "2");
+}
