@@ -8,6 +8,7 @@ mod compatibility;
 mod ecosystem;
 mod hostile;
 mod identity;
+mod options;
 mod tools;
 mod topic;
 mod validation;

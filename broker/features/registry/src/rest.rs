@@ -135,6 +135,7 @@ pub fn handle(store: &Store, caller: &Caller<'_>, request: Request<'_>, limits: 
 fn admit<'a>(caller: &Caller<'_>, request: Request<'a>) -> Result<Route<'a>> {
     let route = request.route()?;
     caller.authorize(&route)?;
+    route.check_options()?;
     if request.body.len() > MAX_BODY_BYTES {
         fail!(
             TOO_LARGE,

@@ -25,17 +25,26 @@ const LEVELS: [&str; 7] = [
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 
 impl Change<'_> {
-    /// Updates the fields that `body` contains, and returns them.
+    /// Updates the fields that `body` contains, removes those that are null, and returns them.
     pub(crate) fn set_config(&mut self, scope: &str, body: &[u8]) -> Result<Value> {
         self.check_writable(scope)?;
         let request = parse_object(body)?;
         let mut config = self.store.setting(KeyType::Config, scope).unwrap_or_else(|| json!({}));
         let mut accepted = json!({});
-        for (name, value) in
-            request.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null())
-        {
+        for (name, value) in request.as_object().into_iter().flatten() {
             let (is_valid, expected) = match name.as_str() {
-                "compatibility" => {
+                // Clients that modify the response of a GET request send both names.
+                "compatibilityLevel" if !request["compatibility"].is_null() => continue,
+                _ if value.is_null() => {
+                    let stored =
+                        if name == "compatibility" { "compatibilityLevel" } else { name.as_str() };
+                    if let Some(fields) = config.as_object_mut() {
+                        fields.remove(stored);
+                    }
+                    accepted[name] = Value::Null;
+                    continue;
+                }
+                "compatibility" | "compatibilityLevel" => {
                     let Some(level) = one_of(&LEVELS, value) else {
                         fail!(
                             INVALID_LEVEL,
@@ -44,15 +53,18 @@ impl Change<'_> {
                         );
                     };
                     config["compatibilityLevel"] = json!(level);
-                    accepted[name] = json!(level);
+                    accepted["compatibility"] = json!(level);
                     continue;
                 }
-                "normalize" => (value.is_boolean(), "a boolean"),
+                "normalize" | "validateFields" | "validateNewSchemas" => {
+                    (value.is_boolean(), "a boolean")
+                }
+                "validateRules" => (*value == false, "false, because rules are not validated"),
                 "alias" | "compatibilityGroup" => (value.is_string(), "a string"),
                 "defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet" => {
                     (value.is_object(), "an object")
                 }
-                _ => continue,
+                _ => fail!(BAD_REQUEST, "The field '{name}' is not supported. Remove it."),
             };
             if !is_valid {
                 fail!(BAD_REQUEST, "The field '{name}' must be {expected}, but is {value}.");
@@ -63,7 +75,7 @@ impl Change<'_> {
         if accepted == json!({}) {
             fail!(
                 INVALID_LEVEL,
-                "The request has no supported field. Set 'compatibility' to one of {}.",
+                "The request changes no field. Set 'compatibility' to one of {}.",
                 LEVELS.join(", ")
             );
         }

@@ -84,6 +84,20 @@ const ROUTES: &[(&str, &[&str], Action)] = &[
     ("POST", &[], Action::Root),
 ];
 
+/// The parameters of Confluent's registry that are not implemented. Clients may send them as false or empty.
+const UNSUPPORTED: &[(Action, &[&str])] = &[
+    (Action::Schemas, &["aliases", "ruleType", "resourceType", "associationType", "lifecycle"]),
+    (Action::ById, &["findTags"]),
+    (Action::Version, &["findTags"]),
+    (Action::Unset(KeyType::Mode), &["recursive"]),
+];
+
+/// The parameters that select a representation, and their values.
+const CHOICES: &[(&str, &[&str])] = &[
+    ("format", &["default", "resolved", "serialized"]),
+    ("referenceFormat", &["default", "qualified"]),
+];
+
 /// A form of a schema other than its stored text.
 #[derive(Clone, Copy)]
 pub(super) enum Rendering {
@@ -220,6 +234,31 @@ impl<'a> Route<'a> {
                 "The version '{text}' is invalid. Use a positive 32-bit number or 'latest'."
             ),
         }
+    }
+
+    /// Rejects the options that would otherwise have no effect. Like Confluent's registry, it ignores unknown names, so
+    /// that a newer serializer keeps working.
+    pub(super) fn check_options(&self) -> Result<()> {
+        let given = |name: &str| self.parameters(name).into_iter().filter(|it| !it.is_empty());
+        let unsupported = UNSUPPORTED.iter().filter(|(action, _)| *action == self.action);
+        for name in unsupported.flat_map(|(_, names)| *names) {
+            if given(name).any(|value| !value.eq_ignore_ascii_case("false")) {
+                fail!(BAD_REQUEST, "The parameter '{name}' is not supported. Remove it.");
+            }
+        }
+        for (name, choices) in CHOICES {
+            let is_known = |value: &str| choices.iter().any(|it| it.eq_ignore_ascii_case(value));
+            if let Some(value) = given(name).find(|value| !is_known(value)) {
+                let choices = choices.join(", ");
+                fail!(BAD_REQUEST, "The {name} '{value}' is not supported. Use one of {choices}.");
+            }
+        }
+        for name in ["offset", "limit"] {
+            if let Some(value) = given(name).find(|value| value.parse::<i64>().is_err()) {
+                fail!(BAD_REQUEST, "The parameter '{name}' must be a number, but is '{value}'.");
+            }
+        }
+        Ok(())
     }
 
     /// Returns the values of a query parameter. Python's client spells some names with underscores.
