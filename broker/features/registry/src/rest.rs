@@ -3,6 +3,7 @@
 //! A request is authorized before its body is parsed. A failed request has no records.
 
 mod access;
+mod metadata;
 mod read;
 mod route;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use broker_security::Operation;
 use serde_json::{Value, json};
 
 pub use self::access::Caller;
+pub(crate) use self::metadata::server_metadata;
 use self::read::Reader;
 use self::route::{Action, Rendering, Route};
 pub use crate::decide::Limits;

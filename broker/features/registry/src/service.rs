@@ -116,6 +116,10 @@ impl Registry {
             return Err(RegistryError::new(STORE_ERROR, reason));
         }
         let request = borrow(&owned);
+        let cluster_id = self.host.node.image().cluster_id.clone().unwrap_or_default();
+        if let Some(response) = rest::server_metadata(request, &cluster_id) {
+            return Ok(response);
+        }
         let error = if request.is_write() {
             self.as_caller(context, |caller| rest::authorize_write(caller, request))?;
             let (principal, host) = (context.connection.principal(), context.connection.peer.ip());

@@ -1,6 +1,8 @@
 //! Each option of Confluent's REST API either takes effect or is rejected.
 
+use protocol_codec::messages::metadata;
 use serde_json::{Value, json};
+use tests::client::Client;
 use tests::registry::{avro_record, schema};
 
 use super::{proto3, referring, start};
@@ -76,4 +78,13 @@ fn config_fields_take_effect() {
     registry.put("/config", &json!({"validateFields": null, "validateNewSchemas": false})).ok();
     assert_eq!([status("dollars", &dollars), status("hyphen", &hyphen)], [200, 200]);
     assert_eq!(registry.get("/config").ok()["compatibilityLevel"], "NONE");
+}
+
+#[test]
+fn the_server_reports_its_cluster_and_its_version() {
+    let (node, _broker, registry) = start();
+    let cluster = Client::connect(&node.bootstrap()).call(12, &metadata::Request::default());
+    let id = registry.get("/v1/metadata/id").ok();
+    assert_eq!(id["scope"]["clusters"]["kafka-cluster"], cluster.cluster_id.unwrap().to_string());
+    assert_eq!(registry.get("/v1/metadata/version").ok()["version"], env!("CARGO_PKG_VERSION"));
 }
