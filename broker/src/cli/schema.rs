@@ -1,8 +1,9 @@
 //! `barnabas schema`: manages the built-in schema registry.
 
+mod copy;
+
 use std::path::PathBuf;
 
-use broker_admin::schemas::copy::Export;
 use broker_admin::schemas::{self, ClusterSource, Reference};
 use broker_client::cluster::Cluster;
 use broker_schema::source::{HttpSource, Source, escape};
@@ -10,14 +11,12 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use self::copy::CopyArgs;
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::style::print_done;
 use super::table::{heading, table};
-
-/// The limit for a response of another registry, such as its list of subjects.
-const COPY_RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SchemaCommand {
@@ -112,17 +111,6 @@ pub(super) struct DeleteArgs {
     /// Remove schemas that are already soft-deleted. Records that use them can no longer be decoded.
     #[arg(long)]
     permanent: bool,
-    #[command(flatten)]
-    confirm: ConfirmArgs,
-    #[command(flatten)]
-    common: CommonArgs,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct CopyArgs {
-    /// The URL of the other registry, such as https://user:password@host.
-    #[arg(long, value_name = "URL")]
-    from: String,
     #[command(flatten)]
     confirm: ConfirmArgs,
     #[command(flatten)]
@@ -303,23 +291,6 @@ impl DeleteArgs {
         if confirm.confirm(&plan, &common.output, "Delete them?")? {
             common.call("DELETE", &format!("{path}?permanent={permanent}"), &Value::Null)?;
             print_done(&format!("Deleted the versions {versions} of {subject}."));
-        }
-        Ok(())
-    }
-}
-
-impl CopyArgs {
-    fn run(&self) -> Result<(), Failure> {
-        let source = HttpSource::with_limit(&self.from, COPY_RESPONSE_BYTES_MAX);
-        let export = Export::read(&source).map_err(|error| Failure::new(error.to_string()))?;
-        let (subjects, versions) = export.counts();
-        let plan = Shown {
-            json: json!({"subjects": subjects, "versions": versions}),
-            text: format!("Subjects to copy: {subjects}\nVersions to copy: {versions}"),
-        };
-        if self.confirm.announce(&plan, &self.common.output)? {
-            self.common.cluster.run(async |cluster| Ok(export.import(&cluster).await?))?;
-            print_done(&format!("Copied the schemas of {}.", source.name()));
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod api;
 mod authentication;
 mod cluster;
 mod compatibility;
+mod copy;
 mod ecosystem;
 mod hostile;
 mod identity;

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
+use self::copy::Destination;
+
 /// The indentation of a schema stops growing at this depth, which bounds the size of the text.
 const INDENT_DEPTH_MAX: usize = 16;
 
@@ -88,7 +90,14 @@ async fn exchange(
 }
 
 async fn send_once(cluster: &Cluster, request: &RegistryRequest) -> Result<String, ClusterError> {
-    let response: RestResponse = json_api::call(cluster, SendTo::Any, request).await?;
+    response_body(json_api::call(cluster, SendTo::Any, request).await?)
+}
+
+/// Returns the body of a successful response.
+///
+/// # Errors
+/// The status is not 2xx. One that reports an invalid request becomes `INVALID_REQUEST`.
+pub fn response_body(response: RestResponse) -> Result<String, ClusterError> {
     let code = match response.status {
         200..300 => return Ok(response.body),
         403 => ErrorCode::TopicAuthorizationFailed,
@@ -216,19 +225,30 @@ impl ClusterSource {
     }
 }
 
-impl Source for ClusterSource {
-    fn get(&self, path: &str) -> Result<Option<Vec<u8>>, FetchError> {
-        let (cluster, path) = (self.cluster.clone(), path.to_owned());
+impl Destination for ClusterSource {
+    fn send(&self, method: &str, path: &str, body: &Value) -> Result<String, ClusterError> {
+        let (method, path, body) = (method.to_owned(), path.to_owned(), body.clone());
+        let cluster = self.cluster.clone();
         let (sender, receiver) = mpsc::sync_channel(1);
         // `Handle::block_on` would panic in the CLI, whose main thread is already inside the runtime.
         self.runtime.spawn(async move {
-            let result = exchange(&cluster, "GET", &path, &Value::Null).await;
+            let result = exchange(&cluster, &method, &path, &body).await;
             let _ignored = sender.send(result);
         });
-        let failed = |reason: String| FetchError::Request { url: self.name().to_owned(), reason };
-        let result = receiver.recv().map_err(|_| failed("the process is stopping".to_owned()))?;
+        receiver.recv().map_err(|_| {
+            rejected(ErrorCode::UnknownServerError, "the process is stopping".to_owned())
+        })?
+    }
+}
+
+impl Source for ClusterSource {
+    fn get(&self, path: &str) -> Result<Option<Vec<u8>>, FetchError> {
+        let result = self.send("GET", path, &Value::Null);
         self.is_disabled.store(result.as_ref().is_err_and(is_disabled), Ordering::Relaxed);
-        optional(result.map(String::into_bytes)).map_err(|error| failed(error.to_string()))
+        optional(result.map(String::into_bytes)).map_err(|error| FetchError::Request {
+            url: self.name().to_owned(),
+            reason: error.to_string(),
+        })
     }
 
     fn name(&self) -> &str {

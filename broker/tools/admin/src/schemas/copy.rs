@@ -1,17 +1,34 @@
 //! Copies another registry with its IDs, versions and configs. A repeated copy adds the missing versions.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use broker_client::cluster::{Cluster, ClusterError};
+use broker_client::cluster::ClusterError;
 use broker_schema::FetchError;
 use broker_schema::source::{Source, escape, get_existing, get_json};
+use protocol_codec::ErrorCode;
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::{config_path, exchange, get, optional};
+use super::{config_path, optional, rejected};
 
 /// The fields of a version that a registration accepts.
 const FIELDS: [&str; 8] =
     ["id", "guid", "version", "schema", "schemaType", "references", "metadata", "ruleSet"];
+
+/// The number of versions that one request lists, unless they exceed the size limit of a response.
+const PAGE_VERSIONS: usize = 1024;
+
+/// The request body of each config by its path.
+type Configs = BTreeMap<String, Map<String, Value>>;
+
+/// A registry that receives a copy.
+pub trait Destination {
+    /// Sends a request for a path without the leading slash, and blocks. `body` is null if there is none.
+    ///
+    /// # Errors
+    /// The request fails. See also [`super::response_body`].
+    fn send(&self, method: &str, path: &str, body: &Value) -> Result<String, ClusterError>;
+}
 
 /// The contents of a registry.
 #[derive(Debug, Default)]
@@ -19,8 +36,7 @@ pub struct Export {
     subjects: BTreeSet<String>,
     /// Each version follows those that it references. Old records still need the soft-deleted ones.
     versions: Vec<Version>,
-    /// The request body of each config by its path.
-    configs: BTreeMap<String, Map<String, Value>>,
+    configs: Configs,
     /// The subjects whose own mode is READONLY. The global mode is not copied, because operators set it to migrate.
     read_only: BTreeSet<String>,
 }
@@ -42,7 +58,7 @@ impl Export {
         let mut export = Self::default();
         // A registry without contexts takes the wildcard literally.
         for path in ["subjects?deleted=true", "subjects?deleted=true&subjectPrefix=:*:"] {
-            export.subjects.extend(get_existing::<Vec<String>>(source, path)?);
+            export.subjects.extend(all_subjects(source, path)?);
         }
         let mut versions = Vec::new();
         for subject in &export.subjects {
@@ -86,79 +102,188 @@ impl Export {
         (self.subjects.len(), self.versions.len())
     }
 
-    /// Writes everything to the built-in registry. The subjects are in IMPORT mode in the meantime.
+    /// Returns the subject and the ID of each version.
+    pub fn ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.versions.iter().filter_map(|version| {
+            Some((version.subject.as_str(), i32::try_from(version.body["id"].as_i64()?).ok()?))
+        })
+    }
+
+    /// Removes the fields of configs that `scratch` rejects, and describes them. This changes the config of `scratch`.
+    pub fn remove_rejected_settings(&mut self, scratch: &dyn Destination) -> Vec<String> {
+        let mut removed = Vec::new();
+        for (path, config) in &mut self.configs {
+            config.retain(|name, value| {
+                let result = scratch.send("PUT", "config", &json!({ name: value }));
+                if let Err(error) = &result {
+                    removed.push(format!("{name} in /{path} is not copied: {error}"));
+                }
+                result.is_ok()
+            });
+        }
+        removed
+    }
+
+    /// Writes everything, and reads the versions again. The subjects are in IMPORT mode in the meantime.
+    ///
+    /// Returns a description of everything that `to` has rejected or lacks, such as a version whose ID belongs to another
+    /// schema.
     ///
     /// # Errors
-    /// A request fails, or an ID or version already belongs to another schema.
-    pub async fn import(&self, cluster: &Cluster) -> Result<(), ClusterError> {
-        let mut modes = Vec::new();
-        let mut result = self.write(cluster, &mut modes).await;
-        for (path, mode) in modes {
+    /// A request fails for another reason.
+    pub fn import(&self, to: &dyn Destination) -> Result<Vec<String>, ClusterError> {
+        let mut writer = Writer { to, modes: Vec::new(), problems: Vec::new() };
+        let mut result = self.write(&mut writer);
+        for (path, mode) in &writer.modes {
             let restored = match mode {
-                Some(mode) => exchange(cluster, "PUT", &path, &mode).await,
-                None => exchange(cluster, "DELETE", &path, &Value::Null).await,
+                Some(mode) => to.send("PUT", path, mode),
+                None => to.send("DELETE", path, &Value::Null),
             };
             result = result.and(optional(restored).map(drop));
         }
-        result
+        result?;
+        if writer.problems.is_empty() { self.differences(to) } else { Ok(writer.problems) }
     }
 
-    /// Adds the path and the final value of each mode that it changes to `modes`.
-    async fn write(
-        &self,
-        cluster: &Cluster,
-        modes: &mut Vec<(String, Option<Value>)>,
-    ) -> Result<(), ClusterError> {
+    fn write(&self, writer: &mut Writer<'_>) -> Result<(), ClusterError> {
         let import = json!({"mode": "IMPORT"});
         for subject in &self.subjects {
             let path = format!("mode/{}", escape(subject));
             // An interrupted copy leaves IMPORT behind, which must not be restored.
-            let earlier =
-                optional(get::<Value>(cluster, &path).await)?.filter(|mode| *mode != import);
-            exchange(cluster, "PUT", &format!("{path}?force=true"), &import).await?;
-            let copied = self.read_only.contains(subject).then(|| json!({"mode": "READONLY"}));
-            modes.push((path, copied.or(earlier)));
-        }
-        for Version { subject, number, body, .. } in &self.versions {
-            let path = format!("subjects/{}/versions", escape(subject));
-            let result = exchange(cluster, "POST", &path, body).await;
-            result
-                .map_err(|error| error.with_context(&format!("version {number} of {subject}")))?;
-        }
-        for Version { subject, number, is_deleted, .. } in self.versions.iter().rev() {
-            if *is_deleted {
-                let path = format!("subjects/{}/versions/{number}", escape(subject));
-                optional(exchange(cluster, "DELETE", &path, &Value::Null).await)?;
+            let earlier = optional(get::<Value>(writer.to, &path))?.filter(|mode| *mode != import);
+            if writer.change(subject, "PUT", &format!("{path}?force=true"), &import)? {
+                let copied = self.read_only.contains(subject).then(|| json!({"mode": "READONLY"}));
+                writer.modes.push((path, copied.or(earlier)));
             }
         }
-        self.write_configs(cluster).await
-    }
-
-    /// Writes the configs without affecting other subjects. If there are any, each copied subject gets its inherited config
-    /// as its own.
-    async fn write_configs(&self, cluster: &Cluster) -> Result<(), ClusterError> {
-        let existing = super::subjects(cluster, true).await?;
-        if existing.iter().all(|subject| self.subjects.contains(subject)) {
-            for (path, config) in &self.configs {
-                exchange(cluster, "PUT", path, &json!(config)).await?;
-            }
+        for version in &self.versions {
+            let path = format!("subjects/{}/versions", escape(&version.subject));
+            writer.change(&version.name(), "POST", &path, &version.body)?;
+        }
+        // A rejected version may have the number of another schema, which must not be deleted.
+        if !writer.problems.is_empty() {
             return Ok(());
         }
-        for subject in &self.subjects {
-            let own = Some(subject.as_str());
-            let mut config = Map::new();
-            for scope in [None, context_prefix(subject), own] {
-                config.extend(self.configs.get(&config_path(scope)).cloned().unwrap_or_default());
-            }
+        for version in self.versions.iter().rev().filter(|version| version.is_deleted) {
+            let path = format!("subjects/{}/versions/{}", escape(&version.subject), version.number);
+            optional(writer.change(&version.name(), "DELETE", &path, &Value::Null))?;
+        }
+        for (path, config) in self.configs_for(writer.to)? {
             if !config.is_empty() {
-                exchange(cluster, "PUT", &config_path(own), &Value::Object(config)).await?;
+                writer.change(&format!("/{path}"), "PUT", &path, &Value::Object(config))?;
             }
         }
         Ok(())
     }
+
+    /// Returns configs that affect no other subject. If there are any, each copied subject gets its inherited config as its
+    /// own.
+    fn configs_for(&self, to: &dyn Destination) -> Result<Configs, ClusterError> {
+        let existing: Vec<String> = get(to, "subjects?subjectPrefix=:*:&deleted=true")?;
+        if existing.iter().all(|subject| self.subjects.contains(subject)) {
+            return Ok(self.configs.clone());
+        }
+        let mut configs = Configs::new();
+        for subject in &self.subjects {
+            let own = Some(subject.as_str());
+            let config = configs.entry(config_path(own)).or_default();
+            for scope in [None, context_prefix(subject), own] {
+                config.extend(self.configs.get(&config_path(scope)).cloned().unwrap_or_default());
+            }
+        }
+        Ok(configs)
+    }
+
+    /// Describes the versions that `to` does not have with the same ID and state. The import has compared their schemas.
+    fn differences(&self, to: &dyn Destination) -> Result<Vec<String>, ClusterError> {
+        let stored = stored_versions(to)?;
+        let stored: HashMap<_, _> = stored
+            .iter()
+            .map(|it| ((it["subject"].as_str(), it["version"].as_i64()), it))
+            .collect();
+        let mut differences = Vec::new();
+        for version in &self.versions {
+            let copy = stored.get(&(Some(version.subject.as_str()), Some(version.number)));
+            let difference = match copy.filter(|copy| copy["id"] == version.body["id"]) {
+                Some(copy) if copy["deleted"] == version.is_deleted => continue,
+                Some(_) if version.is_deleted => "is soft-deleted only in the source",
+                Some(_) => "is soft-deleted only in this cluster; delete it permanently to copy it",
+                None => "is missing in this cluster; check whether the subject has an alias",
+            };
+            differences.push(format!("{} {difference}", version.name()));
+        }
+        Ok(differences)
+    }
 }
 
-/// Moves each version behind its references. Versions in a cycle come last, and the registry rejects them.
+/// The progress of an import.
+struct Writer<'a> {
+    to: &'a dyn Destination,
+    /// The path and the final value of each mode that has been changed.
+    modes: Vec<(String, Option<Value>)>,
+    problems: Vec<String>,
+}
+
+impl Writer<'_> {
+    /// Returns whether a change of the object `name` was accepted, and otherwise records the reason.
+    fn change(
+        &mut self,
+        name: &str,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<bool, ClusterError> {
+        match self.to.send(method, path, body).map_err(|error| error.with_context(&name)) {
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
+                self.problems.push(error.to_string());
+                Ok(false)
+            }
+            result => result.map(|_| true),
+        }
+    }
+}
+
+fn get<T: DeserializeOwned>(from: &dyn Destination, path: &str) -> Result<T, ClusterError> {
+    let response = from.send("GET", path, &Value::Null)?;
+    node_common::json::from_slice(response.as_bytes()).map_err(|error| {
+        rejected(ErrorCode::UnknownServerError, format!("invalid response for {path}: {error}"))
+    })
+}
+
+/// Returns all versions that the user may read, including the soft-deleted ones.
+///
+/// # Errors
+/// A request fails.
+pub fn stored_versions(from: &dyn Destination) -> Result<Vec<Value>, ClusterError> {
+    let mut versions = Vec::new();
+    let mut limit = PAGE_VERSIONS;
+    loop {
+        let offset = versions.len();
+        let path = format!("schemas?subjectPrefix=:*:&deleted=true&offset={offset}&limit={limit}");
+        match get::<Vec<Value>>(from, &path) {
+            Ok(page) if page.is_empty() => return Ok(versions),
+            Ok(page) => versions.extend(page),
+            Err(error) if limit > 1 && error.code() == Some(ErrorCode::InvalidRequest) => {
+                limit /= 2
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Reads all pages of a list of subjects. Confluent's registry limits its length, and Karapace ignores the offset.
+fn all_subjects(source: &dyn Source, path: &str) -> Result<BTreeSet<String>, FetchError> {
+    let mut subjects = BTreeSet::new();
+    loop {
+        let offset = subjects.len();
+        subjects.extend(get_existing::<Vec<String>>(source, &format!("{path}&offset={offset}"))?);
+        if subjects.len() == offset {
+            return Ok(subjects);
+        }
+    }
+}
+
+/// Moves each version behind its references. Versions in a cycle come last.
 fn in_dependency_order(mut pending: Vec<Version>) -> Vec<Version> {
     let mut ordered = Vec::new();
     loop {
@@ -183,6 +308,10 @@ fn context_prefix(subject: &str) -> Option<&str> {
 }
 
 impl Version {
+    fn name(&self) -> String {
+        format!("version {} of {}", self.number, self.subject)
+    }
+
     /// Returns the subject and version of each reference. An unqualified subject is in this version's context.
     fn references(&self) -> impl Iterator<Item = (String, i64)> {
         let context = context_prefix(&self.subject);

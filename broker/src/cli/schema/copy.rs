@@ -1,0 +1,130 @@
+//! `barnabas schema copy`: copies another registry.
+//!
+//! Every copy first runs on a registry in memory that has the cluster's schemas. It therefore fails before it changes
+//! anything, and `--dry-run` applies the same rules as the cluster.
+
+use std::cell::RefCell;
+
+use broker_admin::schemas::copy::{Destination, Export, stored_versions};
+use broker_admin::schemas::{ClusterSource, response_body};
+use broker_client::cluster::ClusterError;
+use broker_client::json_api::registry::RestResponse;
+use broker_registry::rest::{self, Caller, Limits, Request};
+use broker_registry::store::Store;
+use broker_schema::source::{HttpSource, Source as _};
+use broker_security::{Operation, Purpose, Resource};
+use clap::Args;
+use protocol_codec::ErrorCode;
+use serde_json::{Value, json};
+
+use super::{CommonArgs, Shown};
+use crate::cli::confirm::ConfirmArgs;
+use crate::cli::failure::Failure;
+use crate::cli::style::{counted, print_done};
+
+/// The limit for a response of another registry, such as its list of subjects.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct CopyArgs {
+    /// The URL of the other registry, such as https://user:password@host.
+    #[arg(long, value_name = "URL")]
+    from: String,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl CopyArgs {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let source = HttpSource::with_limit(&self.from, RESPONSE_BYTES_MAX);
+        let mut export = Export::read(&source).map_err(|error| Failure::new(error.to_string()))?;
+        self.common.cluster.run_threaded(async |cluster| {
+            let destination = ClusterSource::new(&cluster, None);
+            let mut warnings = export.remove_rejected_settings(&MemoryRegistry::default());
+            let memory = MemoryRegistry::load(&destination)?;
+            let problems = export.import(&memory)?;
+            warnings.extend(memory.unparsed(&export));
+            let plan = plan(&export, &warnings, &problems);
+            if !problems.is_empty() {
+                self.common.output.show(&plan)?;
+                let problems = counted(problems.len(), "problem");
+                return Err(Failure::new(format!("nothing was copied because of {problems}")));
+            }
+            if self.confirm.announce(&plan, &self.common.output)? {
+                let problems = export.import(&destination)?;
+                if !problems.is_empty() {
+                    let problems = problems.join("\n");
+                    return Err(Failure::new(format!("the copy is incomplete:\n{problems}")));
+                }
+                print_done(&format!("Copied and verified the schemas of {}.", source.name()));
+            }
+            Ok(())
+        })
+    }
+}
+
+fn plan(export: &Export, warnings: &[String], problems: &[String]) -> Shown {
+    let (subjects, versions) = export.counts();
+    let mut lines = vec![format!("Subjects to copy: {subjects}\nVersions to copy: {versions}")];
+    lines.extend(warnings.iter().map(|warning| format!("Warning: {warning}")));
+    lines.extend(problems.iter().map(|problem| format!("Problem: {problem}")));
+    Shown {
+        json: json!({"subjects": subjects, "versions": versions, "warnings": warnings, "problems": problems}),
+        text: lines.join("\n"),
+    }
+}
+
+/// The built-in registry without a cluster.
+#[derive(Default)]
+struct MemoryRegistry(RefCell<Store>);
+
+impl MemoryRegistry {
+    /// Returns a registry with the versions and the global mode of `original`.
+    fn load(original: &dyn Destination) -> Result<Self, ClusterError> {
+        let registry = Self::default();
+        for version in stored_versions(original)? {
+            registry.apply(br#"{"keytype":"SCHEMA"}"#, Some(version.to_string().as_bytes()))?;
+        }
+        let mode = original.send("GET", "mode", &Value::Null)?;
+        registry.apply(br#"{"keytype":"MODE"}"#, Some(mode.as_bytes()))?;
+        Ok(registry)
+    }
+
+    fn apply(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), ClusterError> {
+        self.0.borrow_mut().apply(key, value).map_err(|error| ClusterError::Rejected {
+            code: ErrorCode::UnknownServerError,
+            message: Some(format!("the registry returned a malformed record: {error}")),
+        })
+    }
+
+    /// Describes the versions of `export` that are stored, but cannot be parsed.
+    fn unparsed(&self, export: &Export) -> Vec<String> {
+        let store = self.0.borrow();
+        let describe = |(subject, id): (&str, i32)| {
+            let version = store.find_id(subject, id)?;
+            let error = store.parsed(version).err()?;
+            Some(format!(
+                "version {} of {subject} is served as text, but cannot be compared or used to validate records: {error}",
+                version.version
+            ))
+        };
+        export.ids().filter_map(describe).collect()
+    }
+}
+
+impl Destination for MemoryRegistry {
+    fn send(&self, method: &str, target: &str, body: &Value) -> Result<String, ClusterError> {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let body = body.to_string();
+        let request = Request { method, path, query, body: body.as_bytes() };
+        let allows = |_: Operation, _: Resource<'_>, _: Purpose| true;
+        let caller = Caller { principal: "the copy", allows: &allows };
+        let outcome = rest::handle(&self.0.borrow(), &caller, request, Limits::default());
+        for record in &outcome.records {
+            self.apply(&record.key, record.value.as_deref())?;
+        }
+        response_body(RestResponse { status: outcome.response.status, body: outcome.response.body })
+    }
+}

@@ -1,0 +1,100 @@
+//! `barnabas schema copy` from registries whose contents Barnabas would not have accepted.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+use tests::registry::{avro_record, schema};
+
+use super::identity::assert_found;
+use super::tools::run;
+use super::{referring, start};
+
+/// Serves subjects with one version each, and returns the URL. Like Confluent's registry, it limits the length of a list.
+fn foreign_registry(subjects: Vec<(&'static str, Value)>, config: Value) -> String {
+    let respond = move |target: &str| {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let offset = query.split_once("offset=").map_or(0, |(_, number)| number.parse().unwrap());
+        match Vec::from_iter(path.split('/').skip(1))[..] {
+            ["config"] => Some(config.clone()),
+            ["subjects"] => Some(subjects.iter().skip(offset).take(2).map(|it| it.0).collect()),
+            ["subjects", _, "versions"] => Some(json!([1])),
+            ["subjects", name, "versions", "1"] => {
+                let index = subjects.iter().position(|it| it.0 == name)?;
+                let mut version = subjects[index].1.clone();
+                (version["id"], version["version"]) = (json!(index + 1), json!(1));
+                Some(version)
+            }
+            _ => None,
+        }
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+            let body = respond(head[0].split(' ').nth(1).unwrap());
+            let status = if body.is_some() { "200 OK" } else { "404 Not Found" };
+            let body = body.unwrap_or_default().to_string();
+            let headers = format!("Connection: close\r\nContent-Length: {}", body.len());
+            write!(stream, "HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}").unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn schemas_that_cannot_be_parsed_are_copied_served_and_found() {
+    let (_node, broker, registry) = start();
+    let subjects = vec![
+        ("dangling", referring(schema("AVRO", r#"["null","Gone"]"#), "Gone")),
+        ("edition", schema("PROTOBUF", "edition = \"2023\";\n\nmessage A {\n}\n")),
+        ("plugin", schema("XML", "<a/>")),
+        ("remote", schema("JSON", r#"{"$ref":"https://example.com/a.json","title":"A"}"#)),
+        ("valid", avro_record("item")),
+    ];
+    let config = json!({"compatibilityLevel": "FULL", "aliasForDeks": "keys"});
+    let command = format!("schema copy --from {}", foreign_registry(subjects.clone(), config));
+    let plan = run(&broker, &format!("{command} --dry-run"), "").ok();
+    assert_eq!(plan.matches("cannot be compared").count(), 4, "{plan}");
+    assert!(plan.contains("aliasForDeks in /config is not copied"), "{plan}");
+    assert_eq!(registry.get("/subjects").ok(), json!([]));
+
+    assert_eq!(run(&broker, &command, "").ok(), plan);
+    assert_eq!(registry.get("/config").ok(), json!({"compatibilityLevel": "FULL"}));
+    for ((subject, body), id) in subjects.iter().zip(1..) {
+        assert_eq!(registry.get(&format!("/schemas/ids/{id}")).ok()["schema"], body["schema"]);
+        assert_found(&registry, subject, body, id);
+    }
+    assert_found(&registry, "edition", &schema("PROTOBUF", "edition=\"2023\"; message A {}"), 2);
+    let reordered = schema("JSON", r#"{"title": "A", "$ref": "https://example.com/a.json"}"#);
+    assert_found(&registry, "remote", &reordered, 4);
+    assert_eq!(
+        registry.post("/compatibility/subjects/remote/versions/latest", &reordered).ok()["is_compatible"],
+        true
+    );
+    assert_eq!(registry.try_register("new", &reordered).error_code(), 42201);
+}
+
+#[test]
+fn a_copy_that_cannot_succeed_changes_nothing() {
+    let (_node, broker, registry) = start();
+    let subjects = vec![("a", avro_record("first")), ("b", avro_record("second"))];
+    let command = format!("schema copy --from {}", foreign_registry(subjects, json!({})));
+    let assert_fails = |reason: &str| {
+        for option in [" --dry-run", ""] {
+            let output = run(&broker, &format!("{command}{option}"), "");
+            assert!(!output.success && output.stdout.contains(reason), "{}", output.stdout);
+        }
+    };
+    assert_eq!(registry.register("local", &avro_record("local")), 1);
+    assert_fails("version 1 of a: The ID 1 belongs to another schema");
+    assert_eq!(registry.get("/subjects").ok(), json!(["local"]));
+
+    registry.delete("/subjects/local").ok();
+    registry.delete("/subjects/local?permanent=true").ok();
+    let _ = run(&broker, &command, "").ok();
+    registry.delete("/subjects/b").ok();
+    assert_fails("version 1 of b is soft-deleted only in this cluster");
+}
