@@ -199,8 +199,11 @@ impl ControllerHandle {
         let (mut logged_error, mut removed) = (None, false);
         loop {
             // Always send the request, because the local image may be stale or empty.
+            let deadline = Instant::now() + FORWARD_TIMEOUT;
+            // A starting node can lead briefly, and then withholds its own reply until it has caught up as a member.
             let response =
-                self.send_to_leader(join.clone(), Instant::now() + FORWARD_TIMEOUT).await;
+                tokio::time::timeout_at(deadline, self.send_to_leader(join.clone(), deadline));
+            let response = response.await.unwrap_or(Err(ControllerError::OutcomeUnknown));
             match response.and_then(|response| response.result) {
                 Err(ControllerError::Stopped(_)) => return,
                 Ok(AnyOutcome::VoterChange(Err(error)))
