@@ -8,6 +8,8 @@
 //!
 //! Values are converted to and from plain JSON: a union value appears without its type name, a decimal is a string, and
 //! bytes that are not UTF-8 are `{"base64": "..."}`. Other logical types appear as their underlying type.
+//!
+//! If the whole schema is `bytes`, a value has no length, because Confluent's serializers write it as it is.
 
 mod compatibility;
 mod decode;

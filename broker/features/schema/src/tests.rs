@@ -71,9 +71,9 @@ fn avro_decimals_are_encoded_without_rounding() {
     let bytes = || json!({"type": "bytes", "logicalType": "decimal", "scale": 2});
     let fixed =
         || json!({"type": "fixed", "name": "F", "size": 2, "logicalType": "decimal", "scale": 2});
-    assert_eq!(encode(bytes(), json!(1.28)).unwrap(), [4, 0, 0x80]);
-    assert_eq!(encode(bytes(), json!("-1.28")).unwrap(), [2, 0x80]);
-    assert_eq!(encode(bytes(), json!(0)).unwrap(), [2, 0]);
+    assert_eq!(encode(bytes(), json!(1.28)).unwrap(), [0, 0x80]);
+    assert_eq!(encode(bytes(), json!("-1.28")).unwrap(), [0x80]);
+    assert_eq!(encode(bytes(), json!(0)).unwrap(), [0]);
     assert_eq!(encode(fixed(), json!("-0.01")).unwrap(), [0xff, 0xff]);
     for wrong in ["1.001", "x", "1.-1", "9999", "1e999999999", &"0".repeat(3000)] {
         assert!(encode(fixed(), json!(wrong)).is_err(), "{wrong}");

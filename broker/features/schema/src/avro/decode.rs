@@ -37,7 +37,11 @@ impl AvroSchema {
     ) -> Result<(), ValueError> {
         let mut reader =
             Reader { types: &self.types, input, out, work: Work::new(values_max), field: None };
-        match (reader.value(self.root), reader.field) {
+        let result = match self.types[self.root] {
+            Type::Bytes { scale } => reader.bytes(input.len(), scale),
+            _ => reader.value(self.root),
+        };
+        match (result, reader.field) {
             (Err(error), Some(field)) => Err(error.within(field)),
             (Ok(()), _) if !reader.input.is_empty() => {
                 Err(ValueError::TrailingBytes(reader.input.len()))

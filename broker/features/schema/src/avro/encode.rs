@@ -19,6 +19,11 @@ impl AvroSchema {
     pub(crate) fn to_bytes(&self, json: &Value, budget: Budget) -> Result<Vec<u8>, ValueError> {
         let mut writer = Writer { types: &self.types, out: Vec::new(), budget, is_default: false };
         writer.value(self.root, json, 0)?;
+        if matches!(self.types[self.root], Type::Bytes { .. }) {
+            // Only the last byte of the length is below 0x80.
+            let length_bytes = 1 + writer.out.iter().take_while(|byte| **byte >= 0x80).count();
+            writer.out.drain(..length_bytes);
+        }
         Ok(writer.out)
     }
 }
