@@ -5,7 +5,7 @@
 
 mod corpus;
 
-use broker_schema::definition::{Format, ParsedSchema};
+use broker_schema::definition::{Format, ParsedSchema, Policy};
 use broker_schema::wire::{self, Payload};
 use libfuzzer_sys::fuzz_target;
 
@@ -16,7 +16,7 @@ const SEEDS: [(&str, &str); 3] = [
         "\x02\0",
     ),
     (
-        r##"{"$schema":"2020-12","properties":{"a":{"oneOf":[{"items":{"$ref":"#"}},{"pattern":"\\d"},{"enum":[1]}]}},
+        r##"{"$schema":"2020-12","properties":{"a":{"oneOf":[{"items":{"$ref":"#"}},{"pattern":"^(?!a)(\\d|[b-z]){1,3}"},{"enum":[1]}]}},
         "required":["a"],"not":{"multipleOf":0.5,"type":"number"},"unevaluatedProperties":false}"##,
         r#"{"a":["x",1.5]}"#,
     ),
@@ -38,7 +38,7 @@ fuzz_target!(init: corpus::add(&seeds()), |data: &[u8]| {
         assert_eq!(parse(canonical.as_bytes()).expect("it parses").canonical(), canonical);
         let _ = reader.validate(Payload { indexes: None, body });
         if let Ok(writer) = parse(writer) {
-            let _ = ParsedSchema::incompatibilities(&reader, &writer);
+            let _ = ParsedSchema::incompatibilities(&reader, &writer, Policy::Strict);
         }
     }
 });

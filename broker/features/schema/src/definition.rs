@@ -13,7 +13,7 @@ use crate::avro::{self, AvroSchema};
 use crate::document::Json;
 use crate::json_schema::JsonSchema;
 use crate::proto_file::ProtoFile;
-pub use crate::rejection::{Incompatibility, InvalidPayload, InvalidSchema};
+pub use crate::rejection::{Incompatibility, InvalidPayload, InvalidSchema, Policy};
 use crate::wire::Payload;
 use crate::{
     Budget, FetchError, REFERENCES_MAX, SCHEMA_BYTES_MAX, SCHEMA_TEXT_BYTES_MAX, SchemaError,
@@ -175,13 +175,13 @@ impl ParsedSchema {
     }
 
     /// Returns the first reasons why `reader` cannot read all data of `writer`. The list is empty if it can.
-    pub fn incompatibilities(reader: &Self, writer: &Self) -> Vec<Incompatibility> {
+    pub fn incompatibilities(reader: &Self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
         match (&*reader.definition, &*writer.definition) {
             (Definition::Avro(reader, _), Definition::Avro(writer, _)) => {
                 reader.incompatibilities(writer)
             }
             (Definition::Json(reader, _), Definition::Json(writer, _)) => {
-                reader.incompatibilities(writer)
+                reader.incompatibilities(writer, policy)
             }
             (Definition::Protobuf(reader), Definition::Protobuf(writer)) => {
                 ProtoFile::incompatibilities(reader, writer)
@@ -208,7 +208,18 @@ impl ParsedSchema {
             Definition::Json(schema, _) => schema.validate(payload.body),
             Definition::Protobuf(file) => return file.validate(payload),
         };
-        result.map_err(|error| InvalidPayload(shorten(&error)))
+        result.map_err(|error| match error.is_undecided() {
+            true => InvalidPayload::Undecided(shorten(&error)),
+            false => InvalidPayload::Mismatch(shorten(&error)),
+        })
+    }
+
+    /// Returns the reason why [`Self::validate`] cannot decide on some payloads, however small they are.
+    pub fn validation_problem(&self) -> Option<&str> {
+        match &*self.definition {
+            Definition::Json(schema, _) => schema.problem.as_deref(),
+            _ => None,
+        }
     }
 
     /// Returns the name that `RecordNameStrategy` uses: the full name of the Avro type or of the payload's Protobuf

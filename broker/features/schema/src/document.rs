@@ -1,7 +1,6 @@
 //! A JSON tree that is limited in memory and remembers the order of keys, unlike [`serde_json::Value`].
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Serialize, Serializer};
@@ -85,13 +84,13 @@ impl Number {
 macro_rules! order_by {
     ($type:ty, |$this:ident| $key:expr) => {
         impl Ord for $type {
-            fn cmp(&self, other: &Self) -> Ordering {
+            fn cmp(&self, other: &Self) -> std::cmp::Ordering {
                 let [left, right] = [self, other].map(|$this| $key);
-                left.partial_cmp(&right).unwrap_or(Ordering::Equal)
+                left.partial_cmp(&right).unwrap_or(std::cmp::Ordering::Equal)
             }
         }
         impl PartialOrd for $type {
-            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+            fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
                 Some(self.cmp(other))
             }
         }
@@ -103,6 +102,8 @@ macro_rules! order_by {
         impl Eq for $type {}
     };
 }
+
+pub(crate) use order_by;
 
 order_by!(Number, |number| (number.whole(), number.float()));
 order_by!(Member<'_>, |member| (&member.key, &member.value));

@@ -89,6 +89,9 @@ pub enum ValueError {
     Keyword(&'static str),
     #[error("{0}")]
     Malformed(&'static str),
+    /// A limit has ended a check, so the value may be valid.
+    #[error("{0}")]
+    Undecided(&'static str),
     #[error("processing it needs more than the limit of {0} bytes")]
     TooLarge(usize),
     #[error("the message is nested more than {DEPTH_MAX} levels deep")]
@@ -111,6 +114,13 @@ pub enum ValueError {
 impl ValueError {
     pub(super) fn within(self, path: impl Into<String>) -> Self {
         Self::Nested { path: path.into(), error: Box::new(self) }
+    }
+
+    pub(super) fn is_undecided(&self) -> bool {
+        match self {
+            Self::Nested { error, .. } => error.is_undecided(),
+            other => matches!(other, Self::Undecided(_)),
+        }
     }
 }
 

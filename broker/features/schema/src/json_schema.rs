@@ -1,12 +1,14 @@
 //! JSON Schema, drafts 4 to 2020-12, as a graph of keywords that serves both validation and comparison.
 //!
-//! Validation libraries have no limit on their work, and 40 levels of `$ref` can demand 2^40 steps. Here every step is
-//! counted. `format` and the content keywords are annotations, as they are by default in the current drafts.
+//! Here every step is counted, also within a regular expression. `docs/internals/schema-registry.md` lists the inputs that
+//! a validation library does not bound. `format` and the content keywords are annotations, as they are by default in the current drafts.
 
 mod compatibility;
 mod compile;
 mod pattern;
 mod resolve;
+#[cfg(test)]
+mod tests;
 mod validate;
 
 use self::pattern::Pattern;
@@ -35,12 +37,40 @@ const OBJECT: Types = 64;
 const NUMBER: Types = INTEGER | FRACTION;
 const ANY: Types = 127;
 
+const TYPES: [(&str, Types); 7] = [
+    ("null", NULL),
+    ("boolean", BOOLEAN),
+    ("integer", INTEGER),
+    ("number", NUMBER),
+    ("string", STRING),
+    ("array", ARRAY),
+    ("object", OBJECT),
+];
+
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
-    /// The subschemas. A value must satisfy all keywords of a subschema.
-    nodes: Vec<Vec<Keyword>>,
+    nodes: Vec<Node>,
     has_unevaluated: bool,
     pub(crate) title: Option<String>,
+    /// The reason why documents cannot be validated.
+    pub(crate) problem: Option<String>,
+}
+
+/// A subschema. A value must satisfy all its keywords. The flags matter only to comparisons.
+#[derive(Debug, Default)]
+struct Node {
+    keywords: Vec<Keyword>,
+    /// Whether it is `true` or omitted, as opposed to `{}`.
+    is_true: bool,
+    has_default: bool,
+    /// Whether its `connect.type` is `bytes`.
+    is_connect_bytes: bool,
+}
+
+impl Node {
+    fn weight(&self) -> usize {
+        self.keywords.iter().map(|keyword| keyword.weight).sum()
+    }
 }
 
 #[derive(Debug)]
@@ -54,7 +84,7 @@ struct Keyword {
     weight: usize,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 enum Rule {
     /// Rejects every value. `type` applies this rule to the types that it does not list.
     Never,
@@ -77,11 +107,11 @@ enum Rule {
     /// Has a child for each leading item, and one for all other items.
     Items,
     Contains {
-        min: usize,
-        max: usize,
+        /// The fewest and the most matching items. Drafts before 2019-09 only require one.
+        counts: Option<(usize, usize)>,
         evaluates: bool,
     },
-    /// Also represents `$ref`.
+    Reference,
     AllOf,
     AnyOf,
     OneOf,
@@ -93,7 +123,7 @@ enum Rule {
 }
 
 /// A limit for a number, or for the length of a string, array or object.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 struct Bound {
     limit: Number,
     is_max: bool,

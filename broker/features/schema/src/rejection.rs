@@ -10,10 +10,24 @@ pub(crate) const INCOMPATIBILITIES_MAX: usize = 20;
 #[error("{0}")]
 pub struct InvalidSchema(pub String);
 
-/// A payload that does not match its schema.
+/// The reason why a payload does not pass validation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct InvalidPayload(pub String);
+pub enum InvalidPayload {
+    /// It does not match its schema.
+    #[error("{0}")]
+    Mismatch(String),
+    /// Checking it exceeds a limit, so it may be valid.
+    #[error("{0}")]
+    Undecided(String),
+}
+
+/// The `compatibilityPolicy` of a subject, which affects only JSON Schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Policy {
+    Strict,
+    /// Assumes that documents have only the properties that their schema lists, and that readers ignore other properties.
+    Lenient,
+}
 
 /// A reason why a reader's schema cannot read all data of a writer's schema.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ pub(crate) struct Undecided(pub(crate) &'static str);
 
 impl From<Undecided> for ValueError {
     fn from(Undecided(reason): Undecided) -> Self {
-        Self::Malformed(reason)
+        Self::Undecided(reason)
     }
 }
 
@@ -34,6 +34,10 @@ impl Work {
         self.steps_left =
             left.ok_or(Undecided("the check takes too many steps; simplify the schema"))?;
         Ok(())
+    }
+
+    pub(crate) fn steps_left(&self) -> usize {
+        self.steps_left
     }
 
     /// Starts a level of recursion, which [`Self::leave`] ends.

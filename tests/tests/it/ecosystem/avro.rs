@@ -1,6 +1,6 @@
 //! Compares the compatibility rules and the canonical text of Avro schemas with the Java library.
 
-use broker_schema::definition::{Format, ParsedSchema};
+use broker_schema::definition::{Format, ParsedSchema, Policy};
 use tests::environment::avro_jars;
 use tests::java::java;
 use tests::tool::output_of;
@@ -17,7 +17,7 @@ fn avro_compatibility_matches_java_on_generated_pairs() {
             assert_eq!(schema.canonical(), text);
             schema
         });
-        let found = ParsedSchema::incompatibilities(&reader, &writer);
+        let found = ParsedSchema::incompatibilities(&reader, &writer, Policy::Strict);
         if columns[2].is_empty() {
             assert!(found.is_empty(), "{line}: {found:?}");
             compatible_changes += usize::from(columns[0] != columns[1]);

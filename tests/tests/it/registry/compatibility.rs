@@ -20,8 +20,7 @@ fn order(format: &str, amount: Option<&str>) -> Value {
         ("PROTOBUF", Some(kind)) => {
             proto3(&format!("message Order {{ {} amount = 1; }}", kind.replace("boolean", "bool")))
         }
-        // Compatibility of JSON Schemas is transitive, so no version is compatible with both types. This one differs
-        // from `boolean` only in its title.
+        // In an open object, no version is compatible with both types. This one differs from `boolean` only in its title.
         (_, None) => {
             schema(format, r#"{"title":"Order","properties":{"amount":{"type":"boolean"}}}"#)
         }
@@ -70,4 +69,33 @@ fn the_level_of_a_subject_applies_until_it_is_deleted() {
     assert_eq!(["int", "double"].map(status), [409, 409]);
     registry.delete("/config/a").ok();
     assert_eq!(["int", "double"].map(status), [409, 200]);
+}
+
+#[test]
+fn an_event_type_can_be_added_to_a_top_level_one_of() {
+    let (_node, _broker, registry) = start();
+    for name in ["order", "refund"] {
+        let event = json!({"type": "object", "properties": {name: {"type": "string"}}});
+        registry.register(name, &schema("JSON", &event.to_string()));
+    }
+    let status = |names: &[&str]| {
+        let branches = Vec::from_iter(names.iter().map(|name| json!({"$ref": name})));
+        let mut body = schema("JSON", &json!({"oneOf": branches}).to_string());
+        body["references"] =
+            names.iter().map(|name| json!({"name": name, "subject": name, "version": 1})).collect();
+        registry.try_register("events-value", &body).status
+    };
+    assert_eq!([&["order"][..], &["order", "refund"], &["refund"]].map(status), [200, 200, 409]);
+}
+
+#[test]
+fn the_lenient_policy_allows_new_properties_in_an_open_object() {
+    let (_node, _broker, registry) = start();
+    let status = |properties: Value| {
+        let document = json!({"type": "object", "properties": properties});
+        registry.try_register("a", &schema("JSON", &document.to_string())).status
+    };
+    assert_eq!([json!({}), json!({"b": {"type": "string"}})].map(status), [200, 409]);
+    registry.put("/config/a", &json!({"compatibilityPolicy": "LENIENT"})).ok();
+    assert_eq!(["string", "null"].map(|kind| status(json!({"b": {"type": kind}}))), [200, 409]);
 }

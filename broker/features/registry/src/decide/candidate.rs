@@ -5,7 +5,7 @@ mod search;
 
 use std::collections::BTreeSet;
 
-use broker_schema::definition::{Format, ParsedSchema};
+use broker_schema::definition::{Format, ParsedSchema, Policy};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -146,6 +146,8 @@ impl<'a> Candidate<'a> {
         let versions = self.store.versions(self.subject).rev().filter(|v| {
             !v.deleted && only.is_none_or(|only| v.version == only) && group_of(&v.content) == group
         });
+        let is_lenient = self.config["compatibilityPolicy"] == "LENIENT";
+        let policy = if is_lenient { Policy::Lenient } else { Policy::Strict };
         let mut conflicts = self.reservation_conflicts(parsed);
         for (compared, version) in versions.take(count).enumerate() {
             if compared > 0 && self.limit.is_exceeded() {
@@ -163,14 +165,14 @@ impl<'a> Candidate<'a> {
                 ),
             };
             if !level.starts_with("FORWARD") {
-                for conflict in ParsedSchema::incompatibilities(parsed, &old) {
+                for conflict in ParsedSchema::incompatibilities(parsed, &old, policy) {
                     conflicts.push(format!(
                         "The new schema cannot read version {number} ({level}): {conflict}"
                     ));
                 }
             }
             if !level.starts_with("BACKWARD") {
-                for conflict in ParsedSchema::incompatibilities(&old, parsed) {
+                for conflict in ParsedSchema::incompatibilities(&old, parsed, policy) {
                     conflicts.push(format!(
                         "Version {number} cannot read the new schema ({level}): {conflict}"
                     ));

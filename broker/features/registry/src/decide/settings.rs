@@ -59,6 +59,9 @@ impl Change<'_> {
                 "normalize" | "validateFields" | "validateNewSchemas" => {
                     (value.is_boolean(), "a boolean")
                 }
+                "compatibilityPolicy" => {
+                    (*value == "STRICT" || *value == "LENIENT", "STRICT or LENIENT")
+                }
                 "validateRules" => (*value == false, "false, because rules are not validated"),
                 "alias" | "compatibilityGroup" => (value.is_string(), "a string"),
                 "defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet" => {

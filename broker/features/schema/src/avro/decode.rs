@@ -12,7 +12,7 @@ use crate::output::Output;
 use crate::work::Work;
 
 /// Nulls and records take no bytes, so a payload may have this many values, plus [`VALUES_PER_BYTE`] for each byte.
-const BASE_VALUES: usize = 256;
+const BASE_VALUES: usize = 1 << 20;
 const VALUES_PER_BYTE: usize = 16;
 
 impl AvroSchema {

@@ -1,430 +1,245 @@
-//! Checks that a reader's schema accepts every document that a writer's schema accepts.
+//! Compares the schemas of a writer and a reader by the rules of Confluent's registry, and names the rules as it does.
 //!
-//! Each keyword of the reader must follow from the keywords of the writer. A change for which no rule here proves that,
-//! such as a different pattern, is reported as incompatible.
+//! The rules compare subschemas of the same shape, and do not prove that the reader accepts every document of the writer.
+//! For example, they allow a new `oneOf` branch that overlaps another one, and they ignore `if`.
+
+mod keywords;
+mod shape;
 
 use std::collections::BTreeSet;
 
-use super::validate::{Validator, all, any};
-use super::{
-    ABSENT, ANY, FRACTION, JsonSchema, Keyword, NUMBER, NodeId, OBJECT, Pattern, ROOT, Rule, Types,
-    type_of,
-};
-use crate::document::{Json, Number};
-use crate::rejection::Incompatibility;
-use crate::work::{Report, Undecided, Work};
+use self::shape::{Combination, Form, Shape};
+use super::{JsonSchema, ROOT};
+use crate::rejection::{Incompatibility, Policy};
+use crate::work::{Report, Undecided};
 
-/// The levels of properties that are searched for one that distinguishes the branches of a `oneOf`.
-const DISCRIMINATOR_DEPTH: usize = 2;
+/// A subschema of the writer and the corresponding one of the reader.
+type Pair<'a> = (Shape<'a>, Shape<'a>);
 
 impl JsonSchema {
-    /// Returns the reasons why this schema may reject a document that `writer` accepts.
-    pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
-        let (assumed, history) = Default::default();
-        let mut comparison =
-            Comparison { reader: self, writer, assumed, history, report: Report::new() };
-        let result = comparison.accepts(ROOT, vec![ROOT]);
+    /// Returns the reasons why this schema cannot read the documents of `writer`.
+    pub(crate) fn incompatibilities(&self, writer: &Self, policy: Policy) -> Vec<Incompatibility> {
+        let mut comparison = Comparison {
+            policy,
+            tasks: Vec::new(),
+            assumed: BTreeSet::new(),
+            refuted: BTreeSet::new(),
+            current: 0,
+            is_trial: false,
+            has_failed: false,
+            report: Report::new(),
+        };
+        let result = comparison.compare(writer, self);
         comparison.report.finish(result)
     }
 }
 
-/// What is known about a value that satisfies some subschemas.
-#[derive(Clone)]
-struct Facts<'a> {
-    types: Types,
-    keywords: Vec<&'a Keyword>,
-    /// The `anyOf` and `oneOf` keywords whose branch is not known.
-    choices: Vec<&'a Keyword>,
-    /// Subschemas that the value does not satisfy.
-    excluded: Vec<NodeId>,
-}
-
-impl<'a> Facts<'a> {
-    fn new(schema: &'a JsonSchema, nodes: Vec<NodeId>, work: &mut Work) -> Result<Self, Undecided> {
-        let (keywords, choices, excluded) = Default::default();
-        Self { types: ANY, keywords, choices, excluded }.and(schema, nodes, work)
-    }
-
-    fn and(
-        &self,
-        schema: &'a JsonSchema,
-        mut nodes: Vec<NodeId>,
-        work: &mut Work,
-    ) -> Result<Self, Undecided> {
-        work.spend(1 + self.keywords.len() + self.excluded.len())?;
-        let (mut facts, mut seen) = (self.clone(), BTreeSet::new());
-        while let Some(node) = nodes.pop() {
-            if !seen.insert(node) {
-                continue;
-            }
-            for keyword in &schema.nodes[node] {
-                work.spend(keyword.weight)?;
-                match &keyword.rule {
-                    Rule::Never => facts.types &= !keyword.types,
-                    Rule::Enum(values) => {
-                        facts.types &= values.iter().fold(0, |types, value| types | type_of(value))
-                    }
-                    Rule::AllOf => nodes.extend(&keyword.children),
-                    Rule::AnyOf | Rule::OneOf => facts.choices.push(keyword),
-                    _ => {}
-                }
-                facts.keywords.push(keyword);
-            }
-        }
-        Ok(facts)
-    }
-
-    /// Returns the possible values, if they are listed.
-    fn values(&self) -> Option<&'a [Json<'static>]> {
-        self.keywords.iter().find_map(|keyword| match &keyword.rule {
-            Rule::Enum(values) => Some(values.as_slice()),
-            _ => None,
-        })
-    }
-
-    fn required(&self) -> impl Iterator<Item = &'a String> {
-        self.keywords.iter().flat_map(|keyword| match &keyword.rule {
-            Rule::Required(names) => names.as_slice(),
-            _ => &[],
-        })
-    }
-
-    /// Returns the subschemas that a property satisfies.
-    fn property(&self, name: &str, work: &mut Work) -> Result<Vec<NodeId>, Undecided> {
-        let mut nodes = Vec::new();
-        self.keywords.iter().try_for_each(|keyword| keyword.property(name, &mut nodes, work))?;
-        Ok(nodes)
-    }
-
-    /// Returns the child at `index`, or the last child, of each keyword with this rule.
-    fn children(&self, rule: &Rule, index: usize) -> Vec<NodeId> {
-        self.keywords
-            .iter()
-            .filter(|known| known.rule == *rule)
-            .map(|known| known.item(index))
-            .collect()
-    }
-
-    fn weight(&self) -> usize {
-        1 + self.keywords.iter().map(|keyword| keyword.weight).sum::<usize>()
-    }
+/// A pair that must be compatible.
+struct Task<'a> {
+    pair: Pair<'a>,
+    /// The index of the task that requires this one, and the step from its path.
+    origin: (usize, Option<&'a str>),
+    is_done: bool,
 }
 
 struct Comparison<'a> {
-    reader: &'a JsonSchema,
-    writer: &'a JsonSchema,
-    /// The arguments of [`Self::accepts`] that are proven or in progress, which ends the recursion of recursive schemas.
-    assumed: BTreeSet<(NodeId, Vec<NodeId>)>,
-    /// The entries of `assumed` in order. A failure withdraws the later ones, which may depend on it.
-    history: Vec<(NodeId, Vec<NodeId>)>,
+    policy: Policy,
+    /// A queue, so that only nested combinations recurse, and a discriminator fails before deeper properties are compared.
+    tasks: Vec<Task<'a>>,
+    /// The pairs of `tasks`. Each is compared once, which ends the recursion of recursive schemas.
+    assumed: BTreeSet<Pair<'a>>,
+    /// The pairs whose trial has failed.
+    refuted: BTreeSet<Pair<'a>>,
+    /// The index of the task in progress.
+    current: usize,
+    /// Whether a failure only rules out one branch, and is not reported.
+    is_trial: bool,
+    has_failed: bool,
     report: Report<'a>,
 }
 
 impl<'a> Comparison<'a> {
-    /// Returns whether `reader` accepts every value that satisfies all of `writers`.
-    fn accepts(&mut self, reader: NodeId, mut writers: Vec<NodeId>) -> Result<bool, Undecided> {
-        self.report.work.spend(4 + writers.len())?;
-        writers.sort_unstable();
-        writers.dedup();
-        if self.reader.nodes[reader].is_empty() || !self.assumed.insert((reader, writers.clone())) {
-            return Ok(true);
-        }
-        let before = self.history.len();
-        self.history.push((reader, writers.clone()));
-        if any(&writers, |writer| self.are_equal(&[reader], &[*writer]))? {
-            return Ok(true);
-        }
-        let facts = Facts::new(self.writer, writers, &mut self.report.work)?;
-        let result = self.cases(reader, facts)?;
-        if !result {
-            for entry in self.history.drain(before..) {
-                self.assumed.remove(&entry);
-            }
-        }
-        Ok(result)
-    }
-
-    /// Like [`Self::node`], but considers each branch of the writer's choices separately if necessary.
-    fn cases(&mut self, reader: NodeId, mut facts: Facts<'a>) -> Result<bool, Undecided> {
-        let before = self.report.found.len();
-        if self.node(reader, &facts)? {
-            return Ok(true);
-        }
-        let Some(choice) = facts.choices.pop() else { return Ok(false) };
-        self.report.found.truncate(before);
-        self.report.work.enter()?;
-        let result = all(&choice.children, |branch| {
-            let mut facts = facts.and(self.writer, vec![*branch], &mut self.report.work)?;
-            if choice.rule == Rule::OneOf {
-                self.report.work.spend(choice.weight)?;
-                facts.excluded.extend(choice.children.iter().filter(|other| *other != branch));
-            }
-            self.cases(reader, facts)
-        });
-        self.report.work.leave();
-        result
-    }
-
-    fn node(&mut self, reader: NodeId, facts: &Facts<'a>) -> Result<bool, Undecided> {
-        self.report.work.spend(facts.weight())?;
-        let before = self.report.found.len();
-        self.report.work.enter()?;
-        let mut result = true;
-        for keyword in &self.reader.nodes[reader] {
-            self.report.work.spend(keyword.weight + facts.weight())?;
-            result &= keyword.types & facts.types == 0
-                || any(&facts.keywords, |known| self.implies(known, keyword))?
-                || self.keyword(keyword, facts)?;
-            if !result && keyword.rule == Rule::Never {
-                break;
-            }
-        }
-        self.report.work.leave();
-        let Some(values) = facts.values().filter(|_| !result) else { return Ok(result) };
-        self.report.found.truncate(before);
-        all(values.iter().filter(|value| type_of(value) & facts.types != 0), |value| {
-            if Validator::new(self.reader, &mut self.report.work).node(reader, value)? {
-                return Ok(true);
-            }
-            let message =
-                format!("the reader does not accept the writer's value {}", value.print(false));
-            self.report.reject("ENUM_ARRAY_NARROWED", &message)
-        })
-    }
-
-    /// Returns whether one keyword of the writer is at least as strict as a keyword of the reader.
-    fn implies(&mut self, known: &Keyword, keyword: &Keyword) -> Result<bool, Undecided> {
-        Ok(match (&known.rule, &keyword.rule) {
-            _ if known.types != keyword.types => false,
-            (Rule::Bound(known), Rule::Bound(bound)) => {
-                known == bound || (known.is_max == bound.is_max && bound.allows(known.limit))
-            }
-            (Rule::MultipleOf(known), Rule::MultipleOf(unit)) => known.is_multiple_of(*unit),
-            // Its meaning depends on the other keywords of its node.
-            (Rule::Unevaluated, _) => false,
-            (left, right) => left == right && self.are_equal(&keyword.children, &known.children)?,
-        })
-    }
-
-    fn keyword(&mut self, keyword: &'a Keyword, facts: &Facts<'a>) -> Result<bool, Undecided> {
-        let rule = match &keyword.rule {
-            Rule::AllOf => return all(&keyword.children, |child| self.node(*child, facts)),
-            Rule::Properties { .. } => return self.properties(keyword, facts),
-            Rule::PropertyNames => {
-                return self.within("*", keyword.last(), facts.children(&keyword.rule, 0));
-            }
-            Rule::Items => {
-                let lists = facts.keywords.iter().filter(|known| known.rule == Rule::Items);
-                let count = lists
-                    .fold(keyword.children.len(), |count, known| count.max(known.children.len()));
-                self.report.work.spend(count * facts.keywords.len())?;
-                return all(0..count, |index| {
-                    self.within("[]", keyword.item(index), facts.children(&Rule::Items, index))
-                });
-            }
-            Rule::Required(names) => {
-                let known: BTreeSet<_> = facts.required().collect();
-                return all(names.iter().filter(|name| !known.contains(name)), |name| {
-                    self.reject_property(
-                        name,
-                        "REQUIRED_ATTRIBUTE_ADDED",
-                        "the reader requires this property, but the writer does not",
-                    )
-                });
-            }
-            Rule::Dependent(name) => {
-                let work = &mut self.report.work;
-                let is_forbidden =
-                    Facts::new(self.writer, facts.property(name, work)?, work)?.types == 0;
-                let mut facts = facts.and(self.writer, facts.children(&keyword.rule, 0), work)?;
-                facts.types &= OBJECT;
-                return Ok(is_forbidden || self.node(keyword.last(), &facts)?);
-            }
-            Rule::AnyOf | Rule::OneOf if self.choice(keyword, facts)? => return Ok(true),
-            Rule::Not if self.excludes(keyword.last(), facts)? => return Ok(true),
-            Rule::Bound(bound)
-                if keyword.types != NUMBER && !bound.is_max && bound.allows(Number::Integer(0)) =>
-            {
-                return Ok(true);
-            }
-            Rule::MultipleOf(unit)
-                if facts.types & FRACTION == 0 && Number::Integer(1).is_multiple_of(*unit) =>
-            {
-                return Ok(true);
-            }
-            Rule::Never if keyword.types == ANY => {
-                return self.report.reject(
-                    "REMOVED_FROM_CLOSED_CONTENT_MODEL",
-                    "the writer allows a value here, but the reader does not",
-                );
-            }
-            Rule::Never if facts.types & !keyword.types == 0 => "TYPE_CHANGED",
-            Rule::Never => "TYPE_NARROWED",
-            Rule::AnyOf | Rule::OneOf => "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
-            _ => "CONSTRAINT_ADDED_OR_NARROWED",
-        };
-        self.report.reject(
-            rule,
-            &format!("the reader's \"{}\" may reject values that the writer allows", keyword.name),
-        )
-    }
-
-    fn properties(&mut self, keyword: &'a Keyword, facts: &Facts<'a>) -> Result<bool, Undecided> {
-        let all_names: BTreeSet<_> =
-            facts.keywords.iter().copied().chain([keyword]).flat_map(names).collect();
-        let mut result = true;
-        for name in all_names {
-            let (mut readers, before) = (Vec::new(), self.report.found.len());
-            keyword.property(name, &mut readers, &mut self.report.work)?;
-            let writers = facts.property(name, &mut self.report.work)?;
-            if all(readers, |reader| self.within(name, reader, writers.clone()))? {
-                continue;
-            }
-            result = false;
-            let is_new =
-                facts.keywords.iter().all(|known| names(known).binary_search(name).is_err());
-            if is_new && writers.iter().all(|writer| self.writer.nodes[*writer].is_empty()) {
-                self.report.found.truncate(before);
-                let message = "the reader restricts this property, but the writer allows any value for it, because it does not set \"additionalProperties\" to false";
-                self.reject_property(name, "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", message)?;
-            }
-        }
-        // Any other property falls under a pattern of the writer, or is one of its additional properties.
-        let known =
-            facts.keywords.iter().find(|known| matches!(known.rule, Rule::Properties { .. }));
-        let (readers, writers) =
-            (unnamed(keyword), known.map_or(vec![(None, ABSENT)], |known| unnamed(known)));
-        self.report.work.spend(keyword.weight * writers.len())?;
-        for (pattern, reader) in &readers {
-            let is_shared = writers.iter().any(|(other, _)| other == pattern);
-            for (other, writer) in &writers {
-                let is_relevant = match pattern {
-                    _ if other == pattern => true,
-                    Some(_) => !is_shared,
-                    None => readers.iter().all(|(own, _)| own != other),
-                };
-                result &= !is_relevant || self.within("*", *reader, vec![*writer])?;
-            }
-        }
-        Ok(result)
-    }
-
-    /// Returns whether a branch accepts the values of each type and, for `oneOf`, no other branch does.
-    fn choice(&mut self, keyword: &Keyword, facts: &Facts<'a>) -> Result<bool, Undecided> {
-        let before = self.report.found.len();
-        all(
-            (0..Types::BITS).map(|bit| facts.types & (1 << bit)).filter(|types| *types != 0),
-            |types| {
-                let facts =
-                    Facts { types, ..facts.and(self.writer, Vec::new(), &mut self.report.work)? };
-                let mut candidates = Vec::new();
-                for branch in &keyword.children {
-                    if !self.excludes(*branch, &facts)? {
-                        candidates.push(*branch);
-                    }
-                }
-                let is_ambiguous = keyword.rule == Rule::OneOf && candidates.len() > 1;
-                let result = !is_ambiguous && any(candidates, |branch| self.node(branch, &facts))?;
-                if result {
-                    self.report.found.truncate(before);
-                }
-                Ok(result)
-            },
-        )
-    }
-
-    /// Returns whether `reader` rejects every value with these facts.
-    fn excludes(&mut self, reader: NodeId, facts: &Facts<'a>) -> Result<bool, Undecided> {
-        Ok(self.are_disjoint(vec![reader], facts, 0)?
-            || any(&facts.excluded, |writer| self.are_equal(&[reader], &[*writer]))?)
-    }
-
-    fn are_disjoint(
+    fn compare(
         &mut self,
-        readers: Vec<NodeId>,
-        facts: &Facts<'a>,
-        depth: usize,
+        writer: &'a JsonSchema,
+        reader: &'a JsonSchema,
     ) -> Result<bool, Undecided> {
-        self.report.work.spend(facts.weight())?;
-        let own = Facts::new(self.reader, readers, &mut self.report.work)?;
-        match (own.types & facts.types, own.values(), facts.values()) {
-            (0, ..) => Ok(true),
-            (_, Some(left), Some(right)) => {
-                Ok(left.iter().all(|value| right.binary_search(value).is_err()))
+        let work = &mut self.report.work;
+        let pair = (Shape::of(writer, ROOT, work)?, Shape::of(reader, ROOT, work)?);
+        self.run(pair)
+    }
+
+    /// Compares a pair and all pairs that it requires.
+    fn run(&mut self, pair: Pair<'a>) -> Result<bool, Undecided> {
+        let mut next = self.tasks.len();
+        self.require(None, pair)?;
+        while !(self.is_trial && self.has_failed)
+            && let Some(task) = self.tasks.get_mut(next)
+        {
+            if !std::mem::replace(&mut task.is_done, true) {
+                let pair = task.pair;
+                self.current = next;
+                self.shapes(pair)?;
             }
-            (OBJECT, ..) if depth < DISCRIMINATOR_DEPTH => {
-                any(own.required().chain(facts.required()), |name| {
-                    let work = &mut self.report.work;
-                    let readers = own.property(name, work)?;
-                    let facts = Facts::new(self.writer, facts.property(name, work)?, work)?;
-                    self.are_disjoint(readers, &facts, depth + 1)
-                })
-            }
-            _ => Ok(false),
+            next += 1;
         }
+        Ok(!self.has_failed)
     }
 
-    /// Returns whether two lists of subschemas have the same keywords at every level.
-    fn are_equal(&mut self, readers: &[NodeId], writers: &[NodeId]) -> Result<bool, Undecided> {
-        let (mut pending, mut seen) = (vec![(readers, writers)], BTreeSet::new());
-        while let Some((readers, writers)) = pending.pop() {
-            self.report.work.spend(1)?;
-            if readers.len() != writers.len() {
-                return Ok(false);
-            }
-            for (reader, writer) in readers.iter().zip(writers).filter(|pair| seen.insert(*pair)) {
-                let (left, right) = (&self.reader.nodes[*reader], &self.writer.nodes[*writer]);
-                if left.len() != right.len() || (*reader == ABSENT) != (*writer == ABSENT) {
-                    return Ok(false);
-                }
-                for (left, right) in left.iter().zip(right) {
-                    self.report.work.spend(left.weight)?;
-                    if left.types != right.types || left.rule != right.rule {
-                        return Ok(false);
-                    }
-                    pending.push((&left.children, &right.children));
-                }
+    fn require(&mut self, step: Option<&'a str>, pair: Pair<'a>) -> Result<(), Undecided> {
+        self.report.work.spend(4)?;
+        if self.assumed.insert(pair) {
+            self.tasks.push(Task { pair, origin: (self.current, step), is_done: false });
+        }
+        Ok(())
+    }
+
+    /// Returns whether a pair is compatible, without reporting why it is not.
+    fn trial(&mut self, pair: Pair<'a>) -> Result<bool, Undecided> {
+        self.report.work.enter()?;
+        let (start, outer) = (self.tasks.len(), (self.current, self.is_trial, self.has_failed));
+        (self.is_trial, self.has_failed) = (true, false);
+        let is_compatible = !self.refuted.contains(&pair) && self.run(pair)?;
+        if !is_compatible {
+            self.refuted.insert(pair);
+            // The later pairs may have relied on this one.
+            for task in self.tasks.drain(start..) {
+                self.assumed.remove(&task.pair);
             }
         }
-        Ok(true)
+        (self.current, self.is_trial, self.has_failed) = outer;
+        self.report.work.leave();
+        Ok(is_compatible)
     }
 
-    fn within(
+    /// Records an incompatibility of the current task, or of its property `step`.
+    fn reject(
         &mut self,
-        name: &'a str,
-        reader: NodeId,
-        writers: Vec<NodeId>,
-    ) -> Result<bool, Undecided> {
-        self.report.path.push(name);
-        let result = self.accepts(reader, writers);
-        self.report.path.pop();
-        result
-    }
-
-    fn reject_property(
-        &mut self,
-        name: &'a str,
+        step: Option<&'a str>,
         rule: &'static str,
         message: &str,
-    ) -> Result<bool, Undecided> {
-        self.report.path.push(name);
-        let result = self.report.reject(rule, message);
-        self.report.path.pop();
-        result
+    ) -> Result<(), Undecided> {
+        self.has_failed = true;
+        if self.is_trial {
+            return Ok(());
+        }
+        let origins = std::iter::successors(Some((self.current, step)), |(task, _)| {
+            (*task > 0).then(|| self.tasks[*task].origin)
+        });
+        let steps: Vec<_> = origins.map(|(_, step)| step).collect();
+        self.report.work.spend(steps.len())?;
+        self.report.path = steps.into_iter().rev().flatten().collect();
+        self.report.reject(rule, message).map(drop)
     }
-}
 
-fn names(keyword: &Keyword) -> &[String] {
-    if let Rule::Properties { names, .. } = &keyword.rule { names } else { &[] }
-}
+    fn shapes(&mut self, (writer, reader): Pair<'a>) -> Result<(), Undecided> {
+        let work = &mut self.report.work;
+        let candidates: Vec<_> = match (writer.combination(work)?, reader.combination(work)?) {
+            (Some(writers), Some(readers)) => return self.combinations(&writers, &readers),
+            (None, Some(readers)) if readers.is_single() || !readers.is_all() => {
+                readers.branches.into_iter().map(|branch| (writer, branch)).collect()
+            }
+            (Some(writers), None) if writers.is_single() || writers.is_all() => {
+                writers.branches.into_iter().map(|branch| (branch, reader)).collect()
+            }
+            (None, None) if writer.kind() == reader.kind() => return self.keywords(writer, reader),
+            _ => Vec::new(),
+        };
+        // Kafka Connect has changed the JSON type of its decimals.
+        let are_bytes = writer.node().is_connect_bytes && reader.node().is_connect_bytes;
+        if writer.form == Form::Nothing || reader.form == Form::Any || are_bytes {
+            return Ok(());
+        }
+        for pair in candidates {
+            if self.trial(pair)? {
+                return Ok(());
+            }
+        }
+        let message =
+            format!("the writer has {}, but the reader has {}", writer.kind(), reader.kind());
+        self.reject(None, "TYPE_CHANGED", &message)
+    }
 
-/// Returns the subschema of each pattern and, without a pattern, that of the additional properties.
-fn unnamed(keyword: &Keyword) -> Vec<(Option<&Pattern>, NodeId)> {
-    let Rule::Properties { names, patterns } = &keyword.rule else { return Vec::new() };
-    patterns
-        .iter()
-        .map(Some)
-        .chain([None])
-        .zip(keyword.children[names.len()..].iter().copied())
-        .collect()
+    fn combinations(
+        &mut self,
+        writer: &Combination<'a>,
+        reader: &Combination<'a>,
+    ) -> Result<(), Undecided> {
+        let (before, after) = (writer.branches.len(), reader.branches.len());
+        let is_wider = writer.keyword == reader.keyword
+            || reader.keyword == "anyOf"
+            || (writer.is_single() && (reader.is_single() || !reader.is_all()))
+            || (reader.is_single() && writer.is_all());
+        let rule = if !is_wider {
+            "COMBINED_TYPE_CHANGED"
+        } else if before < after && reader.is_all() {
+            "PRODUCT_TYPE_EXTENDED"
+        } else if before > after && !writer.is_all() {
+            "SUM_TYPE_NARROWED"
+        } else {
+            return self.pair_up(&writer.branches, &reader.branches);
+        };
+        let message = format!(
+            "the writer has {} of {before} subschemas, but the reader has {} of {after}",
+            writer.keyword, reader.keyword
+        );
+        self.reject(None, rule, &message)
+    }
+
+    /// Requires that each branch of the shorter list has its own compatible branch in the other list.
+    fn pair_up(&mut self, writers: &[Shape<'a>], readers: &[Shape<'a>]) -> Result<(), Undecided> {
+        let is_swapped = writers.len() > readers.len();
+        let pair = |short: usize, long: usize| {
+            if is_swapped {
+                (writers[long], readers[short])
+            } else {
+                (writers[short], readers[long])
+            }
+        };
+        let mut owners = vec![None; writers.len().max(readers.len())];
+        for short in 0..writers.len().min(readers.len()) {
+            if self.assign(short, &pair, &mut owners, &mut BTreeSet::new())? {
+                continue;
+            }
+            let message = "a subschema has no compatible counterpart";
+            self.reject(None, "COMBINED_TYPE_SUBSCHEMAS_CHANGED", message)?;
+            // The likely counterpart reveals the field that has changed.
+            let free = (0..owners.len()).filter(|long| owners[*long].is_none());
+            let likely = free.map(|long| pair(short, long)).find(|it| it.0.kind() == it.1.kind());
+            return likely.map_or(Ok(()), |pair| self.require(None, pair));
+        }
+        Ok(())
+    }
+
+    /// Finds a counterpart for the branch `short`, and moves other branches if necessary (Kuhn's algorithm).
+    fn assign(
+        &mut self,
+        short: usize,
+        pair: &dyn Fn(usize, usize) -> Pair<'a>,
+        owners: &mut [Option<usize>],
+        visited: &mut BTreeSet<usize>,
+    ) -> Result<bool, Undecided> {
+        // Most branches keep their order, so the free ones come first.
+        for is_free in [true, false] {
+            self.report.work.spend(1 + owners.len() / 64)?;
+            for long in 0..owners.len() {
+                if owners[long].is_none() != is_free
+                    || visited.contains(&long)
+                    || !self.trial(pair(short, long))?
+                {
+                    continue;
+                }
+                visited.insert(long);
+                self.report.work.enter()?;
+                let is_vacated = owners[long]
+                    .map_or(Ok(true), |owner| self.assign(owner, pair, owners, visited))?;
+                self.report.work.leave();
+                if is_vacated {
+                    owners[long] = Some(short);
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
 }

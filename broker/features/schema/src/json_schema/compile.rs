@@ -2,23 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::resolve::{Address, Resolver};
+use super::resolve::{Address, Resolver, ScopeId};
 use super::{
-    ABSENT, ANY, ARRAY, BOOLEAN, Bound, INTEGER, JsonSchema, Keyword, NULL, NUMBER, NodeId, OBJECT,
-    Pattern, Rule, STRING, Types,
+    ABSENT, ANY, ARRAY, Bound, JsonSchema, Keyword, NUMBER, Node, NodeId, OBJECT, Pattern, Rule,
+    STRING, TYPES, Types,
 };
 use crate::document::{Json, Member};
+use crate::work::abbreviate;
 use crate::{Budget, SchemaError};
 
-const TYPES: [(&str, Types); 7] = [
-    ("null", NULL),
-    ("boolean", BOOLEAN),
-    ("integer", INTEGER),
-    ("number", NUMBER),
-    ("string", STRING),
-    ("array", ARRAY),
-    ("object", OBJECT),
-];
+/// The estimated memory of a node without its keywords, and of a unit of [`Json::weight`].
+const NODE_BYTES: usize = 64;
+
+/// The most subschemas that may apply to one value within each other, which is half the limit of the recursion.
+const CHAIN_MAX: usize = 100;
 
 /// The keywords for a lower and an upper bound.
 const BOUNDS: [([&str; 2], Types); 5] = [
@@ -37,57 +34,59 @@ impl JsonSchema {
         references: &[(&str, &Json<'_>)],
         budget: &mut Budget,
     ) -> Result<Self, SchemaError> {
-        let mut resolver = Resolver::default();
-        for (name, document) in references {
-            resolver.add(name, document, budget)?;
-        }
-        resolver.add("", root, budget)?;
-        let (ids, patterns, pending, keywords) = Default::default();
-        let nodes = vec![Vec::new()];
         let mut compiler = Compiler {
-            resolver,
+            resolver: Resolver::new(root, references, budget)?,
             budget,
-            root,
-            nodes,
-            ids,
-            patterns,
-            pending,
+            nodes: vec![Node { is_true: true, ..Node::default() }],
+            ids: BTreeMap::new(),
+            patterns: BTreeMap::new(),
+            pending: Vec::new(),
             json: root,
             draft: 0,
-            keywords,
+            scope: 0,
+            keywords: Vec::new(),
         };
         compiler.node(root);
-        while let Some((id, json)) = compiler.pending.pop() {
-            (compiler.json, compiler.draft) = (json, compiler.resolver.draft(json));
-            compiler.compile()?;
-            compiler.keywords.shrink_to_fit();
-            compiler.budget.charge(size_of_val(compiler.keywords.as_slice()))?;
-            compiler.nodes[id] = std::mem::take(&mut compiler.keywords);
+        while let Some((id, json, scope)) = compiler.pending.pop() {
+            compiler.nodes[id] = compiler.compile(json, scope)?;
         }
-        let nodes = compiler.nodes;
-        let has_unevaluated =
-            nodes.iter().flatten().any(|keyword| keyword.rule == Rule::Unevaluated);
-        Ok(Self { nodes, has_unevaluated, title: root.text("title").map(str::to_owned) })
+        let Compiler { nodes, patterns, .. } = compiler;
+        let mut keywords = nodes.iter().flat_map(|node| &node.keywords);
+        Ok(Self {
+            has_unevaluated: keywords.any(|keyword| matches!(keyword.rule, Rule::Unevaluated)),
+            title: root.text("title").map(str::to_owned),
+            problem: problem(&nodes, &patterns),
+            nodes,
+        })
     }
 }
 
 struct Compiler<'a> {
     resolver: Resolver<'a>,
     budget: &'a mut Budget,
-    root: &'a Json<'a>,
-    nodes: Vec<Vec<Keyword>>,
-    ids: BTreeMap<Address<'a>, NodeId>,
+    nodes: Vec<Node>,
+    /// A subschema has a node for each scope that reaches it, so that dynamic references need no state in a validation.
+    ids: BTreeMap<(Address<'a>, ScopeId), NodeId>,
     patterns: BTreeMap<&'a str, Pattern>,
-    pending: Vec<(NodeId, &'a Json<'a>)>,
-    /// The subschema that is being compiled. `draft` and `keywords` belong to it.
+    pending: Vec<(NodeId, &'a Json<'a>, ScopeId)>,
+    /// The subschema that is being compiled. The remaining fields belong to it.
     json: &'a Json<'a>,
     draft: u16,
+    scope: ScopeId,
     keywords: Vec<Keyword>,
 }
 
 impl<'a> Compiler<'a> {
-    fn compile(&mut self) -> Result<(), SchemaError> {
-        match self.json {
+    fn compile(&mut self, json: &'a Json<'a>, outer: ScopeId) -> Result<Node, SchemaError> {
+        let address: Address<'a> = json;
+        if self.ids.range((address, 0)..=(address, ScopeId::MAX)).nth(1).is_some() {
+            self.budget.charge(NODE_BYTES * json.weight())?;
+        }
+        let dialect = self.resolver.dialect(json);
+        self.json = json;
+        self.draft = dialect.draft;
+        self.scope = self.resolver.enter(outer, json, self.budget)?;
+        match json {
             Json::Bool(true) => {}
             Json::Bool(false) => self.add("false", ANY, Rule::Never, Vec::new()),
             Json::Object(_) if self.draft <= 7 && self.get("$ref").is_some() => {
@@ -100,24 +99,34 @@ impl<'a> Compiler<'a> {
                 self.arrays()?;
                 self.references()?;
                 self.combinations()?;
-                self.unevaluated();
+                self.add_parent("unevaluatedProperties", OBJECT, Rule::Unevaluated);
+                self.add_parent("unevaluatedItems", ARRAY, Rule::Unevaluated);
             }
             other => return Err(SchemaError::NotASchema(other.print(false))),
         }
-        Ok(())
+        let mut keywords = std::mem::take(&mut self.keywords);
+        if dialect.lacks_validation {
+            keywords.retain(|it| !it.children.is_empty() && it.name != "dependentRequired");
+        }
+        keywords.shrink_to_fit();
+        self.budget.charge(NODE_BYTES + size_of_val(keywords.as_slice()))?;
+        Ok(Node {
+            keywords,
+            is_true: matches!(json, Json::Bool(true)),
+            has_default: json.get("default").is_some(),
+            is_connect_bytes: json.text("connect.type") == Some("bytes"),
+        })
     }
 
     fn references(&mut self) -> Result<(), SchemaError> {
         for name in ["$ref", "$recursiveRef", "$dynamicRef"] {
             let Some(reference) = self.read(name, Json::as_str)? else { continue };
-            let target = self.resolver.resolve(self.json, reference);
-            let mut target = target.ok_or_else(|| SchemaError::Undefined(reference.to_owned()))?;
+            let mut target = self.resolver.resolve(self.json, reference, self.budget)?;
             if name != "$ref" {
-                target =
-                    self.resolver.dynamic_override(self.root, reference, target).unwrap_or(target);
+                target = self.resolver.dynamic_target(self.scope, reference, target);
             }
             let children = vec![self.node(target)];
-            self.add(name, ANY, Rule::AllOf, children);
+            self.add(name, ANY, Rule::Reference, children);
         }
         Ok(())
     }
@@ -149,11 +158,7 @@ impl<'a> Compiler<'a> {
                     None => continue,
                     // In draft 4, these keywords are flags for `minimum` and `maximum`.
                     Some(Json::Bool(_)) if names == EXCLUSIVE => continue,
-                    Some(json @ Json::Number(limit))
-                        if types == NUMBER || json.as_count().is_some() =>
-                    {
-                        *limit
-                    }
+                    Some(Json::Number(limit)) => *limit,
                     Some(_) => return Err(self.invalid(name)),
                 };
                 let has_flag =
@@ -168,7 +173,7 @@ impl<'a> Compiler<'a> {
         }
         match self.get("multipleOf") {
             None => {}
-            Some(Json::Number(unit)) if unit.float() > 0.0 => {
+            Some(Json::Number(unit)) => {
                 self.add("multipleOf", NUMBER, Rule::MultipleOf(*unit), Vec::new())
             }
             Some(_) => return Err(self.invalid("multipleOf")),
@@ -187,13 +192,18 @@ impl<'a> Compiler<'a> {
         let names = named.iter().map(|member| member.key.to_string()).collect();
         let patterns =
             matched.iter().map(|member| self.pattern(&member.key)).collect::<Result<_, _>>()?;
-        self.add("properties", OBJECT, Rule::Properties { names, patterns }, children);
+        // Even an empty `properties` makes the subschema an object in comparisons.
+        if children != [ABSENT] || self.get("properties").is_some() {
+            let rule = Rule::Properties { names, patterns };
+            self.keywords.push(keyword("properties", OBJECT, rule, children));
+        }
         self.add_parent("propertyNames", OBJECT, Rule::PropertyNames);
         for name in ["dependencies", "dependentRequired", "dependentSchemas"] {
             for Member { key, value, .. } in self.members(name)? {
                 let child = match required(value) {
                     Some(rule) => {
-                        self.nodes.push(vec![keyword(name, OBJECT, rule, Vec::new())]);
+                        let keywords = vec![keyword(name, OBJECT, rule, Vec::new())];
+                        self.nodes.push(Node { keywords, ..Node::default() });
                         self.nodes.len() - 1
                     }
                     None => self.node(value),
@@ -214,10 +224,11 @@ impl<'a> Compiler<'a> {
         self.add("items", ARRAY, Rule::Items, children);
         let min = self.read("minContains", Json::as_count)?.unwrap_or(1);
         let max = self.read("maxContains", Json::as_count)?.unwrap_or(usize::MAX);
+        let counts = (self.draft >= 2019).then_some((min, max));
         self.add_parent(
             "contains",
             ARRAY,
-            Rule::Contains { min, max, evaluates: self.draft >= 2020 },
+            Rule::Contains { counts, evaluates: self.draft >= 2020 },
         );
         match self.get("uniqueItems") {
             None | Some(Json::Bool(false)) => {}
@@ -231,7 +242,10 @@ impl<'a> Compiler<'a> {
         for (name, rule) in [("allOf", Rule::AllOf), ("anyOf", Rule::AnyOf), ("oneOf", Rule::OneOf)]
         {
             if let Some(branches) = self.read(name, Json::as_array)? {
-                let children = branches.iter().map(|branch| self.node(branch)).collect();
+                // Equal branches share a node, because they count as one in comparisons.
+                let mut known = BTreeMap::new();
+                let node = |branch| *known.entry(branch).or_insert_with(|| self.node(branch));
+                let children = branches.iter().map(node).collect();
                 self.add(name, ANY, rule, children);
             }
         }
@@ -241,24 +255,6 @@ impl<'a> Compiler<'a> {
             self.add("if", ANY, Rule::If, children.into());
         }
         Ok(())
-    }
-
-    fn unevaluated(&mut self) {
-        for (name, types) in [("unevaluatedProperties", OBJECT), ("unevaluatedItems", ARRAY)] {
-            let child = self.child(name);
-            let mut parents = self
-                .keywords
-                .iter_mut()
-                .filter(|other| other.types & types != 0 && !other.children.is_empty());
-            match (parents.next(), parents.next()) {
-                // Here the keyword equals `additionalProperties` or `additionalItems`, which can be compared precisely.
-                (Some(only), None) if only.types == types && only.last() == ABSENT => {
-                    only.children.pop();
-                    only.children.push(child);
-                }
-                _ => self.add(name, types, Rule::Unevaluated, vec![child]),
-            }
-        }
     }
 
     /// Returns the value of a keyword, unless only later drafts define it.
@@ -309,9 +305,9 @@ impl<'a> Compiler<'a> {
 
     /// Returns the node of a subschema, which is compiled later.
     fn node(&mut self, json: &'a Json<'a>) -> NodeId {
-        *self.ids.entry(json).or_insert_with(|| {
-            self.pending.push((self.nodes.len(), json));
-            self.nodes.push(Vec::new());
+        *self.ids.entry((std::ptr::from_ref(json), self.scope)).or_insert_with(|| {
+            self.pending.push((self.nodes.len(), json, self.scope));
+            self.nodes.push(Node::default());
             self.nodes.len() - 1
         })
     }
@@ -331,6 +327,40 @@ impl<'a> Compiler<'a> {
             self.keywords.push(keyword(name, types, rule, children));
         }
     }
+}
+
+/// Returns the reason why some documents can be neither accepted nor rejected.
+fn problem(nodes: &[Node], patterns: &BTreeMap<&str, Pattern>) -> Option<String> {
+    if let Some(pattern) = patterns.values().find(|pattern| !pattern.is_supported()) {
+        return Some(format!(
+            "the pattern {:?} is invalid or too large, or uses a feature such as backreferences or atomic groups",
+            abbreviate(&pattern.source)
+        ));
+    }
+    let mut lengths = vec![None; nodes.len()];
+    (0..nodes.len()).any(|id| chain_length(nodes, id, 0, &mut lengths).is_none()).then(|| {
+        format!("its references form a cycle, or apply more than {CHAIN_MAX} levels to one value")
+    })
+}
+
+/// Returns the levels of subschemas that a node applies to its own value, or `None` if they exceed [`CHAIN_MAX`].
+fn chain_length(
+    nodes: &[Node],
+    id: NodeId,
+    depth: usize,
+    lengths: &mut [Option<usize>],
+) -> Option<usize> {
+    if lengths[id].is_none() && depth <= CHAIN_MAX {
+        let keywords = nodes[id].keywords.iter();
+        let same_value =
+            keywords.filter(|it| it.types == ANY || matches!(it.rule, Rule::Dependent(_)));
+        let length =
+            same_value.flat_map(|keyword| &keyword.children).try_fold(0, |longest, child| {
+                Some(chain_length(nodes, *child, depth + 1, lengths)?.max(longest))
+            })?;
+        lengths[id] = Some(length + 1);
+    }
+    lengths[id].filter(|length| *length <= CHAIN_MAX)
 }
 
 fn keyword(name: &'static str, types: Types, rule: Rule, children: Vec<NodeId>) -> Keyword {

@@ -1,95 +1,151 @@
-//! Matches the ECMAScript regular expressions of JSON Schema in linear time.
+//! Parses the ECMAScript regular expressions of JSON Schema, and the parts of Java's syntax that do not conflict with them.
 
+mod matcher;
+
+use std::str::Chars;
 use std::sync::Arc;
 
-use regex::{Regex, RegexBuilder};
+use fancy_regex::{Assertion, Expr, LookAround};
+use regex_syntax::hir::{self, HirKind};
 
 use crate::work::{Undecided, Work};
 use crate::{Budget, ValueError};
 
-/// The size limits that are tried in turn, because the library does not report the size of an expression.
-const SIZES: [usize; 4] = [4 << 10, 32 << 10, 256 << 10, 1 << 20];
-
 /// The estimated memory of a parsed Unicode class such as `\p{L}`.
-const CLASS_BYTES: usize = 16 << 10;
+const PROPERTY_BYTES: usize = 16 << 10;
+
+/// The estimated memory for each byte of an expression.
+const BYTES_PER_BYTE: usize = 128;
+
+/// The limit for the length of a class times the number of its brackets, because each nested class is merged separately.
+const CLASS_BYTES_MAX: usize = 32 << 10;
+
+const SURROGATE_PAIR_BYTES: usize = r"ud83d\ude00".len();
 
 /// The characters that `\s` matches.
-const SPACE: &str = r"\t-\r\p{Zs}\u2028\u2029\ufeff";
+const SPACE: &str =
+    "\t-\r \u{a0}\u{1680}\u{2000}-\u{200a}\u{2028}\u{2029}\u{202f}\u{205f}\u{3000}\u{feff}";
+
+/// The classes of Java that Unicode lacks or defines differently.
+const JAVA_CLASSES: [(&str, &str); 2] =
+    [("p{Punct}", "[[:punct:]]"), ("p{XDigit}", "[[:xdigit:]]")];
 
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
     pub(super) source: Arc<str>,
-    /// The expression and its size limit. A schema with an unsupported expression is still useful to clients, so only an
-    /// attempt to match fails.
-    compiled: Option<(Arc<Regex>, usize)>,
+    /// `None` if the expression is not supported. Its schema is still useful to clients.
+    root: Option<Arc<Term>>,
 }
 
-impl PartialEq for Pattern {
-    fn eq(&self, other: &Self) -> bool {
-        self.source == other.source
-    }
+#[derive(Debug)]
+enum Term {
+    Character(Class),
+    Assertion(Assertion),
+    Sequence(Vec<Term>),
+    Choice(Vec<Term>),
+    Repeat { child: Box<Term>, min: usize, max: usize },
+    Look { child: Box<Term>, is_ahead: bool, is_negated: bool },
+}
+
+#[derive(Debug)]
+struct Class {
+    /// The sorted, inclusive ranges.
+    ranges: Box<[(char, char)]>,
+    /// The case is folded while matching, because folding a large class takes milliseconds.
+    ignores_case: bool,
+    /// Whether `ranges` is the complement of the listed characters.
+    is_negated: bool,
 }
 
 impl Pattern {
     pub(super) fn new(source: &str, budget: &mut Budget) -> Result<Self, ValueError> {
-        let mut pattern = Self { source: source.into(), compiled: None };
-        let Some(translated) = translate(source) else { return Ok(pattern) };
-        let classes = source.matches(r"\p").count() + source.matches(r"\P").count();
-        for size in SIZES {
-            // The library builds an automaton and a cache for each direction.
-            budget.charge(6 * size + 128 * translated.len() + CLASS_BYTES * classes)?;
-            match RegexBuilder::new(&translated)
-                .size_limit(size)
-                .dfa_size_limit(2 * size)
-                .nest_limit(50)
-                .build()
-            {
-                Err(regex::Error::CompiledTooBig(_)) => {}
-                result => {
-                    pattern.compiled = result.ok().map(|regex| (Arc::new(regex), size));
-                    break;
-                }
-            }
-        }
-        Ok(pattern)
+        let translated = translate(source);
+        let properties = source.matches(r"\p").count() + source.matches(r"\P").count();
+        let bytes = translated.as_ref().map_or(source.len(), String::len);
+        budget.charge(BYTES_PER_BYTE * bytes + PROPERTY_BYTES * properties)?;
+        let root = translated.and_then(|text| term(&Expr::parse_tree(&text).ok()?.expr));
+        Ok(Self { source: source.into(), root: root.map(Arc::new) })
     }
 
+    pub(super) fn is_supported(&self) -> bool {
+        self.root.is_some()
+    }
+
+    /// Returns whether the expression matches any part of `text`.
     pub(super) fn matches(&self, text: &str, work: &mut Work) -> Result<bool, Undecided> {
-        let (regex, size) = self.compiled.as_ref().ok_or(Undecided(
-            "a pattern of the schema is invalid or too large, or uses lookaround, backreferences or flags; simplify it",
-        ))?;
-        // The states that are active at once grow with the text, up to the size of the expression.
-        work.spend(size / 4096 + text.len() * (1 + text.len() / 16).min(size / 256))?;
-        Ok(regex.is_match(text))
+        let root =
+            self.root.as_ref().ok_or(Undecided("a pattern is not supported; simplify it"))?;
+        matcher::is_match(root, text, work)
     }
 }
 
-/// Converts to the library's syntax. Returns `None` for flags, because case folding can take very long to compile.
+/// Returns `None` for constructs whose result depends on earlier choices, such as backreferences and atomic groups.
+fn term(expression: &Expr) -> Option<Term> {
+    let terms = |list: &[Expr]| list.iter().map(term).collect::<Option<Vec<_>>>();
+    let character = |ranges: &[(char, char)], ignores_case, is_negated| {
+        Term::Character(Class { ranges: ranges.into(), ignores_case, is_negated })
+    };
+    Some(match expression {
+        Expr::Empty => Term::Sequence(Vec::new()),
+        Expr::Any { newline: true, .. } => character(&[('\0', char::MAX)], false, false),
+        Expr::Any { .. } => character(&[('\0', '\t'), ('\x0b', char::MAX)], false, false),
+        Expr::Literal { val, casei } => {
+            let literal = val.parse().ok()?;
+            character(&[(literal, literal)], *casei, false)
+        }
+        Expr::Delegate { inner, casei } => {
+            character(&ranges(inner)?, *casei, inner.starts_with("[^"))
+        }
+        Expr::Assertion(
+            assertion @ (Assertion::StartText
+            | Assertion::EndText
+            | Assertion::EndTextIgnoreTrailingNewlines { .. }
+            | Assertion::StartLine { .. }
+            | Assertion::EndLine { .. }
+            | Assertion::WordBoundary
+            | Assertion::NotWordBoundary),
+        ) => Term::Assertion(*assertion),
+        Expr::Concat(list) => Term::Sequence(terms(list)?),
+        Expr::Alt(list) => Term::Choice(terms(list)?),
+        Expr::Group(child) => term(child)?,
+        Expr::Repeat { child, lo, hi, .. } if lo <= hi => {
+            Term::Repeat { child: Box::new(term(child)?), min: *lo, max: *hi }
+        }
+        Expr::LookAround(child, kind) => Term::Look {
+            child: Box::new(term(child)?),
+            is_ahead: matches!(kind, LookAround::LookAhead | LookAround::LookAheadNeg),
+            is_negated: matches!(kind, LookAround::LookAheadNeg | LookAround::LookBehindNeg),
+        },
+        _ => return None,
+    })
+}
+
+fn ranges(class: &str) -> Option<Vec<(char, char)>> {
+    if class.len().saturating_mul(class.matches('[').count()) > CLASS_BYTES_MAX {
+        return None;
+    }
+    match regex_syntax::parse(class).ok()?.kind() {
+        HirKind::Class(hir::Class::Unicode(class)) => {
+            Some(class.iter().map(|range| (range.start(), range.end())).collect())
+        }
+        HirKind::Class(class) if class.is_empty() => Some(Vec::new()),
+        HirKind::Literal(literal) => {
+            let only = std::str::from_utf8(&literal.0).ok()?.parse().ok()?;
+            Some(vec![(only, only)])
+        }
+        _ => None,
+    }
+}
+
+/// Converts to the syntax of the parser, whose escapes cover all of Unicode and whose classes have operators.
 fn translate(source: &str) -> Option<String> {
     let (mut out, mut characters, mut is_in_class) = (String::new(), source.chars(), false);
     while let Some(character) = characters.next() {
         match character {
-            '\\' => match characters.next()? {
-                'd' => out.push_str("[0-9]"),
-                'D' => out.push_str("[^0-9]"),
-                'w' => out.push_str("[[:word:]]"),
-                'W' => out.push_str("[[:^word:]]"),
-                's' => out.extend(["[", SPACE, "]"]),
-                'S' => out.extend(["[^", SPACE, "]"]),
-                'b' if is_in_class => out.push('\x08'),
-                'b' => out.push_str(r"(?-u:\b)"),
-                'B' => out.push_str(r"(?-u:\B)"),
-                'c' => out.push(char::from(u8::try_from(characters.next()?).ok()? % 32)),
-                literal @ ('<' | '>') => out.push(literal),
-                other => out.extend(['\\', other]),
-            },
-            '[' | '&' | '~' | '(' if is_in_class => out.extend(['\\', character]),
-            '(' if characters
-                .as_str()
-                .strip_prefix('?')
-                .is_some_and(|rest| !rest.starts_with([':', '<'])) =>
-            {
-                return None;
+            '\\' => escape(&mut characters, &mut out)?,
+            '[' | '&' | '~' if is_in_class => out.extend(['\\', character]),
+            '-' if is_in_class && out.ends_with('-') && !out.ends_with(r"\-") => {
+                out.push_str(r"\-")
             }
             _ => {
                 is_in_class = character == '[' || (is_in_class && character != ']');
@@ -98,4 +154,42 @@ fn translate(source: &str) -> Option<String> {
         }
     }
     Some(out)
+}
+
+/// Converts the escape that follows a backslash.
+fn escape(characters: &mut Chars<'_>, out: &mut String) -> Option<()> {
+    let text = characters.as_str();
+    if let Some((name, class)) = JAVA_CLASSES.iter().find(|(name, _)| text.starts_with(name)) {
+        out.push_str(class);
+        return characters.nth(name.len() - 1).map(drop);
+    }
+    if let Some(combined) = surrogate_pair(text) {
+        out.push(combined);
+        return characters.nth(SURROGATE_PAIR_BYTES - 1).map(drop);
+    }
+    let letter = characters.next()?;
+    match letter {
+        'd' => out.push_str("[0-9]"),
+        'D' => out.push_str("[^0-9]"),
+        'w' => out.push_str("[[:word:]]"),
+        'W' => out.push_str("[^[:word:]]"),
+        's' => out.extend(["[", SPACE, "]"]),
+        'S' => out.extend(["[^", SPACE, "]"]),
+        'c' => out.push(char::from(u8::try_from(characters.next()?).ok()? % 32)),
+        '0' if !characters.as_str().starts_with(|next: char| next.is_ascii_digit()) => {
+            out.push('\0')
+        }
+        '<' | '>' => out.push(letter),
+        // The parser would read these as hexadecimal digits.
+        'h' | 'H' => return None,
+        _ => out.extend(['\\', letter]),
+    }
+    Some(())
+}
+
+/// Decodes the start of `text` if it is an escaped pair of UTF-16 surrogates without the first backslash.
+fn surrogate_pair(text: &str) -> Option<char> {
+    let (high, low) = text.get(..SURROGATE_PAIR_BYTES)?.strip_prefix('u')?.split_once(r"\u")?;
+    let units = [u16::from_str_radix(high, 16).ok()?, u16::from_str_radix(low, 16).ok()?];
+    char::decode_utf16(units).next()?.ok().filter(|decoded| decoded.len_utf16() == 2)
 }

@@ -1,4 +1,6 @@
-//! Validates a JSON document in a number of steps that is proportional to its size.
+//! Validates a JSON document in a limited number of steps.
+
+use std::collections::BTreeMap;
 
 use super::{ABSENT, JsonSchema, Keyword, NodeId, ROOT, Rule, type_of};
 use crate::document::{Json, Number};
@@ -8,18 +10,30 @@ use crate::{Budget, ValueError};
 /// The limit for the estimated memory of a parsed document.
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 
-/// A validation may take this many steps, plus [`STEPS_PER_BYTE`] for each byte, up to [`STEPS_MAX`].
-const BASE_STEPS: usize = 1024;
-const STEPS_PER_BYTE: usize = 128;
+/// The steps that a validation may take. A small document can need many of them if its schema is large.
 const STEPS_MAX: usize = 20_000_000;
+
+/// The result of a reference is kept if it took this many steps. Keeping it costs as many, which bounds the memory.
+const KEPT_STEPS: usize = 256;
 
 impl JsonSchema {
     pub(crate) fn validate(&self, bytes: &[u8]) -> Result<(), ValueError> {
         let text = std::str::from_utf8(bytes)
             .map_err(|_| ValueError::Malformed("the value is not valid UTF-8"))?;
-        let value = Json::parse(text, &mut Budget::new(DOCUMENT_BYTES_MAX))?;
-        let mut work = Work::new(STEPS_MAX.min(BASE_STEPS + STEPS_PER_BYTE * bytes.len()));
-        let mut validator = Validator::new(self, &mut work);
+        let mut budget = Budget::new(DOCUMENT_BYTES_MAX);
+        let value = Json::parse(text, &mut budget).map_err(|error| match error {
+            // The limits of the parser are errors in the data, and all others are errors in the syntax.
+            ValueError::InvalidJson(error) if !error.is_data() => ValueError::InvalidJson(error),
+            _ => ValueError::Undecided("the document has too many values or levels"),
+        })?;
+        let mut validator = Validator {
+            schema: self,
+            work: Work::new(STEPS_MAX),
+            evaluated: Vec::new(),
+            failed: None,
+            path: Vec::new(),
+            results: BTreeMap::new(),
+        };
         if validator.node(ROOT, &value)? {
             return Ok(());
         }
@@ -42,27 +56,29 @@ impl JsonSchema {
     }
 }
 
-pub(super) struct Validator<'a> {
+struct Validator<'a> {
     schema: &'a JsonSchema,
-    work: &'a mut Work,
+    work: Work,
     /// The indexes of the items or members that the subschemas in progress have evaluated.
     evaluated: Vec<usize>,
     /// The keyword that caused the latest failure.
     failed: Option<&'a Keyword>,
     /// The indexes that lead to the value of that failure, innermost first.
     path: Vec<usize>,
+    /// The results of expensive references by their target and the address of the value. Without them, the branches of a
+    /// recursive `oneOf` would take exponential time.
+    results: BTreeMap<(NodeId, *const u8), Outcome<'a>>,
 }
 
-impl<'a> Validator<'a> {
-    pub(super) fn new(schema: &'a JsonSchema, work: &'a mut Work) -> Self {
-        Self { schema, work, evaluated: Vec::new(), failed: None, path: Vec::new() }
-    }
+/// The entries that a subschema has added to [`Validator::evaluated`], or else the keyword and the path of its failure.
+type Outcome<'a> = Result<Vec<usize>, (Option<&'a Keyword>, Vec<usize>)>;
 
+impl<'a> Validator<'a> {
     /// Returns whether a subschema accepts a value.
-    pub(super) fn node(&mut self, id: NodeId, value: &Json<'_>) -> Result<bool, Undecided> {
+    fn node(&mut self, id: NodeId, value: &Json<'_>) -> Result<bool, Undecided> {
         self.work.enter()?;
         let (start, value_type) = (self.evaluated.len(), type_of(value));
-        let is_valid = all(&self.schema.nodes[id], |keyword| {
+        let is_valid = all(&self.schema.nodes[id].keywords, |keyword| {
             self.work.spend(1)?;
             Ok(keyword.types & value_type == 0 || self.keyword(keyword, value, start)?)
         })?;
@@ -70,6 +86,37 @@ impl<'a> Validator<'a> {
             self.evaluated.truncate(start);
         }
         self.work.leave();
+        Ok(is_valid)
+    }
+
+    /// Like [`Self::node`], but reuses an earlier result.
+    fn reference(&mut self, id: NodeId, value: &Json<'_>) -> Result<bool, Undecided> {
+        // The name of a property is a temporary value, but its text stays in place.
+        let key = (id, value.as_str().map_or(std::ptr::from_ref(value).cast(), str::as_ptr));
+        match self.results.get(&key) {
+            Some(Ok(evaluated)) => {
+                self.work.spend(size_of_val(evaluated.as_slice()))?;
+                self.evaluated.extend(evaluated);
+                return Ok(true);
+            }
+            Some(Err(failure)) => {
+                (self.failed, self.path) = failure.clone();
+                return Ok(false);
+            }
+            None => {}
+        }
+        let (start, steps_left) = (self.evaluated.len(), self.work.steps_left());
+        let is_valid = self.node(id, value)?;
+        if steps_left - self.work.steps_left() >= KEPT_STEPS {
+            let mut evaluated = self.evaluated[start..].to_vec();
+            self.work
+                .spend(KEPT_STEPS + size_of::<usize>() * (evaluated.len() + self.path.len()))?;
+            evaluated.sort_unstable();
+            evaluated.dedup();
+            let failure = || (self.failed, self.path.clone());
+            let outcome = if is_valid { Ok(evaluated) } else { Err(failure()) };
+            self.results.insert(key, outcome);
+        }
         Ok(is_valid)
     }
 
@@ -83,12 +130,13 @@ impl<'a> Validator<'a> {
         let (children, mut parts) = (&keyword.children, 0..part_count(value));
         let is_valid = match &keyword.rule {
             // These keywords keep the failure of their subschema, which is more specific.
+            Rule::Reference => return self.reference(keyword.last(), value),
             Rule::AllOf => return all(children, |child| self.node(*child, value)),
             Rule::Items => return all(parts, |index| self.part(keyword.item(index), value, index)),
             Rule::Properties { .. } => {
                 let mut nodes = Vec::new();
                 return all(value.members().iter().enumerate(), |(index, member)| {
-                    keyword.property(&member.key, &mut nodes, self.work)?;
+                    keyword.property(&member.key, &mut nodes, &mut self.work)?;
                     all(nodes.drain(..), |node| self.part(node, value, index))
                 });
             }
@@ -109,7 +157,7 @@ impl<'a> Validator<'a> {
                 });
             }
             Rule::AnyOf if !self.schema.has_unevaluated => {
-                any(children, |child| self.node(*child, value))?
+                !all(children, |child| Ok(!self.node(*child, value)?))?
             }
             Rule::AnyOf => self.count(children, value)? > 0,
             Rule::OneOf => self.count(children, value)? == 1,
@@ -117,7 +165,7 @@ impl<'a> Validator<'a> {
             Rule::PropertyNames => all(value.members(), |member| {
                 self.node(keyword.last(), &Json::String((&*member.key).into()))
             })?,
-            Rule::Contains { min, max, evaluates } => {
+            Rule::Contains { counts, evaluates } => {
                 let before = self.evaluated.len();
                 let count = parts.try_fold(0, |count, index| {
                     self.part(keyword.last(), value, index)
@@ -126,7 +174,7 @@ impl<'a> Validator<'a> {
                 if !evaluates {
                     self.evaluated.truncate(before);
                 }
-                (*min..=*max).contains(&count)
+                counts.map_or(count > 0, |(min, max)| (min..=max).contains(&count))
             }
             _ => self.assertion(keyword, value)?,
         };
@@ -155,7 +203,9 @@ impl<'a> Validator<'a> {
                 self.work.spend(32)?;
                 number.is_multiple_of(*unit)
             }
-            (Rule::Pattern(pattern), Json::String(text)) => pattern.matches(text, self.work)?,
+            (Rule::Pattern(pattern), Json::String(text)) => {
+                pattern.matches(text, &mut self.work)?
+            }
             (Rule::Unique, Json::Array(items)) => {
                 self.work.spend(search_steps(items.len()))?;
                 let mut items: Vec<_> = items.iter().collect();
@@ -201,7 +251,7 @@ fn part_count(value: &Json<'_>) -> usize {
 }
 
 /// Like [`Iterator::all`], for a test that can fail.
-pub(super) fn all<T>(
+fn all<T>(
     items: impl IntoIterator<Item = T>,
     mut test: impl FnMut(T) -> Result<bool, Undecided>,
 ) -> Result<bool, Undecided> {
@@ -211,12 +261,4 @@ pub(super) fn all<T>(
         }
     }
     Ok(true)
-}
-
-/// Like [`Iterator::any`], for a test that can fail.
-pub(super) fn any<T>(
-    items: impl IntoIterator<Item = T>,
-    mut test: impl FnMut(T) -> Result<bool, Undecided>,
-) -> Result<bool, Undecided> {
-    Ok(!all(items, |item| Ok(!test(item)?))?)
 }

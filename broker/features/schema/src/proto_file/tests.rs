@@ -219,8 +219,9 @@ fn validation_checks_indexes_required_fields_and_groups() {
     let name = parse(ORDER).record_name(Payload { indexes: None, body: &[4, 0, 2] });
     assert_eq!(name.unwrap(), "shop.Order.Note");
     let file = parse(LEGACY);
-    let check =
-        |body: &[u8]| file.validate(Payload { indexes: None, body }).map_err(|error| error.0);
+    let check = |body: &[u8]| {
+        file.validate(Payload { indexes: None, body }).map_err(|error| error.to_string())
+    };
     check(&[2, 2, 8, 1, 19, 24, 1, 20]).unwrap();
     assert_eq!(check(&[2, 2]).unwrap_err(), "the required field id is missing");
     assert_eq!(check(&[2, 2, 8, 1, 19]).unwrap_err(), "item: unexpected end of data");

@@ -8,11 +8,13 @@ use protocol_codec::records::varint::read_varint;
 
 use super::ProtoFile;
 use super::symbols::{Field, Message};
-use crate::DEPTH_MAX;
 use crate::rejection::InvalidPayload;
 use crate::wire::Payload;
 
 pub(super) const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
+
+/// The deepest nesting of messages, as in the parsers for Java and C++.
+const DEPTH_MAX: usize = 100;
 
 /// The wire types.
 pub(super) const VARINT: u64 = 0;
@@ -25,7 +27,7 @@ pub(super) const FIXED32: u64 = 5;
 impl ProtoFile {
     /// Checks that the payload is a message of the type that its indexes select, in either numbering.
     pub(crate) fn validate(&self, payload: Payload<'_>) -> Result<(), InvalidPayload> {
-        let unknown = || InvalidPayload("the message indexes match no message type".to_owned());
+        let unknown = || "the message indexes match no message type".to_owned();
         let mut failure: Option<(&Message, String)> = None;
         for counts_entries in [self.has_explicit_maps, !self.has_explicit_maps] {
             if let Some((message, mut body)) = self.select(payload, counts_entries)
@@ -37,7 +39,7 @@ impl ProtoFile {
                 failure.get_or_insert((message, reason));
             }
         }
-        Err(failure.map_or_else(unknown, |(_, reason)| InvalidPayload(reason)))
+        Err(InvalidPayload::Mismatch(failure.map_or_else(unknown, |(_, reason)| reason)))
     }
 
     /// Returns the full name of the payload's message type.
