@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use broker_admin::schemas::{self, ClusterSource, Reference};
 use broker_client::cluster::Cluster;
+use broker_config::registry::VALIDATION_KEYS;
 use broker_schema::source::{HttpSource, Source, escape};
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use self::copy::CopyArgs;
 use super::confirm::ConfirmArgs;
 use super::failure::Failure;
+use super::output::print_stderr;
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::style::print_done;
 use super::table::{heading, table};
@@ -140,6 +142,25 @@ pub(super) fn source(cluster: &Cluster, url: Option<&str>) -> Box<dyn Source> {
     }
 }
 
+/// Names the schemas of `topic` that cannot validate data, if the configs in `set` may have enabled full validation.
+pub(super) async fn warn_of_unchecked(cluster: &Cluster, topic: &str, set: &[(String, String)]) {
+    let enables = |(key, value): &(String, String)| {
+        VALIDATION_KEYS.contains(&key.as_str()) && !["false", "id"].contains(&value.as_str())
+    };
+    if set.iter().any(enables) {
+        match schemas::unchecked(cluster, Some(topic)).await {
+            Ok(warnings) => warnings.iter().for_each(|warning| print_stderr(warning)),
+            Err(error) => print_stderr(&format!("cannot check the schemas of {topic}: {error}")),
+        }
+    }
+}
+
+fn print_warning(response: &Value) {
+    if let Some(warning) = response["warning"].as_str() {
+        print_stderr(warning);
+    }
+}
+
 impl SchemaCommand {
     pub(super) fn run(&self) -> Result<(), Failure> {
         match self {
@@ -223,6 +244,7 @@ impl FileArgs {
         let subject = &self.subject;
         let path = format!("subjects/{}/versions", escape(subject));
         let response = self.common.call("POST", &path, &self.body()?)?;
+        print_warning(&response);
         let (id, version) = (&response["id"], &response["version"]);
         self.common.output.show(&Shown {
             json: json!({"subject": subject, "version": version, "id": id}),
@@ -234,6 +256,7 @@ impl FileArgs {
         let subject = &self.subject;
         let path = format!("compatibility/subjects/{}/versions?verbose=true", escape(subject));
         let json = self.common.call("POST", &path, &self.body()?)?;
+        print_warning(&json);
         if json["is_compatible"].as_bool() == Some(true) {
             // Every schema is compatible with a misspelled subject.
             let path = format!("subjects/{}/versions", escape(subject));

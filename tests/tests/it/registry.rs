@@ -7,6 +7,7 @@ mod cluster;
 mod compatibility;
 mod copy;
 mod ecosystem;
+mod full_validation;
 mod hostile;
 mod identity;
 mod options;

@@ -48,6 +48,10 @@ impl JsonApi for RegistryApi<'_> {
                 caller.authorize(Operation::Describe, Resource::Cluster)?;
                 encode_body(&registry.problem().await.map_err(unavailable)?)
             }
+            RegistryRequest::Unchecked { topic } => {
+                let warnings = registry.unchecked(caller.context(), topic.as_deref()).await;
+                encode_body(&warnings.map_err(unavailable)?)
+            }
             RegistryRequest::Peer(request) => {
                 registry.serve_peer(request).await.map_err(unavailable)
             }

@@ -21,7 +21,7 @@ pub use crate::decide::Limits;
 use crate::decide::{self, Candidate, Change, SchemaRequest};
 use crate::error::{RegistryError, Result, fail};
 use crate::records::{KeyType, Record};
-use crate::store::Store;
+use crate::store::{Store, unchecked_warning};
 use crate::subject;
 
 /// The content type of every response.
@@ -243,6 +243,7 @@ fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest
         candidate.force();
     }
     let mut version = change.register(&candidate)?;
+    add_warning(&candidate, &mut version);
     // Clients cache this response under the ID, and one that sends descriptors cannot parse text.
     let rendering = request.is_descriptor().then_some(Rendering::Serialized).or(route.rendering());
     if let Some(rendering) = rendering.filter(|it| it.applies_to(&candidate.content)) {
@@ -289,6 +290,14 @@ fn check(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
     let mut verdict = json!({ "is_compatible": conflicts.is_empty() });
     if route.flag("verbose") {
         verdict["messages"] = json!(conflicts);
+        add_warning(&candidate, &mut verdict);
     }
     Ok(verdict)
+}
+
+/// Reports a schema that cannot validate data. It is not rejected, because it is as useful to serializers as any other.
+fn add_warning(candidate: &Candidate<'_>, response: &mut Value) {
+    if let Some(reason) = candidate.parsed.as_ref().ok().and_then(|it| it.validation_problem()) {
+        response["warning"] = json!(unchecked_warning("this schema", reason));
+    }
 }

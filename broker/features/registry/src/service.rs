@@ -6,6 +6,7 @@ mod log;
 mod peers;
 mod tail;
 mod topic;
+mod unchecked;
 mod writer;
 
 use std::fmt;

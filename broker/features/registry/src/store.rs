@@ -4,6 +4,7 @@
 //! request holds no lock.
 
 mod parse;
+mod validator;
 mod version;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+pub(crate) use self::validator::unchecked_warning;
 pub use self::version::Version;
 pub(crate) use self::version::{Comparison, Content, Object, digest};
 use crate::records::{Key, KeyType, OWNER, RESERVED_IDS};

@@ -2,6 +2,8 @@
 //!
 //! Invariant: an unknown schema is a permanent error only if this broker has caught up with the registry since the request
 //! arrived. The producer may have registered the schema on another broker a moment ago.
+//!
+//! A schema that cannot validate data is not the fault of a record. Such a record passes with its ID, and is counted.
 
 mod field;
 
@@ -27,18 +29,39 @@ use storage::LogConfig;
 use self::field::{FieldCheck, Violation};
 use crate::cpu_limit::{CPU_TIME_MAX, CpuLimit};
 use crate::service::Registry;
-use crate::store::Store;
 
 /// The largest batch that is decompressed for validation.
 const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
-/// The topic extension of schema validation, and the component that exports its metric. Clones share their state.
+/// The topic extension of schema validation, and the component that exports its metrics. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Validation {
     /// It is set later, because extensions exist before the registry does.
     registry: Arc<OnceLock<Weak<Registry>>>,
-    /// The number of invalid records by topic.
-    invalid: Arc<Mutex<BTreeMap<String, u64>>>,
+    invalid: Counts,
+    /// The keys and values whose schema cannot validate data.
+    unchecked: Counts,
+}
+
+/// A number for each topic.
+#[derive(Clone, Debug, Default)]
+struct Counts(Arc<Mutex<BTreeMap<String, u64>>>);
+
+impl Counts {
+    /// Returns the total whenever it has doubled, which is when an example is logged.
+    fn add(&self, topic: &str, count: u64) -> Option<u64> {
+        let mut totals = self.0.lock();
+        let total = totals.entry(topic.to_owned()).or_default();
+        let before = *total;
+        *total += count;
+        (before.checked_ilog2() != total.checked_ilog2()).then_some(*total)
+    }
+
+    fn collect(&self, out: &mut Exposition, name: &'static str, help: &'static str) {
+        for (topic, count) in &*self.0.lock() {
+            out.counter(name, help, &[("topic", topic.as_str())], *count);
+        }
+    }
 }
 
 impl Validation {
@@ -49,18 +72,6 @@ impl Validation {
 
     fn enabled_registry(&self) -> Option<Arc<Registry>> {
         self.registry.get()?.upgrade().filter(|registry| registry.is_enabled())
-    }
-
-    /// Counts invalid records, and logs an example whenever the topic's count has doubled.
-    fn count(&self, topic: &str, records: u64, example: &str) {
-        let mut invalid = self.invalid.lock();
-        let total = invalid.entry(topic.to_owned()).or_default();
-        let before = *total;
-        *total += records;
-        drop(invalid);
-        if before.checked_ilog2() != (before + records).checked_ilog2() {
-            tracing::info!(invalid_records = before + records, "{example}");
-        }
     }
 }
 
@@ -81,21 +92,18 @@ impl Component for Validation {
 
     fn on_metadata_update(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         if !delta.topics_deleted.is_empty() {
-            self.invalid.lock().retain(|topic, _| image.topics.by_name(topic).is_some());
+            for counts in [&self.invalid, &self.unchecked] {
+                counts.0.lock().retain(|topic, _| image.topics.by_name(topic).is_some());
+            }
         }
     }
 
     fn collect(&self, out: &mut Exposition) {
         let help =
             "Produced records that failed schema validation. A rejected batch counts as one.";
-        for (topic, count) in &*self.invalid.lock() {
-            out.counter(
-                "barnabas_schema_invalid_records_total",
-                help,
-                &[("topic", topic.as_str())],
-                *count,
-            );
-        }
+        self.invalid.collect(out, "barnabas_schema_invalid_records_total", help);
+        let help = "Produced keys and values of which only the ID was checked, because their schema cannot validate data.";
+        self.unchecked.collect(out, "barnabas_schema_unchecked_records_total", help);
     }
 }
 
@@ -129,7 +137,7 @@ impl SchemaCheck {
     /// records. Only [`ValidationMode::Count`] reads beyond the first.
     fn scan(
         &self,
-        store: &Store,
+        [keys, values]: &mut [Option<FieldCheck<'_>>; 2],
         topic: &str,
         config: ValidationConfig,
         produced: &ProducedBatch<'_>,
@@ -147,12 +155,6 @@ impl SchemaCheck {
             );
             return Some((reject(ErrorCode::MessageTooLarge, 0, &reason), 1));
         };
-        let mut keys = config
-            .key
-            .map(|it| FieldCheck::new(store, topic, ("key", KEY_HEADER), it, config.mode));
-        let mut values = config
-            .value
-            .map(|it| FieldCheck::new(store, topic, ("value", VALUE_HEADER), it, config.mode));
         let limit = parses_schemas(config).then(CpuLimit::start);
         let (mut first, mut count) = (None, 0);
         for (index, record) in
@@ -185,7 +187,8 @@ impl SchemaCheck {
                 if code == Rejection::STALE && produced.refreshed != Some(true) {
                     return Some((reject(code, index, &reason), 0));
                 }
-                first = first.or_else(|| Some(reject(ErrorCode::InvalidRecord, index, &reason)));
+                let code = if code == Rejection::STALE { ErrorCode::InvalidRecord } else { code };
+                first = first.or_else(|| Some(reject(code, index, &reason)));
                 count += 1;
                 if config.mode != ValidationMode::Count {
                     break;
@@ -220,9 +223,20 @@ impl ProduceCheck for SchemaCheck {
             registry.request_round();
             return retry("This broker is loading the schemas.".to_owned());
         }
-        let Some((rejection, count)) = self.scan(&registry.store(), topic, config, produced) else {
-            return Ok(());
-        };
+        let store = registry.store();
+        let fields = [(("key", KEY_HEADER), config.key), (("value", VALUE_HEADER), config.value)];
+        let mut fields = fields.map(|(field, strategy)| {
+            strategy.map(|it| FieldCheck::new(&store, topic, field, it, config.mode))
+        });
+        let failure = self.scan(&mut fields, topic, config, produced);
+        if failure.as_ref().is_none_or(|(it, _)| only_counts && it.code != Rejection::STALE) {
+            for (count, reason) in fields.into_iter().filter_map(|field| field?.unchecked) {
+                if let Some(unchecked_records) = self.validation.unchecked.add(topic, count) {
+                    tracing::warn!(topic, unchecked_records, "{reason}");
+                }
+            }
+        }
+        let Some((rejection, count)) = failure else { return Ok(()) };
         if rejection.code == Rejection::STALE {
             // The request refreshes and checks again. Counting does not wait for a registry that is unavailable.
             if produced.refreshed.is_none() && !registry.is_failing() {
@@ -230,7 +244,9 @@ impl ProduceCheck for SchemaCheck {
             }
             return retry("This broker has not loaded the latest schemas yet.".to_owned());
         }
-        self.validation.count(topic, count, &rejection.message);
+        if let Some(invalid_records) = self.validation.invalid.add(topic, count) {
+            tracing::info!(invalid_records, "{}", rejection.message);
+        }
         if only_counts { Ok(()) } else { Err(rejection) }
     }
 

@@ -14,6 +14,7 @@ use crate::cli::config_risks;
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::schema::warn_of_unchecked;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
 
@@ -57,6 +58,9 @@ impl SetArgs {
                 self.warn_of_unknown_keys();
             }
             self.warn_of_unusable_dlq(&cluster).await;
+            if let ConfigTarget::Topic(topic) = &resource {
+                warn_of_unchecked(&cluster, topic, &self.set).await;
+            }
             Ok(())
         })
     }

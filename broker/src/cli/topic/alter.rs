@@ -12,6 +12,7 @@ use crate::cli::config_risks;
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::schema::warn_of_unchecked;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
 
@@ -84,6 +85,7 @@ impl AlterArgs {
                 }
             }
             self.warn_about_schedule_topics(&cluster).await;
+            warn_of_unchecked(&cluster, &self.topic, &self.set).await;
             if self.confirm.is_dry_run() {
                 print_dry_run();
             }

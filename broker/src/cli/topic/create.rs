@@ -9,6 +9,7 @@ use protocol_codec::ErrorCode;
 use super::assignment::{ReplicaAssignment, parse_assignment};
 use super::counted;
 use crate::cli::failure::{Failure, collect_results};
+use crate::cli::schema::warn_of_unchecked;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable, parse_config};
 use crate::cli::style::{print_done, print_dry_run};
 
@@ -60,6 +61,9 @@ impl CreateArgs {
                 created
                     .iter()
                     .for_each(|topic| print_done(&format!("Created topic {}.", topic.name)));
+            }
+            for topic in &created {
+                warn_of_unchecked(&cluster, &topic.name, &self.set).await;
             }
             failed
         })

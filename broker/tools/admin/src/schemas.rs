@@ -118,6 +118,22 @@ pub fn is_disabled(error: &ClusterError) -> bool {
     matches!(error, ClusterError::Unsupported { .. }) || error.code() == Some(DISABLED)
 }
 
+/// Returns warnings about the schemas that cannot validate data, for `topic` or for all topics with full validation. A
+/// cluster without a registry has none.
+///
+/// # Errors
+/// The request fails.
+pub async fn unchecked(
+    cluster: &Cluster,
+    topic: Option<&str>,
+) -> Result<Vec<String>, ClusterError> {
+    let request = RegistryRequest::Unchecked { topic: topic.map(str::to_owned) };
+    match json_api::call(cluster, SendTo::Any, &request).await {
+        Err(error) if is_disabled(&error) => Ok(Vec::new()),
+        other => other,
+    }
+}
+
 /// Converts status 404 to `None`.
 ///
 /// # Errors

@@ -21,7 +21,7 @@ const VALUES: (&str, &str) = ("confluent.value.schema.validation", "true");
 /// A valid payload of [`avro_record`].
 const ORDER: &[u8] = b"\x02a";
 
-fn batch(codec: Compression, values: &[&[u8]]) -> BatchBuilder {
+pub(super) fn batch(codec: Compression, values: &[&[u8]]) -> BatchBuilder {
     let mut batch = BatchBuilder::new().compression(codec, None);
     for &value in values {
         batch.append(now_ms(), None, Some(value), &[]).unwrap();
@@ -40,7 +40,7 @@ fn value(data: &[u8]) -> BatchBuilder {
 }
 
 /// Retries like a producer. Returns the offset of the batch, or the index of its invalid record.
-fn produce(client: &mut Client, topic: &str, batch: BatchBuilder) -> Result<i64, i32> {
+pub(super) fn produce(client: &mut Client, topic: &str, batch: BatchBuilder) -> Result<i64, i32> {
     let request = produce_request(topic, batch, &[]);
     let result: PartitionProduceResponse = wait_until("the batch is appended or invalid", || {
         let result = client.call(9, &request).responses.remove(0).partition_responses.remove(0);

@@ -43,7 +43,7 @@ impl Caller<'_> {
         }
     }
 
-    pub(super) fn may_read(&self, subject: &str) -> bool {
+    pub(crate) fn may_read(&self, subject: &str) -> bool {
         self.may(Operation::Read, subject, Purpose::Filter)
             || self.may(Operation::Write, subject, Purpose::Filter)
     }

@@ -1,12 +1,11 @@
 //! Checks the keys or the values of one batch.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::Arc;
 
 use broker_component::Rejection;
 use broker_config::registry::{NameStrategy, ValidationMode};
-use broker_schema::definition::ParsedSchema;
+use broker_schema::definition::{InvalidPayload, ParsedSchema};
 use broker_schema::wire::{self, Payload, SchemaId};
 use protocol_codec::ErrorCode;
 use protocol_codec::records::RecordView;
@@ -33,13 +32,15 @@ pub(super) struct FieldCheck<'a> {
     last: Option<Resolved<'a>>,
     /// The results of earlier searches, each of which can visit many subjects.
     found: BTreeMap<SchemaId, &'a Version>,
+    /// The number of keys or values of which only the ID could be checked, and the reason for the first one.
+    pub(super) unchecked: Option<(u64, String)>,
 }
 
 struct Resolved<'a> {
     id: SchemaId,
     version: &'a Version,
-    /// It is set if the data is validated.
-    schema: Option<Arc<ParsedSchema>>,
+    /// The result of [`Store::validator`], unless the mode checks only IDs.
+    schema: Option<Result<Arc<ParsedSchema>, String>>,
 }
 
 impl<'a> FieldCheck<'a> {
@@ -50,7 +51,8 @@ impl<'a> FieldCheck<'a> {
         strategy: NameStrategy,
         mode: ValidationMode,
     ) -> Self {
-        Self { store, topic, field, header, strategy, mode, last: None, found: BTreeMap::new() }
+        let found = BTreeMap::new();
+        Self { store, topic, field, header, strategy, mode, last: None, found, unchecked: None }
     }
 
     /// Checks `data`, which is the key or the value of `record`.
@@ -69,8 +71,14 @@ impl<'a> FieldCheck<'a> {
         if !is_known {
             self.last = Some(self.resolve(id, payload)?);
         }
-        let Some(Resolved { schema: Some(schema), .. }) = &self.last else { return Ok(()) };
-        schema.validate(payload).map_err(|error| self.mismatch(id, &error))
+        match self.last.as_ref().and_then(|last| last.schema.as_ref()) {
+            Some(Ok(schema)) => schema.validate(payload).map_err(|error| self.failure(id, &error)),
+            Some(Err(reason)) => {
+                self.unchecked.get_or_insert_with(|| (0, reason.clone())).0 += 1;
+                Ok(())
+            }
+            None => Ok(()),
+        }
     }
 
     #[inline(never)]
@@ -92,8 +100,8 @@ impl<'a> FieldCheck<'a> {
             );
             return Err(Violation { code: Rejection::STALE, ..self.invalid(&problem) });
         };
-        let schema = (self.mode != ValidationMode::Id).then(|| store.parsed(version)).transpose();
-        Ok(Resolved { id, version, schema: schema.map_err(|error| self.mismatch(id, &error))? })
+        let schema = (self.mode != ValidationMode::Id).then(|| store.validator(version));
+        Ok(Resolved { id, version, schema })
     }
 
     /// Finds a subject that has a record name or is in another context. Subjects that share a schema parse it once.
@@ -118,10 +126,10 @@ impl<'a> FieldCheck<'a> {
     fn accepts(&self, version: &Version, equal: &Version, payload: Payload<'_>) -> bool {
         let (context, subject) = subject::split(&version.subject);
         let suffix = subject.strip_prefix(self.topic).and_then(|it| it.strip_prefix('-'));
+        // Only another registry can have stored a schema that does not parse. Its subject is the only evidence of its name.
         let is_record_name = |name: &str| {
-            self.store
-                .parsed(equal)
-                .is_ok_and(|schema| schema.record_name(payload).as_deref() == Some(name))
+            let schema = self.store.parsed(equal).ok();
+            schema.is_none_or(|schema| schema.record_name(payload).as_deref() == Some(name))
         };
         !version.deleted
             && match self.strategy {
@@ -134,11 +142,18 @@ impl<'a> FieldCheck<'a> {
 
     /// Only the topic's own subjects have its ACLs, so the error describes no other schema.
     #[cold]
-    fn mismatch(&self, id: SchemaId, error: &dyn Display) -> Violation {
-        self.invalid(&match self.strategy {
-            NameStrategy::Topic => format!("does not match schema {id}: {error}"),
-            _ => format!("does not match schema {id}"),
-        })
+    fn failure(&self, id: SchemaId, error: &InvalidPayload) -> Violation {
+        let (code, problem) = match error {
+            InvalidPayload::Mismatch(_) => (ErrorCode::InvalidRecord, "does not match"),
+            InvalidPayload::Undecided(_) => {
+                (ErrorCode::MessageTooLarge, "is too complex to be checked against")
+            }
+        };
+        let problem = match self.strategy {
+            NameStrategy::Topic => format!("{problem} schema {id}: {error}"),
+            _ => format!("{problem} schema {id}"),
+        };
+        Violation { code, ..self.invalid(&problem) }
     }
 
     #[cold]

@@ -21,6 +21,9 @@ pub enum RegistryRequest {
     /// Returns the condition that an operator must fix before the registry accepts writes, or `null`. It needs Describe
     /// on the cluster.
     Problem,
+    /// Returns warnings about the schemas that cannot validate data, among the readable subjects of `topic`, or else of
+    /// all topics with full validation.
+    Unchecked { topic: Option<String> },
     /// It needs ClusterAction on the cluster.
     Peer(PeerRequest),
 }
