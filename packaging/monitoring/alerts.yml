@@ -100,7 +100,7 @@ groups:
         expr: |-
           max by (namespace, job, mirror) (
             barnabas_mirror_stalled_partitions > 0
-            or barnabas_mirror_topics{state=~"failed|fenced|stopping|truncating"} > 0
+            or barnabas_mirror_topics{state=~"failed|fenced|repairing|returning|stopping|truncating"} > 0
             or barnabas_mirror_sync_errors > 0
             or barnabas_mirror_offsets_age_seconds > 60
           )

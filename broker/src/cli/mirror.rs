@@ -3,6 +3,7 @@
 mod cutover;
 mod settings;
 mod text;
+mod transfer;
 mod wait;
 
 use std::time::Duration;
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use self::cutover::{ChangeArgs, PromoteArgs, UnfenceArgs};
 use self::settings::SettingsArgs;
 use self::text::Description;
+use self::transfer::{ReturnArgs, TransferArgs};
 use self::wait::WaitArgs;
 use super::confirm::ConfirmArgs;
 use super::failure::{Failure, FailureKind};
@@ -72,7 +74,16 @@ pub(super) enum MirrorCommand {
     /// The topics become read-only. Records that the source lacks are listed, and discarded after a confirmation.
     #[command(visible_alias = "failback")]
     Start(ChangeArgs),
-    /// Delete a mirror whose topics are all writable or deleted. The topics and their records are kept.
+    /// Move back to the source: copy the records since the cutover and the positions of the groups to it.
+    ///
+    /// The promoted topics become read-only in this cluster. An interrupted command can be repeated.
+    Return(ReturnArgs),
+    /// Append the records that reached the source after the cutover to the promoted topics.
+    ///
+    /// In a compacted topic, the keys that this cluster has received since the cutover are skipped. An interrupted
+    /// command can be repeated.
+    Repair(TransferArgs),
+    /// Delete a mirror whose topics are all writable, returned or deleted. The topics and their records are kept.
     Delete(DeleteArgs),
 }
 
@@ -145,7 +156,11 @@ fn parse_limit(text: &str) -> Result<Duration, String> {
 
 /// Applies the controller's rule before the confirmation, so that a dry run fails too.
 fn check_deletable(status: &MirrorStatus) -> Result<(), Failure> {
-    match status.topics.iter().find(|it| it.state != TopicState::Stopped) {
+    match status
+        .topics
+        .iter()
+        .find(|it| !matches!(it.state, TopicState::Stopped | TopicState::Returned))
+    {
         Some(active) => Err(Failure::new(format!(
             "topic {} is not stopped; promote the topics of the mirror or fail over first, or pause the mirror \
              and delete them",
@@ -168,6 +183,8 @@ impl MirrorCommand {
             | Self::Unfence(UnfenceArgs { target, .. })
             | Self::Failover(ChangeArgs { target, .. })
             | Self::Start(ChangeArgs { target, .. })
+            | Self::Return(ReturnArgs { transfer: TransferArgs { target, .. }, .. })
+            | Self::Repair(TransferArgs { target, .. })
             | Self::Delete(DeleteArgs { target, .. })
             | Self::Pause(target)
             | Self::Resume(target) => &target.cluster,
@@ -208,6 +225,8 @@ impl MirrorCommand {
             Self::Unfence(args) => args.unfence(cluster).await,
             Self::Failover(args) => args.fail_over(cluster).await,
             Self::Start(args) => args.start(cluster).await,
+            Self::Return(args) => Box::pin(args.run(cluster)).await,
+            Self::Repair(args) => Box::pin(args.repair(cluster)).await,
             Self::Delete(DeleteArgs { confirm, target }) => {
                 let status = mirror::describe(cluster, &target.name).await?;
                 check_deletable(&status)?;

@@ -174,7 +174,9 @@ impl ChangeDecision<'_> {
 
     fn delete_mirror(&mut self, name: &Arc<str>) -> Result<(), ApiError> {
         let image = self.image;
-        let active = image.mirrors.topics_of(name).find(|(_, it)| it.state != MirrorState::Stopped);
+        let is_done =
+            |it: &MirrorTopic| matches!(it.state, MirrorState::Stopped | MirrorState::Returned);
+        let active = image.mirrors.topics_of(name).find(|(_, it)| !is_done(it));
         if let Some(topic) = active.and_then(|(id, _)| image.topics.by_id(&id)) {
             return Err(ApiError::invalid(format!(
                 "Topic {} of mirror {name} is not stopped. Promote the topics of the mirror or fail over first, or \

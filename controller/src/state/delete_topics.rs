@@ -98,8 +98,8 @@ impl Decide for DeleteTopics {
                                 topic.mirror
                             )))
                         }
-                        Some(_) => Ok(()),
-                        None => protect_records(image, &name, "deleted"),
+                        Some(topic) if !topic.state.is_transfer() => Ok(()),
+                        _ => protect_records(image, &name, "deleted"),
                     };
                     let charged = allowed.and_then(|()| budget.charge(partitions));
                     if charged.is_ok() {

@@ -48,12 +48,15 @@ fn access(request: &MirrorRequest) -> (Operation, bool) {
             (Operation::Describe, false)
         }
         MirrorRequest::Peer(_) => (Operation::ClusterAction, false),
-        MirrorRequest::Check { .. } => (Operation::Alter, false),
+        MirrorRequest::Check { .. } | MirrorRequest::DescribeTransfer { .. } => {
+            (Operation::Alter, false)
+        }
         MirrorRequest::Start { dry_run, .. } => (Operation::Alter, !dry_run),
         MirrorRequest::Create { .. }
         | MirrorRequest::Alter { .. }
         | MirrorRequest::SetPaused { .. }
         | MirrorRequest::Delete { .. }
+        | MirrorRequest::AdvanceTransfer { .. }
         | MirrorRequest::Promote { .. }
         | MirrorRequest::Failover { .. }
         | MirrorRequest::Unfence { .. }

@@ -79,6 +79,9 @@ fn plan_failover(
     let changes = selected.iter().filter_map(|local| match local.mirrored.state {
         MirrorState::Stopping | MirrorState::Stopped => None,
         MirrorState::Fenced => Some(local.change(MirrorTopicChange::Unfence)),
+        MirrorState::Repairing | MirrorState::Returning | MirrorState::Returned => {
+            Some(local.change(MirrorTopicChange::CancelTransfer))
+        }
         _ => Some(local.change(MirrorTopicChange::Failover)),
     });
     Ok((selected.iter().map(|local| local.name().to_owned()).collect(), changes.collect()))
@@ -246,7 +249,12 @@ pub(crate) async fn plan_truncations(
                 && let Some((Offset(offset), Offset(end_offset))) =
                     replica.plan_truncation(registration.leader_epoch, point)
             {
-                planned.push((name.clone(), Truncation { partition, offset, end_offset }));
+                let local = replica.log().map_or(Offset::ZERO, |log| log.removal_offset());
+                // Remote compaction does not record which tombstones it has removed.
+                let remote = image.tier.pointer((topic.id, partition)).first_dirty_offset;
+                let removal_offset = local.max(remote).0;
+                let range = Truncation { partition, offset, end_offset, removal_offset };
+                planned.push((name.clone(), range));
             }
         }
     }
@@ -438,7 +446,8 @@ fn select_prefixes<'a>(
         }
     }
     prefixes.retain(|_, prefix| {
-        image.mirrors.read_only(&prefix.topic.id).is_none_or(|it| it.state == MirrorState::Fenced)
+        let read_only = image.mirrors.read_only(&prefix.topic.id);
+        read_only.is_none_or(|it| matches!(it.state, MirrorState::Fenced | MirrorState::Returned))
     });
     let matcher = Matcher::new(&selection.include, &selection.exclude)?;
     check_schedules(image, &prefixes.keys().copied().collect(), &matcher)?;
@@ -492,7 +501,7 @@ mod tests {
 
     #[test]
     fn records_and_topics_that_appear_after_the_confirmation_are_not_discarded() {
-        let truncations = vec![Truncation { partition: 0, offset: 7, end_offset: 10 }];
+        let truncations = vec![Truncation { offset: 7, end_offset: 10, ..Default::default() }];
         let plan = [StartedTopic { topic: "a".into(), truncations }, StartedTopic::default()];
         let accepted = [(2, 3), (2, 2), (1, 3)].map(|it| check_confirmed(&plan, Some(it)).is_ok());
         assert_eq!(accepted, [true, false, false]);

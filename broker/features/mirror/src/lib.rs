@@ -16,6 +16,7 @@
 //! | `promotion.rs` | deciding when a draining topic can stop |
 //! | `cutover.rs` | beginning a promotion, a failover or a failback |
 //! | `rewind.rs` | preparing groups and transactions for a failback |
+//! | `transfer.rs` | the brokers' part of a repair or a return |
 //! | `check.rs` | the dry run |
 //! | `sync.rs` | the tasks that one broker runs for each mirror |
 //! | `api.rs` | the permissions of the Mirror API |
@@ -42,6 +43,7 @@ mod source;
 mod submit;
 mod sync;
 mod topics;
+mod transfer;
 
 pub use api::MirrorApi;
 pub use context::{CreateTopic, SummarizeShare};

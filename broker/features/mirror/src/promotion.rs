@@ -151,6 +151,7 @@ impl SourceEnds {
             }
             let cutover = partition.and_then(|it| it.cutover.as_ref());
             let copied = cutover.map_or(0, |cutover| cutover.point.end_offset.0);
+            let copied = partition.and_then(|it| it.repaired_to).map_or(copied, |offset| offset.0);
             total = total.saturating_add(end.offset.saturating_sub(copied).max(0));
         }
         Some(total)

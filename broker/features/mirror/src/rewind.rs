@@ -38,7 +38,16 @@ pub(crate) async fn prepare(
             topics.insert(topic.name.to_string(), entry);
         }
     }
-    let mut coordinators = BTreeSet::new();
+    ask_coordinators(context, topics, check_only).await
+}
+
+/// Sends [`PeerRequest::PrepareFailback`] to all coordinators. A return uses only its checks.
+pub(crate) async fn ask_coordinators(
+    context: &Context,
+    topics: Topics,
+    check_only: bool,
+) -> Result<(), ApiError> {
+    let (image, mut coordinators) = (context.node.image(), BTreeSet::new());
     for name in [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC] {
         let Some(topic) = image.topics.by_name(name) else { continue };
         for (_, partition) in topic.numbered_partitions() {
@@ -92,7 +101,7 @@ pub(crate) async fn handle(
         };
         if uses_topics && &*group.group_state != "Empty" {
             return Err(ApiError::invalid(format!(
-                "group {id} has members in this cluster, which could skip records after the truncation; stop them and retry"
+                "group {id} has members in this cluster, which could skip or repeat records; stop them and retry"
             )));
         }
     }
@@ -184,8 +193,8 @@ async fn check_share_group(
             let offset = state.start_offset.min(end_of(target, index));
             if offset < state.start_offset || state.complete_count > 0 {
                 return Err(ApiError::invalid(format!(
-                    "share group {group} could skip records after the truncation; rewind it with `barnabas group seek \
-                     GROUP --topic {}:{index} --to {offset}`, or delete it",
+                    "share group {group} has completed records after offset {offset}, which cannot be carried over; \
+                     rewind it with `barnabas group seek GROUP --topic {}:{index} --to {offset}`, or delete it",
                     topic.name
                 )));
             }
@@ -226,7 +235,7 @@ fn check(code: i16) -> Result<(), ApiError> {
 
 fn unavailable(code: ErrorCode) -> ApiError {
     ApiError::invalid(format!(
-        "a coordinator of this cluster is not ready for the failback ({code}); retry, or run `barnabas doctor`"
+        "a coordinator of this cluster is not ready ({code}); retry, or run `barnabas doctor`"
     ))
 }
 

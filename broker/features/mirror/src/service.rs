@@ -30,7 +30,7 @@ use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, SummarizeShare
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
 use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
-use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics};
+use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics, transfer};
 
 /// How long a request waits for the source's new topics.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -147,6 +147,13 @@ impl Mirroring {
                 let mirror = self.find(&mirror)?;
                 encode_body(&cutover::restart(context, &mirror, &topics, dry_run, confirmed).await?)
             }
+            MirrorRequest::DescribeTransfer { mirror, topics, direction } => {
+                let mirror = self.find(&mirror)?;
+                encode_body(&transfer::describe(context, &mirror, &topics, direction).await?)
+            }
+            MirrorRequest::AdvanceTransfer { mirror, steps } => {
+                encode_body(&transfer::advance(context, &*self.find(&mirror)?, steps).await?)
+            }
             MirrorRequest::Cutovers { source_cluster_id } => {
                 // With stale metadata, the other cluster would truncate to an earlier cutover.
                 let image = context.latest_image().await?;
@@ -255,9 +262,12 @@ impl Mirroring {
                 MirrorState::Draining => (TopicState::Draining, None),
                 MirrorState::Stopping => (TopicState::Stopping, None),
                 MirrorState::Stopped => (TopicState::Stopped, None),
+                MirrorState::Repairing => (TopicState::Repairing, None),
+                MirrorState::Returning => (TopicState::Returning, None),
+                MirrorState::Returned => (TopicState::Returned, None),
                 MirrorState::Failed { reason } => (TopicState::Failed, Some(reason.to_string())),
             };
-            let partitions = progress.remove(local.name()).filter(|_| state != TopicState::Stopped);
+            let partitions = progress.remove(local.name()).filter(|_| !state.is_cut_over());
             let fence = local.mirrored.source_fence.as_ref();
             topics.push(TopicStatus {
                 topic: local.name().to_owned(),

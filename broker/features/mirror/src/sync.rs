@@ -310,7 +310,7 @@ impl MirrorSync {
                     tracing::warn!(
                         mirror = %self.name, topic, offsets,
                         "The source has records after the cutover point, which this cluster lacks. Move the \
-                         remaining producers, and copy these records"
+                         remaining producers, and run `barnabas mirror repair`"
                     );
                 }
                 status.written_after_cutover.insert(topic.to_owned(), offsets);
@@ -321,9 +321,18 @@ impl MirrorSync {
     pub(crate) fn collect(&self, out: &mut Exposition) {
         let (image, status) = (self.context.node.image(), self.status.lock());
         let label = ("mirror", &*self.name);
-        for state in
-            ["mirroring", "draining", "stopping", "stopped", "failed", "fenced", "truncating"]
-        {
+        for state in [
+            "mirroring",
+            "draining",
+            "stopping",
+            "stopped",
+            "failed",
+            "fenced",
+            "truncating",
+            "repairing",
+            "returning",
+            "returned",
+        ] {
             let topics = image.mirrors.topics_of(&self.name);
             let count = topics.filter(|(_, topic)| topic.state.name() == state).count();
             let help = "Topics of the mirror in each state.";

@@ -49,7 +49,7 @@ use self::rejection::{BatchRejection, append_rejection, empty_response, set_erro
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
 use crate::handlers::absent::{absent, absent_by_name};
-use crate::handlers::read_only::read_only;
+use crate::handlers::read_only::{is_repair, read_only};
 use crate::response::{Fault, IntoReply, Reply};
 
 /// The only client id that may write to internal topics, as in Kafka.
@@ -360,7 +360,9 @@ impl<'a> ProduceContext<'a> {
         let Some(Records::Memory(records)) = &data.records else {
             return Err(RecordError::NoBatch.code().into());
         };
-        if partition.is_read_only() {
+        if partition.is_read_only()
+            && !is_repair(&self.broker.image(), partition, leadership.epoch, records)
+        {
             return Err(self.reject_read_only(partition, log, records));
         }
         let placement = Placement {

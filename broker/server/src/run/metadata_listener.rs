@@ -77,6 +77,13 @@ impl BrokerMetadataListener {
                 delta.configs_changed.keys().filter(|r| r.kind == ConfigResourceType::Topic);
             topics.for_each(|topic| update(&topic.name));
         }
+        if delta.mirrors_changed {
+            // A transfer begins and ends with new leader epochs.
+            let changed = delta.partitions_changed.keys().filter(|id| {
+                image.mirrors.has_transfer(id) != delta.previous.mirrors.has_transfer(id)
+            });
+            changed.filter_map(|id| image.topics.by_id(id)).for_each(|topic| update(&topic.name));
+        }
         // Configs come first, because a leader evaluates a new ISR against them.
         apply_to_replicas();
         if !delta.brokers_changed.is_empty() && self.replicas.is_serving(image) {
@@ -92,6 +99,10 @@ impl BrokerMetadataListener {
         let mut log = self.config.load().topic_log_config(&image.configs, topic);
         if let Some(configs) = image.configs.get(&ConfigResource::topic(topic)) {
             apply_extensions(&self.extensions, configs, &mut log);
+        }
+        // An interrupted transfer finds its position by comparing this log with the source's.
+        if image.topics.by_name(topic).is_some_and(|it| image.mirrors.has_transfer(&it.id)) {
+            (log.retention_ms, log.retention_bytes, log.cleanup_policy.compact) = (-1, -1, false);
         }
         log
     }

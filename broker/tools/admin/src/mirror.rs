@@ -1,6 +1,7 @@
 //! Manages mirrors, and summarizes their status for the CLI, the web console and `doctor`.
 
 mod summary;
+pub mod transfer;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api;

@@ -97,6 +97,7 @@ pub struct Producer {
     config: ProducerConfig,
     /// `None` disables idempotence.
     identity: Option<ProducerIdAndEpoch>,
+    first_sequence: i32,
     partitioner: Partitioner,
     /// The queues of the partitions that have been written to.
     queues: HashMap<i32, Arc<Queue>>,
@@ -137,19 +138,40 @@ impl Producer {
             // With idempotence, one lost batch would make the leader reject all later sequence numbers.
             Acks::Zero => None,
         };
-        Ok(Self {
+        Ok(Self::new(cluster, topic, config, identity))
+    }
+
+    /// Creates a producer with a given ID and epoch, whose first record in each partition has `first_sequence`.
+    pub(crate) fn resume(
+        cluster: &Cluster,
+        topic: Topic,
+        config: ProducerConfig,
+        (id, epoch, first_sequence): (i64, i16, i32),
+    ) -> Self {
+        let identity = Some(ProducerIdAndEpoch { id, epoch });
+        Self { first_sequence, ..Self::new(cluster, topic, config, identity) }
+    }
+
+    fn new(
+        cluster: &Cluster,
+        topic: Topic,
+        config: ProducerConfig,
+        identity: Option<ProducerIdAndEpoch>,
+    ) -> Self {
+        Self {
             cluster: cluster.clone(),
             partitioner: Partitioner::new(&topic, partitioner::random_seed()),
             topic,
             config,
             identity,
+            first_sequence: 0,
             queues: HashMap::new(),
             senders: JoinSet::new(),
             buffer_memory: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES_MAX)),
             acknowledged: Arc::default(),
             latencies: None,
             failure: None,
-        })
+        }
     }
 
     async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdAndEpoch, ClusterError> {

@@ -215,7 +215,17 @@ declare namespace Api {
 
   interface MirrorTopic extends MirrorProgress {
     topic: string;
-    state: "mirroring" | "draining" | "stopping" | "stopped" | "failed" | "fenced" | "truncating";
+    state:
+      | "mirroring"
+      | "draining"
+      | "stopping"
+      | "stopped"
+      | "failed"
+      | "fenced"
+      | "truncating"
+      | "repairing"
+      | "returning"
+      | "returned";
     partition_count: number;
   }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::{LeaderEpoch, Uuid};
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::AclBinding;
@@ -21,7 +21,7 @@ pub struct ChangeMirrors(pub Vec<MirrorChange>);
 pub enum MirrorChange {
     /// Creates a mirror if `expected` is `None`, and otherwise replaces the definition `expected`.
     SetMirror { expected: Option<Arc<Mirror>>, mirror: Arc<Mirror> },
-    /// Removes a mirror whose topics are all stopped, with their cutover points.
+    /// Removes a mirror whose topics are all stopped or returned, with their cutover points.
     DeleteMirror(Arc<str>),
     /// Creates the missing ACLs as [owned](Mirror::owns_acl) by the mirror. Fails if any is invalid.
     AddAcls { mirror: Arc<str>, acls: Vec<AclBinding> },
@@ -114,6 +114,17 @@ pub enum MirrorTopicChange {
     Failover,
     /// Changes any state before `Stopping` to `Failed`, with this reason.
     Fail(Arc<str>),
+    /// Changes `Stopped`, `Repairing` or `Returning` to `Repairing`. A repeated command fails, so that two repairs never
+    /// have the same state epoch.
+    BeginRepair,
+    /// Changes `Repairing` to `Stopped`, and sets `repaired_to` of each partition. A repeated command fails.
+    FinishRepair(Vec<Offset>),
+    /// Changes `Stopped` to `Returning`.
+    BeginReturn,
+    /// Changes `Returning` to `Returned`.
+    FinishReturn,
+    /// Changes `Repairing`, `Returning` or `Returned` to `Stopped`.
+    CancelTransfer,
 }
 
 /// The report of a partition leader.

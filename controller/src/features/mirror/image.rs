@@ -76,6 +76,12 @@ pub enum MirrorState {
     Stopping,
     /// The topic behaves like any other.
     Stopped,
+    /// Only [`MirrorTopic::repair_producer`] can write, to append the records that reached the source after the cutover.
+    Repairing,
+    /// The records after the cutover are being copied to the source. Clients can only read.
+    Returning,
+    /// The source has all records, and the clients have left. They can only read.
+    Returned,
     /// Mirroring cannot continue safely.
     Failed { reason: Arc<str> },
 }
@@ -83,7 +89,12 @@ pub enum MirrorState {
 impl MirrorState {
     /// Returns whether the leaders append only batches of the source. It never changes within a leader epoch.
     pub fn is_copying(&self) -> bool {
-        !matches!(self, Self::Fenced | Self::Stopping | Self::Stopped)
+        matches!(self, Self::Truncating | Self::Mirroring | Self::Draining | Self::Failed { .. })
+    }
+
+    /// Returns whether a tool copies records between the clusters. Entering or leaving such a state raises the epochs.
+    pub fn is_transfer(&self) -> bool {
+        matches!(self, Self::Repairing | Self::Returning)
     }
 
     /// Returns whether the leaders fetch from the source, unless the mirror is paused.
@@ -100,6 +111,9 @@ impl MirrorState {
             Self::Draining => "draining",
             Self::Stopping => "stopping",
             Self::Stopped => "stopped",
+            Self::Repairing => "repairing",
+            Self::Returning => "returning",
+            Self::Returned => "returned",
             Self::Failed { .. } => "failed",
         }
     }
@@ -131,6 +145,20 @@ pub struct MirrorTopic {
     /// Set before the source topic is changed, and until its original configs are verified again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_fence: Option<SourceFence>,
+}
+
+impl MirrorTopic {
+    /// Returns the producer ID with which the records after this cutover are copied to the source.
+    pub fn return_producer_id(&self) -> ProducerId {
+        // Kafka allocates its IDs from zero upwards.
+        ProducerId(i64::MAX - 1 - 2 * self.cutover_ms.clamp(0, 1 << 60))
+    }
+
+    /// Returns the producer ID and epoch of a repair. Each attempt has a higher epoch, which fences the earlier ones.
+    pub fn repair_producer(&self) -> (ProducerId, i16) {
+        let epoch = i16::try_from(self.state_epoch).unwrap_or(i16::MAX);
+        (ProducerId(self.return_producer_id().0 - 1), epoch)
+    }
 }
 
 /// The promotion to which a draining topic belongs.
@@ -166,6 +194,9 @@ pub struct MirrorPartition {
     pub cutover: Option<Cutover>,
     /// Set until a leader has completed `Truncating`. In `Stopping` it only limits the cutover point.
     pub truncate_to: Option<CutoverPoint>,
+    /// The source's offset up to which repairs have covered the records after the cutover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repaired_to: Option<Offset>,
 }
 
 /// The end of the records that two clusters have in common.
@@ -228,11 +259,15 @@ pub struct MirrorsImage {
 }
 
 impl MirrorsImage {
-    /// Returns whether any topic of the mirror is draining, stopping, stopped or fenced.
+    /// Returns whether any topic of the mirror is draining, or is no longer copied because of a cutover or a failback.
     pub fn has_begun_cutover(&self, mirror: &str) -> bool {
-        use MirrorState::{Draining, Fenced, Stopped, Stopping};
         self.topics_of(mirror)
-            .any(|(_, it)| matches!(it.state, Draining | Stopping | Stopped | Fenced))
+            .any(|(_, it)| it.state == MirrorState::Draining || !it.state.is_copying())
+    }
+
+    /// Returns whether the state of a topic is a [transfer](MirrorState::is_transfer).
+    pub fn has_transfer(&self, topic_id: &Uuid) -> bool {
+        self.topic(topic_id).is_some_and(|topic| topic.state.is_transfer())
     }
 
     /// Returns the mirror with this name.

@@ -40,7 +40,9 @@ impl ChangeDecision<'_> {
             (Change::LiftSourceFence | Change::ForgetSourceFence, _)
                 if current.source_fence.is_none() => {}
             (Change::CancelDrain, Mirroring)
-            | (Change::Unfence, Stopped)
+            | (Change::Unfence | Change::CancelTransfer, Stopped)
+            | (Change::BeginReturn, MirrorState::Returning)
+            | (Change::FinishReturn, MirrorState::Returned)
             | (Change::Promote | Change::Failover, Stopping | Stopped)
             | (Change::Fail(_), Failed { .. }) => {}
             _ if state_epoch != current.state_epoch => {
@@ -85,8 +87,39 @@ impl ChangeDecision<'_> {
             (Change::Fail(reason), state) if state.is_copying() => {
                 self.enter(topic_id, current, Failed { reason: reason.clone() });
             }
-            _ => return Err(wrong_state(topic, current)),
+            _ => self.change_transfer(topic, current, change)?,
         }
+        Ok(())
+    }
+
+    fn change_transfer(
+        &mut self,
+        topic: &TopicImage,
+        current: &MirrorTopic,
+        change: &MirrorTopicChange,
+    ) -> Result<(), ApiError> {
+        use MirrorState::{Repairing, Returned, Returning, Stopped};
+        use MirrorTopicChange as Change;
+
+        let next = match (change, &current.state) {
+            (Change::BeginRepair, Stopped | Repairing | Returning) => Repairing,
+            (Change::FinishRepair(offsets), Repairing) => {
+                for (index, offset) in (0..topic.partition_count()).zip(offsets) {
+                    let entry = self.image.mirrors.partition((topic.id, index));
+                    let repaired_to = Some(*offset);
+                    let entry =
+                        MirrorPartition { repaired_to, ..entry.cloned().unwrap_or_default() };
+                    self.write(MirrorRecord::Partition((topic.id, index), entry));
+                }
+                Stopped
+            }
+            (Change::BeginReturn, Stopped) => Returning,
+            (Change::FinishReturn, Returning) => Returned,
+            (Change::CancelTransfer, Repairing | Returning | Returned) => Stopped,
+            _ => return Err(wrong_state(topic, current)),
+        };
+        self.advance_epochs(topic);
+        self.enter(topic.id, current, next);
         Ok(())
     }
 
@@ -174,7 +207,9 @@ impl ChangeDecision<'_> {
         let image = self.image;
         let topic = image.topics.by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let initial = self.initial_state(&request.mirror, &topic.name, request.source_topic_id)?;
-        if let Some(current) = image.mirrors.read_only(&topic.id) {
+        if let Some(current) = image.mirrors.read_only(&topic.id)
+            && current.state != MirrorState::Returned
+        {
             let is_repeated = current.state == MirrorState::Fenced;
             return if is_repeated { Ok(()) } else { Err(wrong_state(topic, current)) };
         }

@@ -28,6 +28,8 @@ fn each_request_needs_its_cluster_permission() {
         (alter, json!({"unfence": {"mirror": "m", "topics": {}}})),
         (alter, json!({"cancel_stop": {"mirror": "m", "topics": {}}})),
         (alter, json!({"start": {"mirror": "m", "topics": {}, "dry_run": true}})),
+        (alter, json!({"describe_transfer": {"mirror": "m", "topics": {}, "direction": "return"}})),
+        (alter, json!({"advance_transfer": {"mirror": "m", "steps": []}})),
         (cluster_action, json!({"peer": {"commit_offsets": []}})),
     ];
     let mut granted = Vec::new();

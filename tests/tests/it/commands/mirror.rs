@@ -68,10 +68,13 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     assert_contains(&cli("mirror start kafka --dry-run").ok(), "orders 0 3 to 3");
     assert_contains(&cli("mirror start kafka").failed(), "confirmation required");
 
-    let records = cli("consume orders -p 0 --from 3 -o json").ok();
-    let _ = produce(old, &["--from-json", "-p", "0"], &records).ok();
+    assert_contains(
+        &cli(&format!("mirror return kafka --source {old} --yes")).ok(),
+        "orders 0 3 1",
+    );
     assert_eq!(run_cli(old, "consume orders").ok(), "1\n2\n3\n4\n");
-    run_cli_until(new, "doctor", "problem: mirror kafka: orders: the source has 1 offset(s)");
+    assert_eq!(run_cli(old, "consume orders --group billing").ok(), "4\n");
+    run_cli_until(new, "doctor", "returned to the source");
     let _ = cli("mirror delete kafka --yes").ok();
     assert_eq!(cli("consume orders").ok(), "1\n2\n3\n4\n");
 }

@@ -63,14 +63,14 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    /// Returns `None` for a stopped or fenced topic.
+    /// Returns `None` for a topic that is neither copied nor stopping.
     pub(super) fn of(
         mirror: &Mirror,
         topic: &MirrorTopic,
         partition: Option<&MirrorPartition>,
     ) -> Option<Self> {
         Some(match (&topic.state, partition) {
-            (MirrorState::Stopped | MirrorState::Fenced, _) => return None,
+            (state, _) if !state.is_copying() && *state != MirrorState::Stopping => return None,
             (MirrorState::Stopping, Some(partition)) if partition.cutover.is_none() => {
                 partition.first_local_epoch.map_or(Self::Idle, Self::Stop)
             }

@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod groups;
+pub mod transfer;
 
 use std::collections::BTreeMap;
 
@@ -10,6 +11,7 @@ use protocol_codec::messages::mirror;
 use serde::{Deserialize, Serialize};
 
 use self::groups::{AclsStatus, FailbackTopic, GroupCommit, OffsetsStatus};
+use self::transfer::{Direction, TopicStep};
 use super::JsonRequest;
 
 /// The body of a Mirror request. `Describe` and `Cutovers` need Describe on the cluster, `Peer` needs ClusterAction, and
@@ -44,6 +46,11 @@ pub enum MirrorRequest {
     /// (failback). Unless `dry_run` is set, it discards their records after the cutover point. Returns a
     /// [`StartedTopic`] for each. It fails if `confirmed` is set and differs from their [`StartedTopic::totals`].
     Start { mirror: String, topics: Selection, dry_run: bool, confirmed: Option<(usize, i64)> },
+    /// Returns a [`transfer::TransferTopic`] for each selected topic that a transfer concerns, and changes nothing. For a
+    /// return, it fails if the topics have a running group or an open transaction.
+    DescribeTransfer { mirror: String, topics: Selection, direction: Direction },
+    /// Changes the states of promoted topics, and returns `null`.
+    AdvanceTransfer { mirror: String, steps: Vec<TopicStep> },
     /// Returns a [`TopicCutover`] for each topic that is or was mirrored from the given cluster.
     Cutovers { source_cluster_id: String },
     /// A request of another broker.
@@ -161,6 +168,9 @@ pub enum TopicState {
     Failed,
     Fenced,
     Truncating,
+    Repairing,
+    Returning,
+    Returned,
 }
 
 /// A mirror topic with the partitions of all brokers.
@@ -253,6 +263,9 @@ pub struct Truncation {
     pub partition: i32,
     pub offset: i64,
     pub end_offset: i64,
+    /// The offset below which compaction may have removed tombstones, or zero.
+    #[serde(default)]
+    pub removal_offset: i64,
 }
 
 impl StartedTopic {
@@ -282,6 +295,14 @@ impl TopicState {
             Self::Failed => "failed",
             Self::Fenced => "fenced",
             Self::Truncating => "truncating",
+            Self::Repairing => "repairing",
+            Self::Returning => "returning",
+            Self::Returned => "returned",
         }
+    }
+
+    /// Returns whether the topic was promoted or has failed over, and has not been mirrored since.
+    pub fn is_cut_over(self) -> bool {
+        matches!(self, Self::Stopped | Self::Repairing | Self::Returning | Self::Returned)
     }
 }

@@ -54,7 +54,7 @@ pub struct Progress {
 impl Progress {
     fn of(topics: &[TopicStatus], is_paused: bool) -> Self {
         let mut total = Self { lag: Some(0), ..Self::default() };
-        for topic in topics.iter().filter(|topic| topic.state != TopicState::Stopped) {
+        for topic in topics.iter().filter(|topic| !topic.state.is_cut_over()) {
             if is_paused || !is_fetching(topic) || lacks_leaders(topic) {
                 total.lag = None;
             }
@@ -122,6 +122,15 @@ impl Summary {
             summary.notes.push(format!(
                 "all topics are writable; once the source is retired and no failback is needed, \
                  run barnabas mirror delete {name}"
+            ));
+        }
+        let returned = status.topics.iter().filter(|topic| topic.state == TopicState::Returned);
+        let returned: Vec<String> = returned.map(|topic| topic.topic.clone()).collect();
+        if !returned.is_empty() {
+            summary.notes.push(format!(
+                "these topics have returned to the source, and are not copied: {}; for another attempt, run \
+                 barnabas mirror start {name}",
+                abbreviate(&returned)
             ));
         }
         match &status.sync {
@@ -215,6 +224,13 @@ fn topic_problems(status: &MirrorStatus) -> Vec<String> {
         if topic.state == TopicState::Fenced {
             reasons.add(name, "an incomplete failback blocks the clients; repeat it, or fail over");
         }
+        if matches!(topic.state, TopicState::Repairing | TopicState::Returning) {
+            let command = if topic.state == TopicState::Repairing { "repair" } else { "return" };
+            let reason = format!(
+                "an incomplete {command} blocks the producers; unless it is running, repeat it or fail over"
+            );
+            reasons.add(name, reason);
+        }
         if is_fetching(topic) && lacks_leaders(topic) {
             reasons.add(name, "a partition has no available leader; run barnabas cluster status");
         }
@@ -239,7 +255,7 @@ fn topic_problems(status: &MirrorStatus) -> Vec<String> {
         for (topic, count) in &sync.written_after_cutover {
             let reason = format!(
                 "the source has {count} offset(s) after the cutover, which this cluster lacks; move \
-                 its remaining producers, and see docs/start/migration.md#troubleshooting"
+                 its remaining producers, and run barnabas mirror repair"
             );
             reasons.add(topic, reason);
         }

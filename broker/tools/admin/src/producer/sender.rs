@@ -87,7 +87,7 @@ impl Sender {
             buffer_memory: producer.buffer_memory.clone(),
             acknowledged: producer.acknowledged.clone(),
             latencies: producer.latencies.clone(),
-            next_sequence: 0,
+            next_sequence: producer.first_sequence,
             window: VecDeque::new(),
             written: PartitionSummary { partition, records: 0, last_batch: None },
         }

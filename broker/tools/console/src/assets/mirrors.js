@@ -20,6 +20,9 @@ const STATES = {
   failed: ["critical", "The topic is read-only and no longer mirrored."],
   fenced: ["warning", "A failback blocks the clients while it checks the topic."],
   truncating: ["warning", "The topic discards the records that the source lacks."],
+  repairing: ["warning", "Producers wait while the late records of the source are appended."],
+  returning: ["warning", "The topic is read-only while its new records are copied to the source."],
+  returned: ["info", "The topic is read-only, because its clients have returned to the source."],
 };
 
 /** @param {Api.MirrorProgress} progress */

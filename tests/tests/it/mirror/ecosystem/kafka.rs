@@ -13,6 +13,7 @@ use tests::transactions::Producer;
 
 use crate::commands::{run_cli, run_cli_until};
 use crate::mirror::promotion::try_write;
+use crate::mirror::transfer::write_and_return;
 use crate::mirror::{MIRROR, Site, assert_contains, lines};
 
 const ORDERS: (&str, i32) = ("orders", 0);
@@ -95,6 +96,12 @@ fn migrate(source: &str) {
     assert_eq!(retry_transient(|| forgotten.add_partition(client, 3, "orders")), 0);
     assert_eq!(retry_transient(|| forgotten.end(client, 3, false)), 0);
     wait_until("the marker", || (read_log(source, ORDERS, 0).high_watermark == 12).then_some(()));
+
+    mirror.run(&format!("repair --yes --source {source}"));
+    for cluster in [source, &destination.address] {
+        let _ = run_cli(cluster, "topic alter orders --set cleanup.policy=delete --yes").ok();
+    }
+    write_and_return(source, &destination, &mirror, 11, 2);
 }
 
 /// Fences a topic without transactions, whose producers with `acks=all` must get `expected`.

@@ -1,0 +1,159 @@
+//! The brokers' part of a repair or a return: they report the offsets after the cutover, and change the states.
+//!
+//! The CLI copies the records with the operator's credentials, so the mirror's user needs no permission to write them.
+
+use std::collections::BTreeMap;
+
+use broker_client::json_api::mirror::groups::FailbackTopic;
+use broker_client::json_api::mirror::transfer::{
+    Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
+};
+use broker_client::json_api::mirror::{PeerRequest, Selection, TopicState, Truncation};
+use controller::command::{MirrorChange, MirrorTopicChange};
+use controller::features::mirror::image::{Mirror, MirrorState};
+use controller::{ApiError, MetadataImage};
+use protocol_codec::{ErrorCode, Offset};
+
+use crate::context::{Context, LocalTopic};
+use crate::sync::has_cutover;
+use crate::{cutover, rewind};
+
+/// The offsets that the source lacks, by topic name and partition.
+type Ranges<'a> = BTreeMap<(&'a str, i32), &'a Truncation>;
+
+/// Returns the selected topics that a transfer in `direction` concerns. A return fails if they have running groups or
+/// open transactions.
+pub(crate) async fn describe(
+    context: &Context,
+    mirror: &Mirror,
+    selection: &Selection,
+    direction: Direction,
+) -> Result<Vec<TransferTopic>, ApiError> {
+    let (image, mut topics) = (context.latest_image().await?, Vec::new());
+    let is_affected: fn(&MirrorState) -> bool = match direction {
+        Direction::Repair => |_| false,
+        Direction::Return => |_| true,
+    };
+    for local in cutover::select(&image, &mirror.name, selection, is_affected)? {
+        topics.extend(state_for(&image, local, direction)?.map(|state| (local, state)));
+    }
+    let (mut points, mut unchanged) = (BTreeMap::new(), BTreeMap::new());
+    for (local, state) in &topics {
+        let offsets = vec![i64::MAX; local.topic.partitions().len()];
+        let state_epoch = Some(local.mirrored.state_epoch);
+        unchanged.insert(local.name().to_owned(), FailbackTopic { state_epoch, offsets });
+        if *state != TopicState::Mirroring {
+            points.insert(local.name().to_owned(), cutover::points(&image, local.topic.id));
+        }
+    }
+    if direction == Direction::Return {
+        rewind::ask_coordinators(context, unchanged, true).await?;
+    }
+    let ranges: Vec<(String, Truncation)> =
+        context.gather(PeerRequest::PlanTruncations { topics: points }).await;
+    let ranges: Ranges<'_> =
+        ranges.iter().map(|(name, range)| ((name.as_str(), range.partition), range)).collect();
+    let config = context.node.config();
+    let mut described = Vec::new();
+    for (local, state) in topics {
+        let log = config.topic_log_config(&image.configs, local.name());
+        let mirrored = local.mirrored;
+        let is_promoted = state != TopicState::Mirroring;
+        let (producer_id, producer_epoch) = mirrored.repair_producer();
+        described.push(TransferTopic {
+            topic: local.name().to_owned(),
+            state,
+            state_epoch: mirrored.state_epoch,
+            source_topic_id: mirrored.source_topic_id.to_string(),
+            is_source_fenced: mirrored.source_fence.is_some(),
+            is_compacted: log.cleanup_policy.compact,
+            repair_producer: (producer_id.0, producer_epoch),
+            return_producer_id: mirrored.return_producer_id().0,
+            partitions: if is_promoted { partitions(&image, local, &ranges)? } else { Vec::new() },
+        });
+    }
+    Ok(described)
+}
+
+/// Returns the state of a topic, or `None` if the transfer has nothing to do for it.
+fn state_for(
+    image: &MetadataImage,
+    local: LocalTopic<'_>,
+    direction: Direction,
+) -> Result<Option<TopicState>, ApiError> {
+    let name = local.name();
+    let state = match (&local.mirrored.state, direction) {
+        (MirrorState::Stopped, _) if !has_cutover(image, local.topic.id) => return Ok(None),
+        (MirrorState::Stopped, _) => TopicState::Stopped,
+        (MirrorState::Returning, _) => TopicState::Returning,
+        (MirrorState::Repairing, Direction::Repair) => TopicState::Repairing,
+        (MirrorState::Returned, _) | (_, Direction::Repair) => return Ok(None),
+        // Its groups may have moved to this cluster.
+        (MirrorState::Mirroring, Direction::Return) => return Ok(Some(TopicState::Mirroring)),
+        (state, Direction::Return) => {
+            return Err(ApiError::invalid(format!(
+                "topic {name} has the state {}, but a return needs the state stopped or mirroring; complete or \
+                 cancel that operation, or omit the topic with --exclude",
+                state.name()
+            )));
+        }
+    };
+    if image.is_schedule(name) {
+        return Err(ApiError::invalid(format!(
+            "the records of the schedule topic {name} refer to its offsets, so they cannot be copied; omit it and \
+             its target with --exclude, and use a failback for them"
+        )));
+    }
+    Ok(Some(state))
+}
+
+fn partitions(
+    image: &MetadataImage,
+    local: LocalTopic<'_>,
+    ranges: &Ranges<'_>,
+) -> Result<Vec<TransferPartition>, ApiError> {
+    let describe = |partition: i32| {
+        let range = ranges.get(&(local.name(), partition)).ok_or_else(|| {
+            let message = format!("partition {}-{partition} has no available leader", local.name());
+            ApiError::new(ErrorCode::LeaderNotAvailable, message)
+        })?;
+        let entry = image.mirrors.partition((local.topic.id, partition));
+        let cutover = range.offset.min(range.end_offset);
+        Ok(TransferPartition {
+            partition,
+            cutover,
+            end: range.end_offset,
+            repaired_to: entry.and_then(|it| it.repaired_to).map_or(cutover, |offset| offset.0),
+            may_lack_tombstones: range.removal_offset > cutover,
+            first_local_epoch: entry.and_then(|it| it.first_local_epoch).map(|epoch| epoch.0),
+        })
+    };
+    (0..local.topic.partition_count()).map(describe).collect()
+}
+
+/// Submits the steps, and returns the first error.
+pub(crate) async fn advance(
+    context: &Context,
+    mirror: &Mirror,
+    steps: Vec<TopicStep>,
+) -> Result<(), ApiError> {
+    let (image, mut changes) = (context.latest_image().await?, Vec::new());
+    for TopicStep { topic, state_epoch, step } in steps {
+        let id = image.topics.by_name(&topic).map(|it| it.id);
+        let id = id.filter(|id| image.mirrors.topic(id).is_some_and(|it| it.mirror == mirror.name));
+        let topic_id = id.ok_or_else(|| {
+            ApiError::invalid(format!("mirror {} has no topic {topic}", mirror.name))
+        })?;
+        let change = match step {
+            TransferStep::Begin(Direction::Repair) => MirrorTopicChange::BeginRepair,
+            TransferStep::Begin(Direction::Return) => MirrorTopicChange::BeginReturn,
+            TransferStep::Cancel => MirrorTopicChange::CancelTransfer,
+            TransferStep::FinishRepair(ends) => {
+                MirrorTopicChange::FinishRepair(ends.into_iter().map(Offset).collect())
+            }
+            TransferStep::FinishReturn => MirrorTopicChange::FinishReturn,
+        };
+        changes.push(MirrorChange::Topic { topic_id, state_epoch, change });
+    }
+    context.submit_all(changes).await
+}

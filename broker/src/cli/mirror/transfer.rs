@@ -1,0 +1,211 @@
+//! `barnabas mirror return` and `barnabas mirror repair`, which copy the records after a cutover between the clusters.
+
+use std::path::PathBuf;
+
+use broker_admin::mirror;
+use broker_admin::mirror::transfer::{
+    PartitionRepair, PartitionReturn, ReturnPlan, Transfer, TransferError,
+};
+use broker_client::cluster::{Cluster, Route, Seed};
+use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs};
+use clap::Args;
+use node_common::address::Address;
+use node_common::shell;
+
+use super::Target;
+use super::settings::TopicsArgs;
+use crate::cli::confirm::ConfirmArgs;
+use crate::cli::failure::Failure;
+use crate::cli::output::print_stderr;
+use crate::cli::session::{OutputArgs, Printable, client_config};
+use crate::cli::style::{counted, print_done};
+use crate::cli::table::{heading, table};
+
+/// The number of skipped offsets that the table lists for one partition.
+const SKIPPED_SHOWN_MAX: usize = 10;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct TransferArgs {
+    /// Brokers of the source cluster [default: bootstrap.servers in --source-config].
+    #[arg(long, value_name = "HOST:PORT", required_unless_present = "source_config")]
+    source: Option<String>,
+    /// A client config file with your credentials for the source cluster.
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+    #[command(flatten)]
+    selected: TopicsArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    pub(super) target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ReturnArgs {
+    /// Accept that the source will lack the records and tombstones that this cluster has already deleted.
+    #[arg(long)]
+    skip_deleted: bool,
+    #[command(flatten)]
+    pub(super) transfer: TransferArgs,
+}
+
+impl From<TransferError> for Failure {
+    fn from(error: TransferError) -> Self {
+        match error {
+            TransferError::Cluster(error) => error.into(),
+            other => Self::new(other.to_string()),
+        }
+    }
+}
+
+impl TransferArgs {
+    /// Connects to the source, and fails if it is another cluster.
+    async fn connect(&self, local: &Cluster) -> Result<Cluster, Failure> {
+        let expected = mirror::describe(local, &self.target.name).await?.source_cluster_id;
+        let configs = match &self.source_config {
+            Some(file) => ClientConfigs::read(file).and_then(ClientConfigs::resolve_references),
+            None => Ok(ClientConfigs::default()),
+        };
+        let configs = configs.map_err(Failure::new)?;
+        let security = configs.security().map_err(Failure::new)?;
+        let servers =
+            self.source.as_deref().or(configs.get(BOOTSTRAP_SERVERS)).ok_or_else(|| {
+                Failure::usage(
+                    "the file has no bootstrap.servers; specify a broker with --source HOST:PORT",
+                )
+            })?;
+        let mut seeds = Vec::new();
+        for server in servers.split(',') {
+            let address = server.trim().parse::<Address>();
+            let address = address.map_err(|error| Failure::usage(error.to_string()))?;
+            seeds.push(Seed { address, security: security.clone() });
+        }
+        let config = client_config(self.target.cluster.timeout());
+        let source = Cluster::connect(&seeds, Route::Advertised, config).await;
+        let source = source.map_err(TransferError::Source)?;
+        let actual = source.id().unwrap_or_default();
+        if actual != expected {
+            return Err(Failure::new(format!(
+                "{servers} belongs to cluster {actual}, but the source of the mirror is {expected}; correct --source"
+            )));
+        }
+        Ok(source)
+    }
+
+    fn between<'a>(&'a self, local: &'a Cluster, source: &'a Cluster) -> Transfer<'a> {
+        Transfer {
+            mirror: &self.target.name,
+            local,
+            source,
+            timeout: self.target.cluster.timeout(),
+        }
+    }
+
+    pub(super) async fn repair(&self, local: &Cluster) -> Result<(), Failure> {
+        let source = self.connect(local).await?;
+        let transfer = self.between(local, &source);
+        let mut plan = transfer.plan_repair(&self.selected.selection()).await?;
+        if plan.is_empty() {
+            self.output.show(&plan.partitions())?;
+            print_done("The source has no committed records to repair.");
+            return Ok(());
+        }
+        let prompt =
+            "Pause the producers of these topics, append the records, and omit the skipped ones?";
+        if self.confirm.confirm(&plan.partitions(), &self.output, prompt)? {
+            transfer.run_repair(&mut plan).await?;
+            let done = plan.partitions();
+            let copied: u64 = done.iter().map(|it| it.records).sum();
+            let skipped: usize = done.iter().map(|it| it.skipped.len()).sum();
+            print_done(&format!("Copied {copied} record(s), and skipped {skipped}."));
+        }
+        Ok(())
+    }
+}
+
+impl ReturnArgs {
+    pub(super) async fn run(&self, local: &Cluster) -> Result<(), Failure> {
+        let args = &self.transfer;
+        let source = args.connect(local).await?;
+        let (transfer, selection) = (args.between(local, &source), args.selected.selection());
+        let plan = transfer.plan_return(&selection, self.skip_deleted).await?;
+        let prompt = "Make these topics read-only in this cluster, and write their records and positions to the source?";
+        if !args.confirm.confirm(&plan, &args.output, prompt)? {
+            return Ok(());
+        }
+        let report = |entry: &PartitionReturn| {
+            let PartitionReturn { topic, partition, records, copied, .. } = entry;
+            print_stderr(&format!("copying {} record(s) of {topic}-{partition}", records - copied));
+        };
+        let done = transfer.run_return(&plan, (&selection, self.skip_deleted), &report).await;
+        let done = done.inspect_err(|_| {
+            print_stderr(&format!(
+                "The return is incomplete, so do not start the clients. Repeat the command, or keep the promoted topics \
+                 in this cluster with barnabas mirror failover {} --topics REGEX",
+                shell::operand(&args.target.name)
+            ));
+        })?;
+        let records: i64 = done.partitions.iter().map(|it| it.records).sum();
+        print_done(&format!(
+            "Returned {} with {records} record(s). Start the clients against the source now.",
+            counted(done.promoted_topics(), "topic")
+        ));
+        Ok(())
+    }
+}
+
+impl Printable for ReturnPlan {
+    fn text(&self) -> String {
+        let mut out = String::new();
+        let mut rows = vec![heading(&["TOPIC", "PARTITION", "CUTOVER OFFSET", "RECORDS TO COPY"])];
+        rows.extend(self.partitions.iter().map(|it| {
+            let numbers = [it.partition.into(), it.cutover, it.records - it.copied];
+            [it.topic.clone()].into_iter().chain(numbers.map(|it: i64| it.to_string())).collect()
+        }));
+        table(&mut out, &rows);
+        if !self.groups.is_empty() {
+            let mut rows = vec![heading(&["GROUP", "TOPIC", "PARTITION", "NEW SOURCE OFFSET"])];
+            rows.extend(self.groups.iter().map(|it| {
+                vec![
+                    it.group.clone(),
+                    it.topic.clone(),
+                    it.partition.to_string(),
+                    it.offset.to_string(),
+                ]
+            }));
+            out.push('\n');
+            table(&mut out, &rows);
+        }
+        out
+    }
+}
+
+impl Printable for Vec<PartitionRepair> {
+    fn text(&self) -> String {
+        let names =
+            ["TOPIC", "PARTITION", "SOURCE OFFSETS", "TO COPY", "DELETED", "SKIPPED OFFSETS"];
+        let mut rows = vec![heading(&names)];
+        for entry in self {
+            let shown = entry.skipped.iter().take(SKIPPED_SHOWN_MAX).map(i64::to_string);
+            let shown = shown.collect::<Vec<_>>().join(",");
+            let skipped = match entry.skipped.len().saturating_sub(SKIPPED_SHOWN_MAX) {
+                _ if shown.is_empty() => "-".to_owned(),
+                0 => shown,
+                more => format!("{shown} and {more} more"),
+            };
+            rows.push(vec![
+                entry.topic.clone(),
+                entry.partition.to_string(),
+                format!("{} to {}", entry.from, entry.until - 1),
+                entry.records.to_string(),
+                entry.deleted.to_string(),
+                skipped,
+            ]);
+        }
+        let mut out = String::new();
+        table(&mut out, &rows);
+        out
+    }
+}

@@ -1,0 +1,207 @@
+//! Copies the records that one cluster has received after a cutover to the other. See docs/internals/mirroring.md.
+//!
+//! The progress is in the copied records, whose producer ID identifies them. An interrupted transfer can therefore be
+//! repeated from any machine.
+
+mod positions;
+mod reader;
+mod repair;
+mod returning;
+
+use std::time::Duration;
+
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::json_api::mirror::transfer::{
+    Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
+};
+use broker_client::json_api::mirror::{MirrorRequest, Selection};
+use broker_client::topic::Topic;
+use protocol_codec::messages::metadata::{self, MetadataRequestTopic};
+use protocol_codec::records::Compression;
+use protocol_codec::{ErrorCode, TopicPartition, Uuid};
+
+pub use self::positions::GroupMove;
+pub use self::repair::{PartitionRepair, RepairPlan};
+pub use self::returning::{PartitionReturn, ReturnPlan};
+use crate::consumer::ConsumeError;
+use crate::offsets::{self, OffsetSpec, Offsets};
+use crate::producer::{Acks, ProduceError, ProducerConfig};
+
+/// The steps per request, which keeps it below the size limit of the Mirror API.
+const STEPS_PER_REQUEST: usize = 500;
+
+/// The bits of `Read` and `Write` in a set of authorized operations (KIP-430).
+const READ: i32 = 1 << 3;
+const WRITE: i32 = 1 << 4;
+
+/// The reason why a transfer has stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    /// The transfer would lose or repeat records.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error("a request to the source cluster failed: {0}")]
+    Source(ClusterError),
+    #[error("cannot read the records: {0}")]
+    Consume(#[from] ConsumeError),
+    #[error("cannot write the records of topic {0}: {1}")]
+    Produce(String, ProduceError),
+}
+
+/// A mirror and the connections to both of its clusters.
+#[derive(Clone, Copy, Debug)]
+pub struct Transfer<'a> {
+    pub mirror: &'a str,
+    pub local: &'a Cluster,
+    /// The caller must have verified its cluster ID.
+    pub source: &'a Cluster,
+    /// How long to retry a partition that makes no progress.
+    pub timeout: Duration,
+}
+
+/// A topic of the source.
+struct SourceTopic {
+    topic: Topic,
+    may_write: bool,
+    /// The high watermarks and the last stable offsets.
+    ends: Offsets,
+    stable_ends: Offsets,
+}
+
+impl SourceTopic {
+    /// Returns the last stable offset and the high watermark. Both are 0 if the source lacks the partition.
+    fn ends(&self, partition: i32) -> (i64, i64) {
+        let id = TopicPartition::new(&*self.topic.name, partition);
+        let find = |offsets: &Offsets| offsets.get(&id).copied().unwrap_or(0);
+        (find(&self.stable_ends), find(&self.ends))
+    }
+}
+
+/// Returns whether a set of authorized operations has `operation`, or was not reported.
+fn allows(operations: i32, operation: i32) -> bool {
+    operations == i32::MIN || operations & operation != 0
+}
+
+/// Returns the selection of exactly one topic.
+fn only(topic: &str) -> Selection {
+    Selection { include: vec![topic.replace('.', r"\.")], exclude: Vec::new() }
+}
+
+fn step(topic: &TransferTopic, step: TransferStep) -> TopicStep {
+    TopicStep { topic: topic.topic.clone(), state_epoch: topic.state_epoch, step }
+}
+
+/// Resolves `spec` for all partitions of a topic, and fails if one has no leader.
+async fn find_all(
+    cluster: &Cluster,
+    topic: &Topic,
+    spec: OffsetSpec,
+) -> Result<Offsets, ClusterError> {
+    let partitions: Vec<TopicPartition> =
+        topic.leaders.keys().map(|index| TopicPartition::new(&*topic.name, *index)).collect();
+    let attempt = || async {
+        let found = offsets::find_once(cluster, &partitions, spec).await?;
+        match partitions.iter().find(|partition| !found.contains_key(partition)) {
+            Some(partition) => Err(offsets::no_leader_error(partition)),
+            None => Ok(found),
+        }
+    };
+    cluster.retry(attempt).await
+}
+
+impl Transfer<'_> {
+    async fn topics(
+        &self,
+        selection: &Selection,
+        direction: Direction,
+    ) -> Result<Vec<TransferTopic>, ClusterError> {
+        let (mirror, topics) = (self.mirror.to_owned(), selection.clone());
+        let request = MirrorRequest::DescribeTransfer { mirror, topics, direction };
+        self.local.retry(|| super::call(self.local, &request)).await
+    }
+
+    async fn advance(&self, steps: &[TopicStep]) -> Result<(), ClusterError> {
+        for steps in steps.chunks(STEPS_PER_REQUEST) {
+            let (mirror, steps) = (self.mirror.to_owned(), steps.to_vec());
+            super::call::<()>(self.local, &MirrorRequest::AdvanceTransfer { mirror, steps })
+                .await?;
+        }
+        Ok(())
+    }
+
+    fn producer_config(&self) -> ProducerConfig {
+        ProducerConfig {
+            acks: Acks::All,
+            // A record may be within `max.message.bytes` only if it is compressed.
+            compression: Compression::Lz4,
+            compression_level: None,
+            delivery_timeout: self.timeout,
+        }
+    }
+
+    async fn local_topic(&self, name: &str) -> Result<Topic, ClusterError> {
+        self.local.retry(|| Topic::find(self.local, name)).await
+    }
+
+    /// Describes the source's topic, and fails unless it is the one that was mirrored and has all its records.
+    async fn source_topic(&self, local: &TransferTopic) -> Result<SourceTopic, TransferError> {
+        let name = &local.topic;
+        let refuse = |reason: &str| Err(TransferError::Refused(format!("topic {name} {reason}")));
+        let named = MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
+        let request = metadata::Request {
+            topics: Some(vec![named]),
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+        let attempt = || async {
+            let entry = self.source.send(SendTo::Any, &request).await?.topics.pop();
+            Ok((Topic::read(name, entry.as_ref())?, entry.unwrap_or_default()))
+        };
+        let (topic, entry) = self.source.retry(attempt).await.map_err(TransferError::Source)?;
+        if ![Uuid::ZERO.to_string(), topic.id.to_string()].contains(&local.source_topic_id) {
+            return refuse("was recreated on the source; omit it with --exclude");
+        }
+        if !allows(entry.topic_authorized_operations, READ) {
+            return refuse("cannot be read on the source; grant this user Read on it");
+        }
+        let has_failed_back = entry.partitions.iter().any(|remote| {
+            let index = usize::try_from(remote.partition_index).ok();
+            let first = index.and_then(|index| local.partitions.get(index)?.first_local_epoch);
+            first.is_some_and(|first| remote.leader_epoch > first)
+        });
+        if has_failed_back {
+            return refuse("has failed back, so the source mirrors it; omit it with --exclude");
+        }
+        let (count, local_count) = (topic.leaders.len(), local.partitions.len());
+        if (1..count).contains(&local_count) {
+            return refuse(&format!(
+                "has {count} partitions on the source, but {local_count} in this cluster; add the others with \
+                 barnabas topic alter --partitions"
+            ));
+        }
+        let find = |spec| find_all(self.source, &topic, spec);
+        // In this order, a transaction that is open at either time separates the two offsets.
+        let stable_ends = find(OffsetSpec::CommittedEnd).await.map_err(TransferError::Source)?;
+        let ends = find(OffsetSpec::End).await.map_err(TransferError::Source)?;
+        let may_write = allows(entry.topic_authorized_operations, WRITE);
+        let source = SourceTopic { topic, may_write, ends, stable_ends };
+        for TransferPartition { partition, repaired_to, .. } in &local.partitions {
+            let (_, end) = source.ends(*partition);
+            if end < *repaired_to {
+                return refuse(&format!(
+                    "has lost records on the source, where partition {partition} ends at offset {end} instead of \
+                     {repaired_to}; omit it with --exclude"
+                ));
+            }
+        }
+        Ok(source)
+    }
+}
+
+/// Returns an error that [`Cluster::retry`] retries.
+fn not_yet(message: String) -> ClusterError {
+    ClusterError::Rejected { code: ErrorCode::RequestTimedOut, message: Some(message) }
+}

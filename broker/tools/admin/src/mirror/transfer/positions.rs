@@ -1,0 +1,227 @@
+//! Reads the positions of groups in this cluster, and moves them to the source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use protocol_codec::messages::describe_groups;
+use protocol_codec::messages::offset_commit::{
+    self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use protocol_codec::messages::offset_fetch::{self, OffsetFetchRequestTopic};
+use protocol_codec::{ApiKey, ErrorCode, StrBytes, TopicPartition};
+use serde::Serialize;
+
+use super::{READ, Transfer, TransferError, allows};
+use crate::grouping::by_topic;
+use crate::groups::{self, GroupDescription, GroupKind};
+
+/// The last versions that take one group, and that identify topics by name.
+const OFFSET_FETCH_VERSION: i16 = 7;
+const OFFSET_COMMIT_VERSION: i16 = 9;
+
+/// The last DescribeGroups version that reports the permissions for a group that does not exist.
+const DESCRIBE_GROUPS_VERSION: i16 = 5;
+
+/// The offset and the metadata for each partition.
+type Commits = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
+
+/// The positions of one group.
+#[derive(Debug)]
+pub(super) struct Positions {
+    pub(super) group: String,
+    is_share: bool,
+    pub(super) commits: Commits,
+}
+
+/// A position that a return changes on the source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GroupMove {
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    /// The new offset on the source.
+    pub offset: i64,
+}
+
+impl Positions {
+    pub(super) fn moves(&self) -> impl Iterator<Item = GroupMove> {
+        self.commits.iter().map(|(id, (offset, _))| GroupMove {
+            group: self.group.clone(),
+            topic: id.topic.to_string(),
+            partition: id.partition,
+            offset: *offset,
+        })
+    }
+
+    fn description(&self) -> GroupDescription {
+        GroupDescription {
+            group: self.group.clone(),
+            kind: self.is_share.then_some(GroupKind::Share),
+            state: String::new(),
+            assignor: String::new(),
+            members: Vec::new(),
+        }
+    }
+
+    /// Reads this group's positions in `cluster`. It waits for pending transactional commits, of which OffsetFetch
+    /// reveals the first one only for a partition in `named`.
+    async fn read(
+        &self,
+        cluster: &Cluster,
+        named: &[TopicPartition],
+    ) -> Result<Commits, ClusterError> {
+        if self.is_share {
+            return match groups::committed(cluster, &self.description()).await {
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                    Ok(Commits::new())
+                }
+                result => {
+                    Ok(result?.into_iter().map(|(id, offset)| (id, (offset, None))).collect())
+                }
+            };
+        }
+        let topics = by_topic(named).into_iter().map(|(name, partition_indexes)| {
+            OffsetFetchRequestTopic { name: name.into(), partition_indexes }
+        });
+        let request = offset_fetch::Request {
+            group_id: self.group.as_str().into(),
+            topics: (!named.is_empty()).then(|| topics.collect()),
+            require_stable: true,
+            ..Default::default()
+        };
+        let attempt = || async {
+            let response =
+                cluster.send_up_to(OFFSET_FETCH_VERSION, self.coordinator(), &request).await?;
+            self.check(response.error_code)?;
+            let mut commits = Commits::new();
+            for topic in response.topics {
+                for entry in topic.partitions {
+                    self.check(entry.error_code)?;
+                    if entry.committed_offset >= 0 {
+                        let id = TopicPartition::new(&*topic.name, entry.partition_index);
+                        commits.insert(id, (entry.committed_offset, entry.metadata));
+                    }
+                }
+            }
+            Ok(commits)
+        };
+        cluster.retry(attempt).await
+    }
+
+    /// Commits the positions without a leader epoch, because the source's epochs are lower than this cluster's.
+    pub(super) async fn write(&self, source: &Cluster) -> Result<(), ClusterError> {
+        if self.is_share {
+            let offsets = self.commits.iter().map(|(id, (offset, _))| (id.clone(), *offset));
+            return groups::commit(source, &self.description(), &offsets.collect()).await;
+        }
+        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+        for (id, (offset, metadata)) in &self.commits {
+            topics.entry(&id.topic).or_default().push(OffsetCommitRequestPartition {
+                partition_index: id.partition,
+                committed_offset: *offset,
+                committed_leader_epoch: -1,
+                committed_metadata: metadata.clone(),
+            });
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
+            name: name.into(),
+            partitions,
+            ..Default::default()
+        });
+        let request = offset_commit::Request {
+            group_id: self.group.as_str().into(),
+            generation_id_or_member_epoch: -1,
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        let attempt = || async {
+            let response =
+                source.send_up_to(OFFSET_COMMIT_VERSION, self.coordinator(), &request).await?;
+            let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
+            results.try_for_each(|result| self.check(result.error_code))
+        };
+        source.retry(attempt).await
+    }
+
+    /// Deletes this cluster's offsets for those of `topics` that have a position here.
+    pub(super) async fn forget(
+        &self,
+        local: &Cluster,
+        topics: &BTreeSet<&str>,
+    ) -> Result<(), ClusterError> {
+        for (topic, _) in by_topic(self.commits.keys()) {
+            if topics.contains(topic) {
+                groups::delete_offsets(local, &self.description(), topic).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn coordinator(&self) -> SendTo<'_> {
+        SendTo::Coordinator(CoordinatorKeyType::Group, &self.group)
+    }
+
+    fn check(&self, code: i16) -> Result<(), ClusterError> {
+        check(code, None).map_err(|error| error.with_context(&format!("group {}", self.group)))
+    }
+}
+
+impl Transfer<'_> {
+    /// Returns the groups of this cluster that have a position in any of `partitions`, which must not be empty.
+    pub(super) async fn positions(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<Positions>, ClusterError> {
+        let (selected, mut all): (BTreeSet<_>, _) = (partitions.iter().collect(), Vec::new());
+        for listing in groups::list(self.local).await? {
+            if listing.reads_partitions() {
+                let is_share = listing.protocol == "share";
+                let mut group =
+                    Positions { group: listing.group, is_share, commits: Commits::new() };
+                group.commits = group.read(self.local, partitions).await?;
+                group.commits.retain(|id, _| selected.contains(id));
+                all.extend((!group.commits.is_empty()).then_some(group));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Keeps the positions that are ahead of the source's, and fails if the source would reject them. A group that is
+    /// ahead on the source has processed those records there.
+    pub(super) async fn retain_ahead(&self, group: &mut Positions) -> Result<(), TransferError> {
+        let refuse =
+            |reason: &str| TransferError::Refused(format!("group {} {reason}", group.group));
+        let remote = match group.read(self.source, &[]).await {
+            Err(ClusterError::Unsupported { api: ApiKey::DescribeShareGroupOffsets, .. }) => {
+                return Err(refuse(
+                    "is a share group, which the source does not support; delete it",
+                ));
+            }
+            result => result.map_err(TransferError::Source)?,
+        };
+        let mut ahead = group.commits.clone();
+        ahead.retain(|id, (offset, _)| remote.get(id).is_none_or(|(remote, _)| *remote < *offset));
+        if !ahead.is_empty() {
+            let described = groups::describe(self.source, &group.group).await;
+            if !described.map_err(TransferError::Source)?.members.is_empty() {
+                return Err(refuse(
+                    "has members on the source, but is further in this cluster; stop them",
+                ));
+            }
+            if !self.may_commit(group).await.map_err(TransferError::Source)? {
+                return Err(refuse("cannot be changed on the source; grant this user Read on it"));
+            }
+        }
+        group.commits = ahead;
+        Ok(())
+    }
+
+    async fn may_commit(&self, group: &Positions) -> Result<bool, ClusterError> {
+        let groups = vec![group.group.as_str().into()];
+        let request = describe_groups::Request { groups, include_authorized_operations: true };
+        let attempt =
+            || self.source.send_up_to(DESCRIBE_GROUPS_VERSION, group.coordinator(), &request);
+        let described = self.source.retry(attempt).await?.groups;
+        Ok(described.iter().all(|it| it.error_code != 0 || allows(it.authorized_operations, READ)))
+    }
+}

@@ -1,0 +1,248 @@
+//! The repair: appends the records that reached the source after the cutover to the topics of this cluster.
+//!
+//! A copy carries its source offset in a header, from which an interrupted repair continues. The topic accepts no other
+//! producer between the last comparison and the last copy, so a copy cannot follow a newer record with its key.
+
+use std::collections::HashSet;
+
+use broker_client::json_api::mirror::transfer::{
+    Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
+};
+use broker_client::json_api::mirror::{Selection, TopicState};
+use broker_client::list_offsets::Isolation;
+use broker_client::topic::Topic;
+use serde::Serialize;
+
+use super::reader::{Reader, Record};
+use super::{Transfer, TransferError, only, step};
+use crate::producer::Producer;
+
+const SOURCE_OFFSET_HEADER: &[u8] = b"barnabas-source-offset";
+
+/// The topics whose source has offsets after the cutover that no repair has covered.
+#[derive(Debug)]
+pub struct RepairPlan(Vec<TopicRepair>);
+
+#[derive(Debug)]
+struct TopicRepair {
+    topic: TransferTopic,
+    local: Topic,
+    source: Topic,
+    scans: Vec<Scan>,
+}
+
+/// The late records of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PartitionRepair {
+    pub topic: String,
+    pub partition: i32,
+    /// The source's offsets. The end is exclusive.
+    pub from: i64,
+    pub until: i64,
+    /// The number of records to copy.
+    pub records: u64,
+    /// The source's offsets of the records whose key may have a newer value or a tombstone in this cluster.
+    pub skipped: Vec<i64>,
+    /// The number of offsets that the source has already deleted.
+    pub deleted: u64,
+}
+
+/// The comparison of one partition's late records with the records of this cluster.
+#[derive(Debug)]
+struct Scan {
+    late: PartitionRepair,
+    /// The first offset of this cluster that has not been compared.
+    local_offset: i64,
+    /// The late keys that this cluster has not received since the cutover. `None` if the topic is not compacted.
+    unused_keys: Option<HashSet<Vec<u8>>>,
+}
+
+impl Scan {
+    fn may_copy(&self, record: &Record) -> bool {
+        let keys = self.unused_keys.as_ref();
+        keys.is_none_or(|keys| record.key.as_ref().is_some_and(|key| keys.contains(key)))
+    }
+}
+
+impl RepairPlan {
+    /// Returns the partitions that have late offsets.
+    pub fn partitions(&self) -> Vec<PartitionRepair> {
+        let scans = self.0.iter().flat_map(|topic| &topic.scans);
+        scans
+            .filter(|scan| scan.late.from < scan.late.until)
+            .map(|scan| scan.late.clone())
+            .collect()
+    }
+
+    /// Returns whether the source has no late offsets, and no repair is incomplete.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Returns the source's offset of a record that a repair has written.
+fn source_offset(record: &Record) -> Option<i64> {
+    let (_, value) = record.headers.last().filter(|(key, _)| key == SOURCE_OFFSET_HEADER)?;
+    str::from_utf8(value.as_deref()?).ok()?.parse().ok()
+}
+
+impl Transfer<'_> {
+    /// Compares both clusters, and changes nothing.
+    ///
+    /// # Errors
+    /// A request fails, or the source's topic is not the one that was mirrored.
+    pub async fn plan_repair(&self, selection: &Selection) -> Result<RepairPlan, TransferError> {
+        let mut plan = Vec::new();
+        for topic in self.topics(selection, Direction::Repair).await? {
+            let source = self.source_topic(&topic).await?;
+            let scan = |offsets: &TransferPartition| Scan {
+                late: PartitionRepair {
+                    topic: topic.topic.clone(),
+                    partition: offsets.partition,
+                    from: offsets.repaired_to,
+                    until: source.ends(offsets.partition).0.max(offsets.repaired_to),
+                    ..Default::default()
+                },
+                local_offset: offsets.cutover,
+                unused_keys: topic.is_compacted.then(HashSet::new),
+            };
+            let scans: Vec<Scan> = topic.partitions.iter().map(scan).collect();
+            if topic.state != TopicState::Repairing
+                && scans.iter().all(|it| it.late.from == it.late.until)
+            {
+                continue;
+            }
+            let local = self.local_topic(&topic.topic).await?;
+            let mut repair = TopicRepair { topic, local, source: source.topic, scans };
+            self.collect_keys(&mut repair).await?;
+            self.compare(&mut repair).await?;
+            self.copy_late(&mut repair, None).await?;
+            plan.push(repair);
+        }
+        Ok(RepairPlan(plan))
+    }
+
+    /// Repairs one topic at a time, and updates `plan` with the result.
+    ///
+    /// # Errors
+    /// A request fails, or another command has changed the state of a topic.
+    pub async fn run_repair(&self, plan: &mut RepairPlan) -> Result<(), TransferError> {
+        for repair in &mut plan.0 {
+            let begin = step(&repair.topic, TransferStep::Begin(Direction::Repair));
+            let (topic, state_epoch) = (begin.topic.clone(), begin.state_epoch + 1);
+            self.advance(&[begin]).await?;
+            let result = self.repair_held(repair, state_epoch).await;
+            let step = match &result {
+                Ok(()) => TransferStep::FinishRepair(
+                    repair.scans.iter().map(|it| it.late.until).collect(),
+                ),
+                Err(_) => TransferStep::Cancel,
+            };
+            let released = self.advance(&[TopicStep { topic, state_epoch, step }]).await;
+            result?;
+            released?;
+        }
+        Ok(())
+    }
+
+    async fn repair_held(
+        &self,
+        repair: &mut TopicRepair,
+        state_epoch: u64,
+    ) -> Result<(), TransferError> {
+        let name = repair.topic.topic.clone();
+        let held = self.topics(&only(&name), Direction::Repair).await?.pop();
+        repair.topic = held.filter(|topic| topic.state_epoch == state_epoch).ok_or_else(|| {
+            TransferError::Refused(format!("another command has changed the state of topic {name}"))
+        })?;
+        self.compare(repair).await?;
+        let (id, epoch) = repair.topic.repair_producer;
+        let mut producer = Producer::resume(
+            self.local,
+            repair.local.clone(),
+            self.producer_config(),
+            (id, epoch, 0),
+        );
+        let sent = self.copy_late(repair, Some(&mut producer)).await;
+        // No request may be in flight when other producers can write again.
+        let finished = producer.finish().await;
+        sent?;
+        finished.map_err(|error| TransferError::Produce(name, error))?;
+        Ok(())
+    }
+
+    fn read_late(&self, source: &Topic, late: &PartitionRepair) -> Reader {
+        let (partition, offsets) = ((source, late.partition), late.from..late.until);
+        Reader::new(self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
+    }
+
+    async fn collect_keys(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
+        for Scan { late, unused_keys, .. } in &mut repair.scans {
+            let Some(keys) = unused_keys else { continue };
+            let mut records = self.read_late(&repair.source, late);
+            while let Some(record) = records.next().await? {
+                keys.extend(record.key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads this cluster's records since the last call. An open transaction may still commit, so its keys count too.
+    async fn compare(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
+        let TopicRepair { topic, local, scans, .. } = repair;
+        for (scan, offsets) in scans.iter_mut().zip(&topic.partitions) {
+            if scan.late.from >= scan.late.until {
+                continue;
+            }
+            let (partition, range) = ((&*local, offsets.partition), scan.local_offset..offsets.end);
+            let mut records =
+                Reader::new(self.local, partition, range, Isolation::ReadUncommitted, self.timeout);
+            while let Some(record) = records.next().await? {
+                if record.producer_id == topic.repair_producer.0 {
+                    let next = source_offset(&record).map_or(0, |offset| offset.saturating_add(1));
+                    scan.late.from = scan.late.from.max(next);
+                } else if let (Some(keys), Some(key)) = (&mut scan.unused_keys, &record.key) {
+                    keys.remove(key);
+                }
+            }
+            // A removed record may have had any key.
+            if let Some(keys) = &mut scan.unused_keys
+                && (records.deleted > 0 || offsets.may_lack_tombstones)
+            {
+                keys.clear();
+            }
+            scan.local_offset = offsets.end;
+        }
+        Ok(())
+    }
+
+    /// Counts the late records, and sends those that are safe to copy if there is a producer.
+    async fn copy_late(
+        &self,
+        repair: &mut TopicRepair,
+        mut producer: Option<&mut Producer>,
+    ) -> Result<(), TransferError> {
+        for scan in &mut repair.scans {
+            let mut records = self.read_late(&repair.source, &scan.late);
+            (scan.late.records, scan.late.skipped) = (0, Vec::new());
+            while let Some(mut record) = records.next().await? {
+                if record.producer_id == repair.topic.return_producer_id {
+                    continue;
+                }
+                if !scan.may_copy(&record) {
+                    scan.late.skipped.push(record.offset);
+                    continue;
+                }
+                scan.late.records += 1;
+                if let Some(producer) = producer.as_deref_mut() {
+                    let offset = record.offset.to_string().into_bytes();
+                    record.headers.push((SOURCE_OFFSET_HEADER.to_vec(), Some(offset)));
+                    let sent = record.send(producer, scan.late.partition).await;
+                    sent.map_err(|error| TransferError::Produce(scan.late.topic.clone(), error))?;
+                }
+            }
+            scan.late.deleted = records.deleted;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,408 @@
+//! The return to the source: copies the committed records after the cutover, and moves the groups.
+//!
+//! The *rank* of a record is the number of records to copy before it in its partition. A copy has its rank as its
+//! sequence number, so the source discards the late requests of an interrupted run. One survey of both logs serves as the
+//! dry run, finds the point at which to resume, and verifies the result.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use broker_client::json_api::mirror::transfer::{
+    Direction, TransferPartition, TransferStep, TransferTopic,
+};
+use broker_client::json_api::mirror::{MirrorRequest, Selection, TopicState};
+use broker_client::list_offsets::Isolation;
+use broker_client::topic::Topic;
+use node_common::shell;
+use protocol_codec::TopicPartition;
+use serde::Serialize;
+
+use super::positions::{GroupMove, Positions};
+use super::reader::Reader;
+use super::{SourceTopic, Transfer, TransferError, find_all, not_yet, only, step};
+use crate::offsets::OffsetSpec;
+use crate::producer::Producer;
+use crate::{mirror, topics};
+
+/// The work that remains for a return.
+#[derive(Debug, Default, Serialize)]
+pub struct ReturnPlan {
+    /// The partitions of the promoted topics.
+    pub partitions: Vec<PartitionReturn>,
+    pub groups: Vec<GroupMove>,
+    #[serde(skip)]
+    topics: Vec<TransferTopic>,
+    #[serde(skip)]
+    positions: Vec<Positions>,
+}
+
+/// The records of one partition that a return copies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PartitionReturn {
+    pub topic: String,
+    pub partition: i32,
+    pub cutover: i64,
+    /// The committed records that this cluster has received after the cutover.
+    pub records: i64,
+    /// The number of these records that the source has.
+    pub copied: i64,
+    /// The offset in this cluster at which the copy continues.
+    #[serde(skip)]
+    next_offset: i64,
+}
+
+/// One partition in both clusters.
+struct Sides<'a> {
+    topic: &'a TransferTopic,
+    offsets: TransferPartition,
+    local: &'a Topic,
+    source: &'a SourceTopic,
+}
+
+/// Maps offsets of this cluster to those of the source. `None` stands for an offset that has no equivalent.
+type Translation = BTreeMap<i64, Option<i64>>;
+
+fn sequence_of(rank: i64) -> i32 {
+    i32::try_from(rank % (1 << 31)).unwrap_or(0)
+}
+
+impl ReturnPlan {
+    /// Returns the number of promoted topics.
+    pub fn promoted_topics(&self) -> usize {
+        self.promoted().count()
+    }
+
+    fn promoted(&self) -> impl Iterator<Item = &TransferTopic> {
+        self.topics.iter().filter(|topic| topic.state != TopicState::Mirroring)
+    }
+}
+
+impl Sides<'_> {
+    fn refuse(&self, reason: &str) -> TransferError {
+        let (topic, partition) = (&self.topic.topic, self.offsets.partition);
+        TransferError::Refused(format!("partition {topic}-{partition} {reason}"))
+    }
+}
+
+impl Transfer<'_> {
+    /// Compares both clusters, and changes nothing. `skips_deleted` accepts that this cluster has removed records.
+    ///
+    /// # Errors
+    /// A request fails, or the return would lose or repeat records.
+    pub async fn plan_return(
+        &self,
+        selection: &Selection,
+        skips_deleted: bool,
+    ) -> Result<ReturnPlan, TransferError> {
+        let topics = self.topics(selection, Direction::Return).await?;
+        let mut plan = ReturnPlan::default();
+        if topics.is_empty() {
+            return Ok(plan);
+        }
+        let names: Vec<&str> = topics.iter().map(|topic| topic.topic.as_str()).collect();
+        let mut groups = self.positions(&topics::partitions(self.local, &names).await?).await?;
+        for topic in &topics {
+            plan.partitions.extend(self.survey_topic(topic, &mut groups, skips_deleted).await?);
+        }
+        for mut group in groups {
+            self.retain_ahead(&mut group).await?;
+            plan.groups.extend(group.moves());
+            plan.positions.extend((!group.commits.is_empty()).then_some(group));
+        }
+        Ok(ReturnPlan { topics, ..plan })
+    }
+
+    /// Makes the topics of `planned` read-only, brings the source up to date and verifies it. Returns the work that
+    /// it has done, and calls `report` before it copies a partition.
+    ///
+    /// # Errors
+    /// See [`Self::plan_return`]. If the source may have been changed, the topics stay read-only.
+    pub async fn run_return(
+        &self,
+        planned: &ReturnPlan,
+        (selection, skips_deleted): (&Selection, bool),
+        report: &dyn Fn(&PartitionReturn),
+    ) -> Result<ReturnPlan, TransferError> {
+        let writable = planned.topics.iter().filter(|topic| topic.state == TopicState::Stopped);
+        let mut steps: Vec<_> =
+            writable.map(|topic| step(topic, TransferStep::Begin(Direction::Return))).collect();
+        self.advance(&steps).await?;
+        let plan = match self.plan_read_only(selection, skips_deleted).await {
+            Ok(plan) => plan,
+            Err(error) => {
+                for begun in &mut steps {
+                    (begun.state_epoch, begun.step) = (begun.state_epoch + 1, TransferStep::Cancel);
+                }
+                self.advance(&steps).await?;
+                return Err(error);
+            }
+        };
+        for topic in plan.promoted() {
+            self.copy_topic(topic, &plan, report).await?;
+        }
+        let copied = self.plan_read_only(selection, skips_deleted).await?;
+        if let Some(entry) = copied.partitions.iter().find(|it| it.copied != it.records) {
+            let PartitionReturn { topic, partition, records, copied, .. } = entry;
+            return Err(TransferError::Refused(format!(
+                "the source has only {copied} of the {records} records of partition {topic}-{partition}"
+            )));
+        }
+        let mirrored = copied.topics.iter().filter(|topic| topic.state == TopicState::Mirroring);
+        let mirrored: BTreeSet<&str> = mirrored.map(|topic| topic.topic.as_str()).collect();
+        for group in &copied.positions {
+            group.write(self.source).await.map_err(TransferError::Source)?;
+            // The mirror syncs a group again once it has no progress in this cluster.
+            group.forget(self.local, &mirrored).await?;
+        }
+        // It fails if a group has started in this cluster since its positions were read.
+        self.topics(selection, Direction::Return).await?;
+        let steps: Vec<_> =
+            copied.promoted().map(|it| step(it, TransferStep::FinishReturn)).collect();
+        self.advance(&steps).await?;
+        Ok(copied)
+    }
+
+    async fn plan_read_only(
+        &self,
+        selection: &Selection,
+        skips_deleted: bool,
+    ) -> Result<ReturnPlan, TransferError> {
+        let plan = self.plan_return(selection, skips_deleted).await?;
+        if let Some(topic) = plan.topics.iter().find(|topic| topic.state == TopicState::Stopped) {
+            let name = &topic.topic;
+            return Err(TransferError::Refused(format!(
+                "another command has made topic {name} writable"
+            )));
+        }
+        Ok(plan)
+    }
+
+    /// Surveys the partitions of a topic, and translates the positions of `groups` in them.
+    async fn survey_topic(
+        &self,
+        topic: &TransferTopic,
+        groups: &mut [Positions],
+        skips_deleted: bool,
+    ) -> Result<Vec<PartitionReturn>, TransferError> {
+        let (name, mut surveyed) = (&topic.topic, Vec::new());
+        let source = self.source_topic(topic).await?;
+        let local = self.local_topic(name).await?;
+        self.wait_until_stable(topic, &local).await?;
+        self.add_partitions(topic, &source, true).await?;
+        for &offsets in &topic.partitions {
+            let sides = Sides { topic, offsets, local: &local, source: &source };
+            let id = TopicPartition::new(name.as_str(), offsets.partition);
+            let positions = groups.iter().filter_map(|group| Some(group.commits.get(&id)?.0));
+            let mut translation: Translation = positions.map(|offset| (offset, None)).collect();
+            let entry = self.survey(&sides, &mut translation, skips_deleted).await?;
+            if entry.copied < entry.records && !source.may_write {
+                return Err(sides.refuse(
+                    "cannot be written on the source; grant this user Write on the topic",
+                ));
+            }
+            for Positions { group, commits, .. } in groups.iter_mut() {
+                if let Some((offset, _)) = commits.get_mut(&id) {
+                    *offset = translation.get(offset).copied().flatten().ok_or_else(|| {
+                        sides.refuse(&format!(
+                            "has repaired records, which are in another order on the source; let group {group} read \
+                             them in this cluster first"
+                        ))
+                    })?;
+                }
+            }
+            surveyed.push(entry);
+        }
+        Ok(surveyed)
+    }
+
+    /// Waits until all records of the topic are replicated, and belong to no open transaction.
+    async fn wait_until_stable(
+        &self,
+        topic: &TransferTopic,
+        local: &Topic,
+    ) -> Result<(), TransferError> {
+        let attempt = || async {
+            let stable = find_all(self.local, local, OffsetSpec::CommittedEnd).await?;
+            match stable.iter().zip(&topic.partitions).find(|((_, offset), it)| **offset < it.end) {
+                Some(((id, offset), _)) => Err(not_yet(format!(
+                    "partition {id} has an open transaction or unreplicated records at offset {offset}; run \
+                     barnabas doctor"
+                ))),
+                None => Ok(()),
+            }
+        };
+        Ok(self.local.retry(attempt).await?)
+    }
+
+    async fn add_partitions(
+        &self,
+        topic: &TransferTopic,
+        source: &SourceTopic,
+        is_dry_run: bool,
+    ) -> Result<(), TransferError> {
+        if source.topic.leaders.len() < topic.partitions.len() {
+            let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+            let added = topics::set_partitions(self.source, &topic.topic, count, is_dry_run).await;
+            added.map_err(TransferError::Source)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of records that were copied before the last repair.
+    async fn copied_before_repair(&self, sides: &Sides<'_>) -> Result<i64, TransferError> {
+        let TransferPartition { cutover, repaired_to, .. } = sides.offsets;
+        let (mut earlier, mut count) = (self.read_source(sides, cutover..repaired_to), 0);
+        while let Some(record) = earlier.next().await? {
+            if record.producer_id == sides.topic.return_producer_id {
+                count = i64::from(record.sequence) + 1;
+            }
+        }
+        Ok(count)
+    }
+
+    /// Checks that the source has nothing but a prefix of the records to copy, and fills in `translation`.
+    async fn survey(
+        &self,
+        sides: &Sides<'_>,
+        translation: &mut Translation,
+        skips_deleted: bool,
+    ) -> Result<PartitionReturn, TransferError> {
+        let TransferPartition { partition, cutover, end, repaired_to, .. } = sides.offsets;
+        let (stable_end, source_end) = sides.source.ends(partition);
+        if stable_end < source_end {
+            return Err(self.foreign_records(sides, stable_end));
+        }
+        let before = self.copied_before_repair(sides).await?;
+        let copied = before + source_end - repaired_to;
+        let source_offset = |rank: i64| repaired_to + rank - before;
+        let mut copies = self.read_source(sides, repaired_to..source_end);
+        let mut originals = self.read_local(sides, cutover..end);
+        let (mut copy, mut verified_to) = (copies.next().await?, repaired_to);
+        // The records before `reordered_to` are in another order on the source.
+        let (mut rank, mut next_offset, mut reordered_to) = (0, cutover, cutover);
+        let mut positions = translation.iter_mut().peekable();
+        while let Some(original) = originals.next().await? {
+            while let Some((_, target)) = positions.next_if(|(at, _)| **at <= original.offset) {
+                *target = Some(source_offset(rank));
+            }
+            let is_repaired = original.producer_id == sides.topic.repair_producer.0;
+            if is_repaired || rank < before {
+                reordered_to = original.offset + 1;
+            } else if let Some(found) = copy.take_if(|it| it.offset == source_offset(rank)) {
+                if (found.producer_id, found.sequence)
+                    != (sides.topic.return_producer_id, sequence_of(rank))
+                {
+                    return Err(self.foreign_records(sides, found.offset));
+                }
+                if !found.is_copy_of(&original) {
+                    return Err(sides.refuse(&format!(
+                        "has removed records since an earlier return, so offset {} of the source no longer matches; \
+                         omit the topic with --exclude",
+                        found.offset
+                    )));
+                }
+                (copy, verified_to) = (copies.next().await?, found.offset + 1);
+            }
+            if rank < copied {
+                next_offset = original.offset + 1;
+            }
+            rank += i64::from(!is_repaired);
+        }
+        positions.for_each(|(_, target)| *target = Some(source_offset(rank)));
+        if verified_to != source_end {
+            return Err(self.foreign_records(sides, verified_to));
+        }
+        if !skips_deleted {
+            check_complete(sides, &originals)?;
+        }
+        for (position, target) in translation {
+            let is_common = *position <= cutover;
+            *target = if is_common {
+                Some(*position)
+            } else {
+                target.filter(|_| *position >= reordered_to)
+            };
+        }
+        let topic = sides.topic.topic.clone();
+        Ok(PartitionReturn { topic, partition, cutover, records: rank, copied, next_offset })
+    }
+
+    fn foreign_records(&self, sides: &Sides<'_>, offset: i64) -> TransferError {
+        sides.refuse(&format!(
+            "has records of another producer on the source, from offset {offset} on; stop that producer, and run \
+             barnabas mirror repair {} first",
+            shell::operand(self.mirror)
+        ))
+    }
+
+    fn read_local(&self, sides: &Sides<'_>, offsets: Range<i64>) -> Reader {
+        let partition = (sides.local, sides.offsets.partition);
+        Reader::new(self.local, partition, offsets, Isolation::ReadCommitted, self.timeout)
+    }
+
+    fn read_source(&self, sides: &Sides<'_>, offsets: Range<i64>) -> Reader {
+        let partition = (&sides.source.topic, sides.offsets.partition);
+        Reader::new(self.source, partition, offsets, Isolation::ReadCommitted, self.timeout)
+    }
+
+    /// Prepares the source's topic, and copies the records that it lacks.
+    async fn copy_topic(
+        &self,
+        topic: &TransferTopic,
+        plan: &ReturnPlan,
+        report: &dyn Fn(&PartitionReturn),
+    ) -> Result<(), TransferError> {
+        let name = &topic.topic;
+        self.add_partitions(topic, &self.source_topic(topic).await?, false).await?;
+        let with_all_partitions = || async {
+            let found = Topic::find(self.source, name).await?;
+            if found.leaders.len() < topic.partitions.len() {
+                return Err(not_yet(format!("topic {name} lacks its new partitions")));
+            }
+            Ok(found)
+        };
+        let source = self.source.retry(with_all_partitions).await.map_err(TransferError::Source)?;
+        let local = self.local_topic(name).await?;
+        if topic.is_source_fenced {
+            let request =
+                MirrorRequest::Unfence { mirror: self.mirror.to_owned(), topics: only(name) };
+            self.local.retry(|| mirror::call::<Vec<String>>(self.local, &request)).await?;
+        }
+        let entries = plan.partitions.iter().filter(|entry| entry.topic == *name);
+        for (entry, offsets) in
+            entries.zip(&topic.partitions).filter(|(it, _)| it.copied < it.records)
+        {
+            report(entry);
+            let failed = |error| TransferError::Produce(name.clone(), error);
+            let identity = (topic.return_producer_id, 0, sequence_of(entry.copied));
+            let mut producer =
+                Producer::resume(self.source, source.clone(), self.producer_config(), identity);
+            let (partition, range) = ((&local, entry.partition), entry.next_offset..offsets.end);
+            let mut originals =
+                Reader::new(self.local, partition, range, Isolation::ReadCommitted, self.timeout);
+            while let Some(record) = originals.next().await? {
+                if record.producer_id != topic.repair_producer.0 {
+                    record.send(&mut producer, entry.partition).await.map_err(failed)?;
+                }
+            }
+            producer.finish().await.map_err(failed)?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if this cluster has removed records that the source needs. A replaced value is not needed.
+fn check_complete(sides: &Sides<'_>, originals: &Reader) -> Result<(), TransferError> {
+    let reason = if originals.deleted > 0 {
+        format!(
+            "has deleted {} offset(s) after the cutover, which the source would lack",
+            originals.deleted
+        )
+    } else if sides.offsets.may_lack_tombstones {
+        "may have removed tombstones since the cutover, so deleted keys could remain on the source"
+            .to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(sides.refuse(&format!("{reason}; pass --skip-deleted to accept that")))
+}

@@ -1,0 +1,396 @@
+//! `mirror return` and `mirror repair`.
+
+use std::process::Command;
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::mirror::Request;
+use protocol_codec::records::BatchBuilder;
+use serde_json::{Value, json};
+use tests::barnabas::Node;
+use tests::cluster::wait_until;
+use tests::coordinator::retry_transient;
+use tests::environment::barnabas_binary;
+use tests::mirror::{Mirror, committed_offset, read_log, wait_for_commit};
+use tests::process::Process;
+use tests::schedule::{PartitionClient, Record, now_ms};
+use tests::secured::Secured;
+use tests::tool::{ToolOutput, output_of};
+use tests::transactions::{Producer, produce_request};
+
+use super::{MIRROR, Pair, Site, assert_contains, lines};
+use crate::commands::{run_cli, run_cli_until};
+
+const ORDERS: (&str, i32) = ("orders", 0);
+
+impl Pair {
+    /// Promotes `orders` with the offsets 0 to 9, and leaves its source writable.
+    fn promoted(configs: &str) -> Self {
+        let node = || {
+            Node::new()
+                .with("log.cleaner.backoff.ms", "50")
+                .with("log.retention.check.interval.ms", "50")
+        };
+        let pair = Self::of(node(), node());
+        pair.source.run(&format!("topic create orders {configs}"));
+        pair.source.write("orders", 0..10);
+        pair.mirror.run("create");
+        pair.mirror.run("promote --fence");
+        pair.mirror.run("unfence");
+        pair
+    }
+
+    fn transfer(&self, args: &str) -> ToolOutput {
+        self.mirror.try_run(&format!("{args} --source {}", self.source.address))
+    }
+
+    fn late_offsets(&self, expected: &Value) {
+        self.mirror.wait_for("the late offsets are reported", |status| {
+            status["sync"]["written_after_cutover"] == *expected
+        });
+    }
+}
+
+/// Writes `KEY=VALUE` pairs to `orders`. A key without a value is a tombstone.
+fn put(site: &Site, pairs: &str) {
+    let record = |pair: &str| match pair.split_once('=') {
+        Some((key, value)) => Record::new(value).key(key),
+        None => Record::tombstone(pair),
+    };
+    let records: Vec<Record> = pairs.split(' ').map(record).collect();
+    PartitionClient::new(&site.address, "orders").write(&records);
+}
+
+/// Returns the keys and values of `orders` after the cutover.
+fn tail(site: &Site) -> String {
+    site.run("consume orders -p 0 --from 10 --format %k=%s,")
+}
+
+/// Returns the committed records of `orders` without their offsets.
+fn contents(bootstrap: &str, partition: i32) -> Vec<Value> {
+    let text = run_cli(bootstrap, &format!("consume orders -p {partition} -o json")).ok();
+    let record = |line: &str| {
+        let mut record: Value = serde_json::from_str(line).unwrap();
+        record["offset"].take();
+        record
+    };
+    text.lines().map(record).collect()
+}
+
+fn begin(site: &Site, value: &str) -> Producer {
+    let client = &mut site.client();
+    let mut producer = Producer::start(client, "app");
+    let records = [(now_ms(), value.as_bytes().to_vec())];
+    assert_eq!(retry_transient(|| producer.add_partitions(client, 3, "orders", &[0])), 0);
+    assert_eq!(retry_transient(|| producer.append_to(client, 9, ("orders", &[0]), &records)), 0);
+    producer
+}
+
+fn end(site: &Site, mut producer: Producer, commits: bool) {
+    assert_eq!(producer.end(&mut site.client(), 3, commits), 0);
+    run_cli_until(&site.address, "txn list", "Complete");
+}
+
+/// Returns a value that exceeds 500 bytes after compression.
+fn large_value() -> String {
+    (0..500_u32).map(|it| it.wrapping_mul(2_654_435_761).to_string()).collect()
+}
+
+fn write_error(site: &Site) -> ErrorCode {
+    let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &[(now_ms(), vec![0])]);
+    let code = site.client().call(9, &request).responses[0].partition_responses[0].error_code;
+    ErrorCode::from_code(code).unwrap()
+}
+
+/// Writes to a promoted `orders` that has `partitions` partitions and no marker after offset `cutover`. Then returns it
+/// to `source`, and compares both clusters.
+pub(super) fn write_and_return(
+    source: &str,
+    site: &Site,
+    mirror: &Mirror,
+    cutover: i64,
+    partitions: i32,
+) {
+    let back = format!("return --topics orders --source {source}");
+    let start = site.log("orders").high_watermark;
+    let source_end = read_log(source, ORDERS, 0).high_watermark;
+    let key = |value: &str| Record::new(value).key("key").header("trace", value);
+    let mut client = PartitionClient::new(&site.address, "orders");
+    client.write(&[key("first")]);
+    end(site, begin(site, "aborted"), false);
+    let open = begin(site, "committed");
+    assert_contains(mirror.try_run(&format!("{back} --yes")).failed(), "open transaction");
+    end(site, open, true);
+    let last = client.write(&[key("unread"), Record::tombstone("key")]);
+    site.commit("billing", last);
+    site.run(&format!("topic alter orders --partitions {} --yes", partitions + 1));
+    let mut produce = Command::new(barnabas_binary());
+    produce.args(["produce", "orders", "-b", &site.address, "-p", &partitions.to_string()]);
+    let _ = output_of(&mut produce, "added\n").ok();
+
+    let position = source_end + (start - cutover) + 2;
+    let plan: Value =
+        serde_json::from_str(&mirror.run(&format!("{back} --dry-run --json"))).unwrap();
+    let moved = json!({"group": "billing", "topic": "orders", "partition": 0, "offset": position});
+    assert_eq!(plan["groups"], json!([moved]), "{plan}");
+    assert_eq!(read_log(source, ORDERS, 0).high_watermark, source_end);
+    assert_contains(mirror.try_run(&back).failed(), "confirmation required");
+
+    for _ in 0..2 {
+        mirror.run(&format!("{back} --yes"));
+        for partition in 0..=partitions {
+            assert_eq!(contents(source, partition), contents(&site.address, partition));
+        }
+    }
+    assert_eq!(committed_offset(source, "billing", ORDERS), Some(position));
+    let next = run_cli(source, &format!("consume orders -p 0 --from {position} -n 1"));
+    assert_eq!(next.ok(), "unread\n");
+    assert_eq!(write_error(site), ErrorCode::PolicyViolation);
+}
+
+#[test]
+fn a_return_lifts_the_fence_and_moves_the_committed_records_and_the_groups() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    // This group never moves, and continues on the source.
+    source.commit("audit", 3);
+    mirror.run("promote --fence");
+    let wrong = format!("return --yes --source {}", destination.address);
+    assert_contains(mirror.try_run(&wrong).failed(), "the source of the mirror is");
+    source.commit("audit", 7);
+    write_and_return(&source.address, destination, mirror, 10, 1);
+    assert_eq!(committed_offset(&source.address, "audit", ORDERS), Some(7));
+
+    source.write("orders", 14..15);
+    let status =
+        mirror.wait_for("the topic is returned", |it| it["topics"][0]["state"] == "returned");
+    assert_eq!(status["summary"]["problems"], json!([]), "{status}");
+    assert_contains(pair.transfer("repair --yes").stderr, "no committed records");
+
+    mirror.run("start --yes");
+    pair.wait_for_copy("orders");
+}
+
+#[test]
+fn a_return_before_the_promotion_moves_only_the_groups() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, .. } = &pair;
+    let mut member = Command::new(barnabas_binary());
+    member.args("consume orders --group billing --from start --follow -b".split(' '));
+    let mut member = Process::start("member", member.arg(&destination.address));
+    wait_for_commit(&destination.address, "billing", ORDERS, 10);
+    assert_contains(pair.transfer("return --yes").failed(), "group billing has members");
+    let _ = member.terminate();
+
+    let _ = pair.transfer("return --yes").ok();
+    assert_eq!(committed_offset(&source.address, "billing", ORDERS), Some(10));
+    source.write("orders", 10..12);
+    source.commit("billing", 12);
+    wait_for_commit(&destination.address, "billing", ORDERS, 12);
+}
+
+#[test]
+fn an_interrupted_return_continues_without_duplicates() {
+    let mut pair = Pair::promoted("");
+    // The source accepts the records before the large one.
+    pair.source.run("topic alter orders --set max.message.bytes=500 --yes");
+    let large = large_value();
+    put(&pair.destination, &format!("a=1 a=1 b={large} a=1"));
+    pair.destination.commit("billing", 13);
+    assert_contains(pair.transfer("return --yes").failed(), "incomplete");
+    assert_eq!(tail(&pair.source), "a=1,a=1,");
+    assert!(write_error(&pair.destination).is_retriable());
+    assert_contains(pair.mirror.run("describe"), "an incomplete return");
+
+    // A producer that moves back too early.
+    put(&pair.source, "early=1");
+    pair.source.run("topic alter orders --unset max.message.bytes --yes");
+    pair.destination.restart();
+    assert_contains(
+        pair.transfer("return --yes").failed(),
+        "another producer on the source, from offset 12",
+    );
+    let _ = pair.transfer("repair --yes").ok();
+    assert_contains(pair.transfer("return --yes").failed(), "let group billing read");
+    pair.destination.commit("billing", 15);
+    let _ = pair.transfer("return --yes").ok();
+    assert_eq!(tail(&pair.source), format!("a=1,a=1,early=1,b={large},a=1,"));
+    assert_eq!(committed_offset(&pair.source.address, "billing", ORDERS), Some(15));
+    pair.mirror.run("delete --yes");
+}
+
+#[test]
+fn retention_is_suspended_until_a_return_is_complete() {
+    let pair = Pair::promoted("");
+    let Pair { source, destination, .. } = &pair;
+    source.run("topic alter orders --set max.message.bytes=500 --yes");
+    put(destination, &format!("a=1 b={}", large_value()));
+    let _ = pair.transfer("return --yes").failed();
+    destination.run("topic alter orders --set retention.ms=1 --yes");
+    destination.run("topic create ordinary --set retention.ms=1");
+    let wait_until_empty = |topic: &str| {
+        let is_empty = || destination.run(&format!("consume {topic}")).is_empty();
+        wait_until("the records expire", || is_empty().then_some(()));
+    };
+    for offset in 0..2 {
+        destination.write("ordinary", offset..offset + 1);
+        wait_until_empty("ordinary");
+    }
+    source.run("topic alter orders --unset max.message.bytes --yes");
+    let _ = pair.transfer("return --yes").ok();
+    assert_eq!(tail(source), format!("a=1,b={},", large_value()));
+    wait_until_empty("orders");
+}
+
+#[test]
+fn a_return_that_is_killed_repeatedly_copies_each_record_once() {
+    const RECORDS: usize = 10_000;
+    let pair = Pair::promoted("");
+    let padding = "x".repeat(500);
+    PartitionClient::new(&pair.destination.address, "orders")
+        .write_many(RECORDS, |index| Record::new(&padding).key(index));
+    let mut source = PartitionClient::new(&pair.source.address, "orders");
+    for _ in 0..3 {
+        let end = source.end_offset();
+        let mut command = Command::new(barnabas_binary());
+        command.args(["mirror", "return", MIRROR, "--yes", "--source", &pair.source.address]);
+        let mut run = Process::start("return", command.args(["-b", &pair.destination.address]));
+        while source.end_offset() == end && end < RECORDS as i64 {}
+        run.kill();
+    }
+    let _ = pair.transfer("return --yes").ok();
+    assert_eq!(
+        pair.source.run("consume orders --from 10 --format %k\\n"),
+        lines(0..RECORDS as i64)
+    );
+}
+
+#[test]
+fn a_return_omits_deleted_records_only_on_request_and_moves_a_share_group() {
+    let pair = Pair::promoted("");
+    pair.destination.write("orders", 10..14);
+    // The source still has these records.
+    pair.destination.run("topic trim orders --before 10 --yes");
+    let _ = pair.transfer("return --dry-run").ok();
+    pair.destination.run("topic trim orders --before 12 --yes");
+    assert_contains(pair.transfer("return --yes").failed(), "has deleted 2 offset(s)");
+    pair.destination.write("orders", 14..15);
+    pair.destination.run("group seek workers --share --topic orders --to 13 --yes");
+    let _ = pair.transfer("return --yes --skip-deleted").ok();
+    assert_eq!(tail(&pair.source), "12=12,13=13,14=14,");
+    let group = pair.source.run("group describe workers --json");
+    assert_contains(&group, r#""type": "share""#);
+    assert_contains(&group, r#""committed_offset": 11"#);
+
+    pair.mirror.run("failover --yes");
+    pair.destination.write("orders", 15..16);
+}
+
+#[test]
+fn a_repair_replaces_no_newer_value_and_copies_each_record_once() {
+    let pair = Pair::promoted("--set cleanup.policy=compact");
+    let Pair { source, destination, .. } = &pair;
+    put(source, "updated=old deleted=old other=1 3");
+    put(destination, "updated=new deleted");
+    pair.late_offsets(&json!({"orders": 4}));
+    let plan: Value = serde_json::from_str(&pair.transfer("repair --dry-run --json").ok()).unwrap();
+    assert_eq!((&plan[0]["records"], &plan[0]["skipped"]), (&json!(2), &json!([10, 11])));
+    for _ in 0..2 {
+        let _ = pair.transfer("repair --yes").ok();
+        assert_eq!(tail(destination), "updated=new,deleted=,other=1,3=,");
+    }
+    pair.late_offsets(&json!({}));
+
+    // An earlier repair of a key does not hide its later values.
+    put(source, "other=2");
+    let _ = pair.transfer("repair --yes").ok();
+    put(destination, "last=1");
+    assert_eq!(tail(destination), "updated=new,deleted=,other=1,3=,other=2,last=1,");
+}
+
+#[test]
+fn a_repair_blocks_other_producers_and_continues_after_a_failure() {
+    let pair = Pair::promoted("");
+    let Pair { source, destination, .. } = &pair;
+    let large = large_value();
+    put(source, &format!("a=1 a=1 b={large}"));
+    destination.run("topic alter orders --set max.message.bytes=500 --yes");
+    let _ = pair.transfer("repair --yes").failed();
+    put(destination, "a=2");
+    destination.run("topic alter orders --unset max.message.bytes --yes");
+
+    // The first change of a command that is then killed.
+    let call =
+        |body: Value| destination.client().call(0, &Request { body: body.to_string().into() });
+    let described =
+        call(json!({"describe_transfer": {"mirror": MIRROR, "topics": {}, "direction": "repair"}}));
+    let state_epoch =
+        serde_json::from_slice::<Value>(&described.body).unwrap()[0]["state_epoch"].take();
+    let step = json!({"topic": "orders", "state_epoch": state_epoch, "step": {"begin": "repair"}});
+    assert_eq!(
+        call(json!({"advance_transfer": {"mirror": MIRROR, "steps": [step]}})).error_code,
+        0
+    );
+    assert!(write_error(destination).is_retriable());
+    assert_contains(pair.mirror.run("describe"), "an incomplete repair");
+
+    let _ = pair.transfer("repair --yes").ok();
+    put(destination, "a=3");
+    assert_eq!(tail(destination), format!("a=1,a=1,a=2,b={large},a=3,"));
+}
+
+#[test]
+fn a_removed_tombstone_prevents_a_return_and_revives_no_key() {
+    let pair = Pair::promoted("--set cleanup.policy=compact --set min.cleanable.dirty.ratio=0");
+    let Pair { source, destination, .. } = &pair;
+    let compact_until = |gone: &str| {
+        wait_until("compaction", || {
+            put(destination, "filler=1");
+            (!tail(destination).contains(gone)).then_some(())
+        });
+    };
+    destination.run("topic alter orders --set segment.ms=1 --set delete.retention.ms=0 --yes");
+    put(destination, "kept=1 kept=2");
+    compact_until("kept=1");
+    let _ = pair.transfer("return --dry-run").ok();
+    put(destination, "3");
+    compact_until("3=");
+    destination.run("topic alter orders --unset delete.retention.ms --yes");
+    assert_contains(pair.transfer("return --yes").failed(), "may have removed tombstones");
+
+    put(source, "3=old");
+    assert_contains(pair.transfer("repair --yes").stderr, "Copied 0 record(s), and skipped 1");
+    assert!(!tail(destination).contains("3="));
+}
+
+#[test]
+fn the_dry_run_of_a_return_names_missing_permissions() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let (pair, admin) = (Pair::of(secured.node(), secured.node()), secured.admin());
+    let mirror = pair.mirror.clone().with_access(&admin);
+    let run = |site: &Site, args: &str| {
+        let mut command = Command::new(barnabas_binary());
+        command.args(args.split(' ')).args(["-b", &site.address, "-F"]).arg(admin.file());
+        output_of(&mut command, "record\n").ok()
+    };
+    pair.sources.set(MIRROR, &pair.source.address, &admin.java());
+    run(&pair.source, "topic create orders");
+    mirror.run("create");
+    mirror.run("promote --fence");
+    run(&pair.destination, "produce orders");
+    run(&pair.destination, "group seek billing --topic orders --to end --yes");
+
+    let operator = secured.access("bob").file();
+    let back =
+        format!("return --source {} --source-config {}", pair.source.address, operator.display());
+    run(&pair.source, "acl add --user bob --operation Describe --topic orders --group billing");
+    for (message, acl) in [
+        ("cannot be read on the source", "Read --topic orders"),
+        ("cannot be written on the source", "Write --topic orders"),
+        ("group billing cannot be changed", "Read --group billing"),
+    ] {
+        assert_contains(mirror.try_run(&format!("{back} --dry-run")).failed(), message);
+        run(&pair.source, &format!("acl add --user bob --operation {acl}"));
+    }
+    mirror.run(&format!("{back} --yes"));
+    assert_eq!(run(&pair.source, "consume orders"), "record\n");
+}
