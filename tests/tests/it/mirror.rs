@@ -8,6 +8,7 @@ mod groups;
 mod promotion;
 mod schemas;
 mod security;
+mod timestamps;
 mod transfer;
 
 use std::ops::Range;

@@ -5,25 +5,28 @@ use std::time::Duration;
 
 use broker_client::json_api::mirror::PartitionProgress;
 use controller::command::{MirrorChange, MirrorTopicChange};
+use controller::image::configs::{ConfigResource, ResourceConfigs};
 use protocol_codec::Uuid;
 use tokio::time::Instant;
 
 use crate::context::{Context, LocalTopic, message};
 use crate::promotion::SourceEnds;
 
-/// Each round writes one metadata record per topic, with the time of the previous round.
-const INTERVAL: Duration = Duration::from_secs(150);
+/// The bounds of the time between two rounds of a topic. A round writes a metadata record with the time of the previous one.
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(150);
 
 /// The checkpoints of one mirror that wait for the copy.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
-    last_round: Option<Instant>,
+    /// The time of the last round, by local topic ID.
+    last_rounds: BTreeMap<Uuid, Instant>,
     /// The source's end offsets, and the change to submit once they are copied, by local topic ID.
     pending: BTreeMap<Uuid, (Vec<i64>, MirrorChange)>,
 }
 
 impl Checkpoints {
-    /// Runs a round if one is due. `ends` must have been requested at or after `at_ms`.
+    /// Runs the rounds that are due. `ends` must have been requested at or after `at_ms`.
     pub(crate) async fn advance(
         &mut self,
         context: &Context,
@@ -32,16 +35,29 @@ impl Checkpoints {
         ends: &SourceEnds,
         at_ms: i64,
     ) {
-        if self.last_round.is_some_and(|at| at.elapsed() < INTERVAL) {
+        let image = context.node.image();
+        let now = Instant::now();
+        let is_fetching =
+            |id: &Uuid| image.mirrors.topic(id).is_some_and(|topic| topic.state.is_fetching());
+        self.last_rounds.retain(|id, _| is_fetching(id));
+        self.pending.retain(|id, _| is_fetching(id));
+        let mut due = Vec::new();
+        for local in topics.iter().filter(|local| local.mirrored.state.is_fetching()) {
+            let interval = interval(image.configs.get(&ConfigResource::topic(local.name())));
+            if self.last_rounds.get(&local.topic.id).is_none_or(|at| now - *at >= interval) {
+                self.last_rounds.insert(local.topic.id, now);
+                due.push(*local);
+            }
+        }
+        if due.is_empty() {
             return;
         }
-        self.last_round = Some(Instant::now());
         let progress = context.progress(mirror).await;
-        let (mut previous, mut changes) = (std::mem::take(&mut self.pending), Vec::new());
-        for local in topics.iter().filter(|local| local.mirrored.state.is_fetching()) {
+        let mut changes = Vec::new();
+        for local in due {
             let id = local.topic.id;
             let progress = progress.get(local.name()).map_or(&[][..], Vec::as_slice);
-            let mut target = previous.remove(&id);
+            let mut target = self.pending.remove(&id);
             changes.extend(target.take_if(|it| is_copied(&it.0, progress)).map(|it| it.1));
             let change = local.change(MirrorTopicChange::Checkpoint(at_ms));
             let target = target.or_else(|| Some((ends.offsets(id)?, change)));
@@ -56,6 +72,17 @@ impl Checkpoints {
     }
 }
 
+/// Returns the time between two rounds. A checkpoint is up to two rounds old, and a new leader fails a compacted topic
+/// whose checkpoint is older than `delete.retention.ms`.
+fn interval(configs: Option<&ResourceConfigs>) -> Duration {
+    let value = |name: &str| configs?.get(name);
+    let is_compacted = value("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    match value("delete.retention.ms").and_then(|ms| ms.parse::<u64>().ok()) {
+        Some(ms) if is_compacted => Duration::from_millis(ms / 4).clamp(INTERVAL_MIN, INTERVAL_MAX),
+        _ => INTERVAL_MAX,
+    }
+}
+
 fn is_copied(ends: &[i64], progress: &[PartitionProgress]) -> bool {
     ends.len() <= progress.len()
         && (0_i32..)
@@ -67,6 +94,21 @@ fn is_copied(ends: &[i64], progress: &[PartitionProgress]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_short_retention_of_tombstones_shortens_the_interval() {
+        for (policy, retention_ms, seconds) in [
+            ("compact", "60000", 15),
+            ("compact,delete", "1", 5),
+            ("compact", "86400000", 150),
+            ("delete", "60000", 150),
+        ] {
+            let mut configs = ResourceConfigs::default();
+            configs.insert("cleanup.policy".into(), policy.into());
+            configs.insert("delete.retention.ms".into(), retention_ms.into());
+            assert_eq!(interval(Some(&configs)).as_secs(), seconds, "{policy} {retention_ms}");
+        }
+    }
 
     #[test]
     fn a_checkpoint_waits_for_every_partition() {

@@ -137,28 +137,6 @@ fn a_deleted_transaction_marker_does_not_block_consumers() {
 }
 
 #[test]
-fn a_compacted_topic_that_may_have_missed_a_tombstone_waits_for_the_operator() {
-    let mut pair = Pair::of(Node::new().with("log.cleaner.backoff.ms", "50"), Node::new());
-    pair.source.run(&format!("{CREATE_GAPS} --set delete.retention.ms=1"));
-    let mut gaps = PartitionClient::new(&pair.source.address, "gaps");
-    gaps.write(&[Record::new("erased").key("a")]);
-    pair.mirror.run("create");
-    pair.wait_for_copy("gaps");
-    pair.pause();
-    gaps.write(&[Record::tombstone("a")]);
-    gaps.write(&[Record::new("kept").key("b")]);
-    wait_for_gap(&pair.source, &mut gaps);
-    pair.mirror.run("resume");
-    pair.mirror.wait_for("the partition stalls", |status| {
-        let error = topic_status(status, "gaps")["partitions"][0]["error"].to_string();
-        error.contains("delete.retention.ms")
-    });
-    assert_eq!(pair.destination.log("gaps").high_watermark, 1);
-    pair.mirror.run("alter --config delete.retention.ms=86400000");
-    run_cli_until(&pair.destination.address, "consume gaps", "kept");
-}
-
-#[test]
 fn a_mirror_ignores_policies_and_keeps_the_default_protection() {
     let pair = Pair::start();
     pair.destination.run(

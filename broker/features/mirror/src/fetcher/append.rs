@@ -181,28 +181,24 @@ fn check_skip(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
 /// Fails if the records that the source has compacted may include the tombstone or the marker of a local record.
 ///
 /// The source keeps those for `delete.retention.ms` after it has first cleaned them. That happened after the local
-/// record was copied, after the log was last complete, and after the preceding batch was written. Only a leader that
-/// has caught up before knows how far it is behind. Any other stalls the partition, which a config change can resume.
+/// record was copied, and after the log was last complete. The timestamps of records prove nothing, because producers
+/// choose them. A gap counts even if the local topic is not compacted, because its configs may not be synced yet.
 fn check_tombstones(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
-    let Some(written_ms) = accepted.compacted_after_ms else { return Ok(()) };
-    let (config, now_ms) = (leader.log.config(), leader.shared.node.clock.wall_ms());
-    let status = leader.status.lock();
-    let incomplete_ms = status.complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
-    let behind_ms = now_ms.saturating_sub(written_ms.max(leader.complete_at_ms)).min(incomplete_ms);
-    if !config.cleanup_policy.compact || behind_ms <= config.delete_retention_ms {
+    if !accepted.has_gap {
         return Ok(());
     }
-    let error = format!(
-        "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={}, and the source has compacted its log after offset {}, so tombstones or transaction markers may be missing",
-        config.delete_retention_ms, accepted.offsets.start
-    );
-    Err(if status.has_caught_up {
-        Problem::Fatal(error)
-    } else {
-        Problem::Retriable(format!(
-            "{error}. To accept that and continue, raise delete.retention.ms on the source or with `barnabas mirror alter --config`"
-        ))
-    })
+    let complete_at = leader.status.lock().complete_at;
+    let observed_ms = complete_at.map_or(i64::MAX, |at| at.elapsed().as_millis() as i64);
+    let recorded_ms = leader.shared.node.clock.wall_ms().saturating_sub(leader.complete_at_ms);
+    let behind_ms = observed_ms.min(recorded_ms);
+    let retention_ms = leader.log.config().delete_retention_ms;
+    if behind_ms <= retention_ms {
+        return Ok(());
+    }
+    Err(Problem::Fatal(format!(
+        "the mirror is up to {behind_ms} ms behind, more than delete.retention.ms={retention_ms}, and the source has compacted its log after offset {}, so tombstones or transaction markers may be missing. Raise that config on the source before you copy the topic again",
+        accepted.offsets.start
+    )))
 }
 
 fn local_error(error: impl Display) -> Problem {

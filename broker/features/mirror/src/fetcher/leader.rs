@@ -139,8 +139,6 @@ pub(super) struct Status {
     pub(super) complete_at: Option<Instant>,
     /// The next value of `complete_at`, and the source's end offset at that time.
     pub(super) target: Option<(Instant, Offset)>,
-    /// Whether this broker has reached an end offset of the source.
-    pub(super) has_caught_up: bool,
     pub(super) throughput: Throughput,
     pub(super) missed_offsets: u64,
 }
@@ -166,7 +164,7 @@ impl Status {
         let Some(latest) = self.source.as_ref().map(|source| (sent_at, source.end)) else { return };
         let target = *self.target.get_or_insert(latest);
         if let Some((at, _)) = [latest, target].into_iter().find(|it| end >= it.1) {
-            (self.complete_at, self.target, self.has_caught_up) = (Some(at), Some(latest), true);
+            (self.complete_at, self.target) = (Some(at), Some(latest));
         }
     }
 }
@@ -209,7 +207,6 @@ impl Leader {
         old.retire();
         let (old, mut status) = (old.status.lock(), self.status.lock());
         (status.complete_at, status.missed_offsets) = (old.complete_at, old.missed_offsets);
-        status.has_caught_up = old.has_caught_up;
     }
 
     /// Makes all tasks drop this partition.

@@ -32,8 +32,6 @@ pub(super) struct Position {
     end: Offset,
     /// The next offset to copy. It is above `end` if the source's log starts later.
     next: Offset,
-    /// The largest timestamp of the last batch, or -1.
-    timestamp_ms: i64,
     check: Check,
 }
 
@@ -57,8 +55,8 @@ pub(super) struct Accepted {
     pub(super) offsets: Range<Offset>,
     /// The number of leading offsets that the source has deleted.
     pub(super) skipped: i64,
-    /// If compaction has removed records, the timestamp of the batch before the first of them.
-    pub(super) compacted_after_ms: Option<i64>,
+    /// Whether compaction has removed some of the records.
+    pub(super) has_gap: bool,
     /// The source's log start offset and high watermark.
     pub(super) source: Range<Offset>,
 }
@@ -72,7 +70,7 @@ impl Position {
             Some(last) => Check::Batch(last),
             None => epoch.map_or(Check::Passed, Check::Epoch),
         };
-        Self { end, next: end, timestamp_ms: last.map_or(-1, |last| last.max_timestamp), check }
+        Self { end, next: end, check }
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -143,7 +141,8 @@ impl Position {
     fn accept(&mut self, fetched: Fetched, source: Range<Offset>) -> Result<Accepted, Problem> {
         let mut records = fetched.records;
         let (from, mut first) = (self.end, self.next);
-        let (mut bytes, mut compacted_after_ms) = (0, None);
+        let mut bytes = 0;
+        let mut has_gap = false;
         for header in headers(&records) {
             let header = header?;
             let base = Offset(header.base_offset);
@@ -155,16 +154,15 @@ impl Position {
             if base < self.end {
                 return Err(self.diverged(base.0));
             }
-            if base > self.next || lacks_records(&header) {
-                compacted_after_ms.get_or_insert(self.timestamp_ms);
-            }
+            has_gap |= base > self.next || lacks_records(&header);
             first = first.min(base);
             bytes += header.size();
             self.end = Offset(header.next_offset());
-            (self.next, self.timestamp_ms) = (self.end, header.max_timestamp);
+            self.next = self.end;
         }
         if fetched.is_exhausted && source.end > self.next {
-            (self.next, compacted_after_ms) = (source.end, Some(self.timestamp_ms));
+            self.next = source.end;
+            has_gap = true;
         }
         if source.end == self.next {
             // No batch will arrive for an empty log.
@@ -172,7 +170,7 @@ impl Position {
         }
         records.truncate(bytes);
         let skipped = first.min(self.end) - from;
-        Ok(Accepted { records, offsets: from..self.end, skipped, compacted_after_ms, source })
+        Ok(Accepted { records, offsets: from..self.end, skipped, has_gap, source })
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE` from a source whose log has the offsets `source`.

@@ -50,7 +50,7 @@ fn records_are_accepted_only_after_the_last_batch_matches() {
     assert_eq!(respond(&mut position, &[batch(0)], 30), Ok(None));
     let accepted = respond(&mut position, &[batch(10), batch(20)], 30).unwrap().unwrap();
     assert_eq!((accepted.offsets, accepted.records.len()), (Offset(10)..Offset(30), 122));
-    assert_eq!((accepted.skipped, accepted.compacted_after_ms), (0, None));
+    assert_eq!((accepted.skipped, accepted.has_gap), (0, false));
     assert_eq!(requested(&position), (30, -1));
 }
 
@@ -79,7 +79,7 @@ fn the_epoch_is_checked_if_the_source_has_removed_the_last_batch() {
     deleted.validate_epoch(-1, -1).unwrap();
     compacted.validate_epoch(3, 10).unwrap();
     let accepted = respond(&mut compacted, &[batch(10), batch(30)], 40).unwrap().unwrap();
-    assert_eq!((accepted.skipped, accepted.compacted_after_ms), (0, Some(1010)));
+    assert_eq!((accepted.skipped, accepted.has_gap), (0, true));
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_compacted_tail_is_skipped_only_after_the_logs_are_compared() {
     assert!(respond(&mut position, &[], 30).unwrap().unwrap().offsets.is_empty());
     let accepted = position.advance(&data, exhausted()).unwrap().unwrap();
     assert_eq!(accepted.offsets, Offset(10)..Offset(30));
-    assert_eq!((accepted.skipped, accepted.compacted_after_ms), (0, Some(1000)));
+    assert_eq!((accepted.skipped, accepted.has_gap), (0, true));
 }
 
 #[test]
@@ -112,6 +112,6 @@ fn deleted_offsets_are_skipped_up_to_the_first_batch_or_the_end() {
         assert_eq!(requested(&position), (25, -1));
         let accepted = respond(&mut position, &batches, source_end).unwrap().unwrap();
         assert_eq!((accepted.offsets.end, accepted.skipped), (Offset(end), skipped));
-        assert_eq!(accepted.compacted_after_ms, None);
+        assert!(!accepted.has_gap);
     }
 }
