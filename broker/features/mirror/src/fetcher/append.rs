@@ -10,7 +10,6 @@ use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
 use storage::ReadError;
 use storage::log::follow::FollowerAppendError;
-use storage::log::prefix_retention::PrefixRetention;
 use tokio::time::Instant;
 
 use super::leader::{Assignment, Leader, Problem};
@@ -67,7 +66,6 @@ pub(super) fn append(
             return Err(local_error("it has changed during the fetch"));
         }
         if !was_empty {
-            check_skip(leader, accepted)?;
             check_tombstones(leader, accepted)?;
         }
         write(leader, accepted)?;
@@ -156,26 +154,6 @@ fn abort_deleted_transactions(
         .append_copied(leader.epoch, &Bytes::from(markers), now_ms)
         .map_err(local_error)?;
     Ok(())
-}
-
-/// Fails if the source's log starts after the local one ends, and neither a topic ID nor retention shows that it is the
-/// same topic. Following its start offset would delete all local records.
-fn check_skip(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {
-    let (log, end) = (&leader.log, accepted.offsets.start);
-    if accepted.skipped == 0
-        || !leader.source_topic_id.is_zero()
-        || log.config().retention_bytes >= 0
-    {
-        return Ok(());
-    }
-    let retention = log.retention_before(end, Some(leader.shared.node.clock.wall_ms()));
-    if !matches!(retention.map_err(local_error)?, PrefixRetention::Retained { .. }) {
-        return Ok(());
-    }
-    Err(Problem::Diverged(format!(
-        "the source was emptied or recreated: it starts at offset {}, but the local records before offset {end} have not expired",
-        accepted.source.start
-    )))
 }
 
 /// Fails if the records that the source has compacted may include the tombstone or the marker of a local record.

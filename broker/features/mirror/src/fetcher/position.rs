@@ -33,6 +33,8 @@ pub(super) struct Position {
     /// The next offset to copy. It is above `end` if the source's log starts later.
     next: Offset,
     check: Check,
+    /// Whether the local log is empty, or the source has continued it during this assignment.
+    is_continued: bool,
 }
 
 /// The records of a response in format 2.
@@ -70,7 +72,7 @@ impl Position {
             Some(last) => Check::Batch(last),
             None => epoch.map_or(Check::Passed, Check::Epoch),
         };
-        Self { end, next: end, check }
+        Self { end, next: end, check, is_continued: last.is_none() && epoch.is_none() }
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -169,15 +171,29 @@ impl Position {
             self.end = self.next;
         }
         records.truncate(bytes);
+        self.is_continued = true;
         let skipped = first.min(self.end) - from;
         Ok(Accepted { records, offsets: from..self.end, skipped, has_gap, source })
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE` from a source whose log has the offsets `source`.
-    pub(super) fn out_of_range(&mut self, source: Range<Offset>) -> Result<(), Problem> {
+    ///
+    /// If that log starts after the local one ends, the two cannot be compared, and following its start offset deletes
+    /// all local records. Without a topic ID, only an uninterrupted copy shows that it is still the same topic.
+    pub(super) fn out_of_range(
+        &mut self,
+        source: Range<Offset>,
+        has_topic_id: bool,
+    ) -> Result<(), Problem> {
         self.check = match self.check {
             _ if source.end < self.end => return Err(self.diverged(source.end.0)),
-            _ if source.start > self.next => Check::Passed,
+            _ if source.start > self.next && (has_topic_id || self.is_continued) => Check::Passed,
+            _ if source.start > self.next => {
+                return Err(Problem::Diverged(format!(
+                    "the source starts at offset {}, after the local log end offset {}, and has no topic IDs that would show whether it was recreated",
+                    source.start, self.end
+                )));
+            }
             Check::Batch(last) if source.start == self.end => {
                 Check::Epoch(LeaderEpoch(last.partition_leader_epoch))
             }

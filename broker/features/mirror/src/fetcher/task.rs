@@ -358,7 +358,8 @@ impl FetchTask {
         for key in keys {
             let Some(mut entry) = self.entries.remove(key) else { continue };
             let (Some(start), Some(end)) = (starts.get(key), ends.get(key)) else { continue };
-            match entry.position.out_of_range(*start..*end) {
+            let has_topic_id = !entry.assignment.leader.source_topic_id.is_zero();
+            match entry.position.out_of_range(*start..*end, has_topic_id) {
                 Ok(()) => {
                     entry.is_established = false;
                     self.entries.insert(*key, entry);

@@ -69,7 +69,7 @@ fn only_compaction_may_change_the_last_batch() {
 fn the_epoch_is_checked_if_the_source_has_removed_the_last_batch() {
     let (mut compacted, mut deleted) = (after_first_batch(), after_first_batch());
     assert_eq!(respond(&mut compacted, &[batch(20)], 30), Ok(None));
-    deleted.out_of_range(Offset(10)..Offset(30)).unwrap();
+    deleted.out_of_range(Offset(10)..Offset(30), true).unwrap();
     assert_eq!([requested(&compacted), requested(&deleted)], [(10, 3); 2]);
 
     for (epoch, end_offset) in [(3, 8), (2, 15)] {
@@ -97,7 +97,7 @@ fn a_compacted_tail_is_skipped_only_after_the_logs_are_compared() {
 
 #[test]
 fn a_shorter_log_diverges_but_a_late_high_watermark_does_not() {
-    let truncated = after_first_batch().out_of_range(Offset(0)..Offset(5));
+    let truncated = after_first_batch().out_of_range(Offset(0)..Offset(5), true);
     assert!(matches!(truncated, Err(Problem::Diverged(_))));
     assert!(matches!(respond(&mut after_first_batch(), &[], 5), Err(Problem::Retriable(_))));
 }
@@ -108,10 +108,20 @@ fn deleted_offsets_are_skipped_up_to_the_first_batch_or_the_end() {
         [(vec![], 25, 25, 15), (vec![], 30, 10, 0), (vec![batch(20)], 30, 30, 10)]
     {
         let mut position = after_first_batch();
-        position.out_of_range(Offset(25)..Offset(source_end)).unwrap();
+        position.out_of_range(Offset(25)..Offset(source_end), true).unwrap();
         assert_eq!(requested(&position), (25, -1));
         let accepted = respond(&mut position, &batches, source_end).unwrap().unwrap();
         assert_eq!((accepted.offsets.end, accepted.skipped), (Offset(end), skipped));
         assert!(!accepted.has_gap);
     }
+}
+
+#[test]
+fn without_a_topic_id_only_an_uninterrupted_copy_or_an_empty_log_skips_offsets() {
+    let skip = |position: &mut Position| position.out_of_range(Offset(25)..Offset(30), false);
+    let mut position = after_first_batch();
+    assert!(matches!(skip(&mut position), Err(Problem::Diverged(_))));
+    assert!(respond(&mut position, &[batch(0)], 10).unwrap().is_some());
+    assert_eq!(skip(&mut position), Ok(()));
+    assert_eq!(skip(&mut Position::new(Offset(10), None, None)), Ok(()));
 }
