@@ -14,6 +14,7 @@ use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 use storage_types::{LogConfig, TimestampType};
 use thiserror::Error;
 
+use super::roll::Origin;
 use super::transactions::EndTransaction;
 use super::waiters::NotDurable;
 use super::writer::durability::DirState;
@@ -257,7 +258,7 @@ impl Log {
             max_timestamp: batch.header().max_timestamp,
             size: batch.size() as u64,
         };
-        self.roll_if_due(&mut writer, &config, &info, now_ms);
+        self.roll_if_due(&mut writer, &config, &info, Origin::Producer, now_ms);
         if origin.end.is_some() {
             self.prepare_for_marker(&writer)?;
         }

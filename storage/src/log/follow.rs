@@ -17,7 +17,7 @@ use storage_types::LogConfig;
 use thiserror::Error;
 
 use super::append::AppendError;
-use super::roll::RollPolicy;
+use super::roll::{Origin, RollPolicy};
 use super::truncate::TruncateError;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, Writer};
@@ -168,9 +168,9 @@ impl Log {
             // The gap is too large for the relative offsets of a segment.
             writer.next_offset = first.base_offset;
         }
-        self.roll_if_due(writer, config, &first, now_ms);
+        self.roll_if_due(writer, config, &first, Origin::Copy, now_ms);
         let policy = RollPolicy { partition: &self.topic_partition, config };
-        1 + policy.count_fitting_after(&first, &writer.active, infos)
+        1 + policy.count_fitting_after(&first, &writer.active, infos, now_ms)
     }
 
     /// Appends batches to the active segment with one write.

@@ -1,4 +1,7 @@
 //! Rolling a new segment, by Kafka's rules.
+//!
+//! One rule differs for copied batches. A replica can copy years of a compacted log in a second, and rolling by their
+//! timestamps would give each batch its own segment. Such batches therefore do not roll a segment that is small and new.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -9,6 +12,17 @@ use storage_types::LogConfig;
 use super::deleted_files::remove_segment;
 use super::{Log, Unwritable, Writer};
 use crate::segment::{BatchInfo, Segment, relative};
+
+/// A segment is small below `segment.bytes` divided by this, which bounds the segments of a copy by its size.
+const SMALL_SEGMENT_DIVISOR: u64 = 16;
+
+/// The way in which a batch reaches the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Producer,
+    /// A follower or a copying leader has fetched it.
+    Copy,
+}
 
 impl Log {
     /// Rolls a new segment unless the active one is empty. Returns the active segment's base offset.
@@ -27,10 +41,11 @@ impl Log {
         writer: &mut Writer,
         config: &LogConfig,
         batch: &BatchInfo,
+        origin: Origin,
         now_ms: i64,
     ) {
         let policy = RollPolicy { partition: &self.topic_partition, config };
-        if policy.is_due(&writer.active, batch, now_ms) {
+        if policy.is_due(&writer.active, batch, origin, now_ms) {
             self.roll_locked(writer);
         }
     }
@@ -70,7 +85,7 @@ pub(super) struct RollPolicy<'a> {
 
 impl RollPolicy<'_> {
     /// Returns whether `batch` must not go into the `active` segment.
-    fn is_due(&self, active: &Segment, batch: &BatchInfo, now_ms: i64) -> bool {
+    fn is_due(&self, active: &Segment, batch: &BatchInfo, origin: Origin, now_ms: i64) -> bool {
         let size = active.size();
         let size_max = u64::try_from(self.config.segment_bytes).unwrap_or(0);
         if size > size_max.saturating_sub(batch.size)
@@ -84,8 +99,20 @@ impl RollPolicy<'_> {
             Some(first) if first >= 0 => batch.max_timestamp.saturating_sub(first),
             _ => now_ms.saturating_sub(created_ms),
         };
-        size > 0 && waited_ms > self.max_span_ms(active)
+        size > 0
+            && waited_ms > self.max_span_ms(active)
+            && (origin == Origin::Producer || self.may_copy_roll(active, size, batch, now_ms))
             || active.is_index_full(self.config.segment_index_bytes)
+    }
+
+    /// Returns whether the timestamp of a copied `batch` may roll the `active` segment when that has `size` bytes.
+    /// A current batch always may, so that a follower that keeps up rolls with its leader, also after a restart.
+    fn may_copy_roll(&self, active: &Segment, size: u64, batch: &BatchInfo, now_ms: i64) -> bool {
+        let span_ms = self.max_span_ms(active);
+        let size_max = u64::try_from(self.config.segment_bytes).unwrap_or(0);
+        size >= size_max / SMALL_SEGMENT_DIVISOR
+            || now_ms.saturating_sub(active.created_ms(now_ms)) > span_ms
+            || now_ms.saturating_sub(batch.max_timestamp).saturating_abs() <= span_ms
     }
 
     /// Returns the maximum time between a segment's first and last batch, after jitter.
@@ -93,22 +120,28 @@ impl RollPolicy<'_> {
         segment_ms(self.config).saturating_sub(self.jitter_ms(active.base_offset()))
     }
 
-    /// Returns how many of the batches after `first` fit into the active segment without a roll.
+    /// Returns how many of the copied batches after `first` fit into the active segment without a roll.
     pub(super) fn count_fitting_after(
         &self,
         first: &BatchInfo,
         active: &Segment,
         batches: impl Iterator<Item = BatchInfo>,
+        now_ms: i64,
     ) -> usize {
         let mut size = active.size() + first.size;
         let size_max = u64::try_from(self.config.segment_bytes).unwrap_or(0);
         let begin = active.first_timestamp().unwrap_or(first.max_timestamp);
         let latest = begin.saturating_add(self.max_span_ms(active));
+        // The age of a segment that has just been rolled starts with this call.
+        active.created_ms(now_ms);
         let fits = |batch: &BatchInfo| {
+            let is_late = begin >= 0
+                && batch.max_timestamp > latest
+                && self.may_copy_roll(active, size, batch, now_ms);
             size += batch.size;
             size <= size_max
                 && relative(active.base_offset(), batch.last_offset).is_some()
-                && (begin < 0 || batch.max_timestamp <= latest)
+                && !is_late
         };
         batches.take_while(fits).count()
     }

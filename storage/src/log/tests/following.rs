@@ -344,3 +344,30 @@ fn a_hung_log_fails_waiters_at_once_and_applies_changes_in_order() {
     let appended = log.append_as_leader(&batch(1, 0), LeaderEpoch(6), RequiredAcks::All, 0);
     assert_eq!(appended.unwrap().last_offset, Offset(0));
 }
+
+#[test]
+fn old_batches_roll_only_a_segment_that_is_large_or_old() {
+    const NOW_MS: i64 = 500_000;
+    let leader = TestDisk::new().create();
+    for second in 0..20 {
+        append(&leader, &batch(1, second * 1000));
+    }
+    let copy = |segment_bytes: usize| {
+        let log = follower(&TestDisk::with(|config| {
+            config.segment_ms = 100;
+            config.segment_bytes = segment_bytes as i32;
+        }));
+        log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), NOW_MS).unwrap();
+        log
+    };
+    assert_eq!(copy(16 * 8 * batch(1, 0).size()).segment_offsets(), [0, 8, 16].map(Offset));
+
+    let log = copy(1 << 20);
+    for (timestamp, now_ms, segments) in
+        [(30_000, NOW_MS + 100, 1), (31_000, NOW_MS + 101, 2), (NOW_MS + 90, NOW_MS + 102, 3)]
+    {
+        append(&leader, &batch(1, timestamp));
+        log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), now_ms).unwrap();
+        assert_eq!(log.segment_count(), segments, "after timestamp {timestamp}");
+    }
+}

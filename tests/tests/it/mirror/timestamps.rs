@@ -58,3 +58,19 @@ fn a_short_pause_of_a_compacted_topic_is_harmless_despite_old_timestamps() {
         (pair.destination.log("events").high_watermark == end).then_some(())
     });
 }
+
+#[test]
+fn batches_that_are_an_hour_apart_share_a_segment() {
+    let pair = Pair::start();
+    pair.source.run("topic create events --set retention.ms=-1 --set segment.ms=999999999999");
+    let value = "x".repeat(4_000);
+    for hour in (1..=100).rev() {
+        append(&pair.source, now_ms() - hour * HOUR_MS, "key", Some(&value));
+    }
+    pair.mirror.run("create --config segment.ms=600000 --rate-limit 2MB");
+    pair.wait_for_copy("events");
+    let files = std::fs::read_dir(pair.destination.node.data().join("events-0")).unwrap();
+    let is_segment = |name: &str| name.ends_with(".log");
+    let segments = files.flatten().filter(|it| is_segment(&it.file_name().to_string_lossy()));
+    assert_eq!(segments.count(), 1);
+}
