@@ -20,12 +20,17 @@ use super::log_end::LogEnd;
 use crate::fs::{FileRegion, read_exact_at};
 use crate::segment::{Segment, SegmentError};
 
+/// One read spans at most this fraction of the open file budget, or [`REGIONS_MIN`] segments if that is more. Each region
+/// keeps its file open until the reader drops it.
+const REGIONS_DIVISOR: usize = 64;
+const REGIONS_MIN: usize = 4;
+
 /// The result of a read: consecutive regions within the size limit, which only the first batch may exceed. As in Kafka,
 /// the last batch may be partial.
 #[derive(Clone, Debug, Default)]
 pub struct LogSlices {
     pub regions: SmallVec<[FileRegion; 1]>,
-    /// Whether the size limit ended the read, so that later appends would not enlarge it.
+    /// Whether the limit on its size or its regions ended the read, so that later appends would not enlarge it.
     pub is_full: bool,
 }
 
@@ -93,7 +98,7 @@ pub(super) struct ReadEnd {
 
 impl Log {
     /// Reads up to `max_bytes`, from the batch that contains `offset` up to `upper_bound`. If the first batch exceeds
-    /// `max_bytes`, it is returned only with `min_one_batch`.
+    /// `max_bytes`, it is returned only with `min_one_batch`. A read of many small segments can end earlier.
     ///
     /// The result is empty if `offset` is at or after `upper_bound`.
     ///
@@ -163,6 +168,7 @@ impl Log {
             return Err(self.unreadable(offset));
         };
         let mut remaining = max_bytes as u64;
+        let regions_max = (self.context().open_files.budget() / REGIONS_DIVISOR).max(REGIONS_MIN);
         for (segment, next_base) in with_next_base(segments, start) {
             if segment.base_offset() >= bound {
                 break;
@@ -207,6 +213,9 @@ impl Log {
                 next_base,
             });
             remaining -= len;
+            if slices.regions.len() >= regions_max {
+                remaining = 0;
+            }
             if remaining == 0 || damage.is_some() {
                 break;
             }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use protocol_codec::records::split_batches;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::leader_epoch_cache::EpochEntry;
@@ -15,6 +17,20 @@ impl Log {
 
     pub(crate) fn latest_epoch(&self) -> Option<EpochEntry> {
         self.writer.lock().epochs.latest()
+    }
+
+    /// Returns all batches from `offset` up to `bound`. With few file descriptors, that takes several reads.
+    pub(crate) fn read_all(&self, mut offset: Offset, bound: Offset) -> Bytes {
+        let mut all = Vec::new();
+        loop {
+            let slices = self.read(offset, usize::MAX, bound, true).unwrap();
+            let bytes = slices.to_bytes().unwrap();
+            all.extend_from_slice(&bytes);
+            if !slices.is_full {
+                return all.into();
+            }
+            offset = Offset(split_batches(bytes).last().unwrap().unwrap().header().next_offset());
+        }
     }
 
     pub(crate) fn lead_alone(self: &Arc<Self>, epoch: i32) -> Arc<Self> {

@@ -166,8 +166,7 @@ fn batches(log: &Log, offset: i64) -> Vec<i64> {
 }
 
 fn read(log: &Log, offset: i64) -> Bytes {
-    let slices = log.read(Offset(offset), usize::MAX, log.high_watermark(), true).unwrap();
-    let bytes = slices.to_bytes().unwrap();
+    let bytes = log.read_all(Offset(offset), log.high_watermark());
     for batch in split_batches(bytes.clone()) {
         batch.unwrap().view().verify_checksum().unwrap();
     }

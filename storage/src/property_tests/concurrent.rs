@@ -112,7 +112,8 @@ fn run_query(log: &Log, query: ReadQuery) -> ReadResult {
     let offset = |percent: i64| start + (end - start) * percent / 100;
     match query {
         ReadQuery::Records(percent) => {
-            ReadResult::Records(super::model::read(log, offset(percent), end))
+            let read = log.read(offset(percent), usize::MAX, end, true).unwrap();
+            ReadResult::Records(read.to_bytes().unwrap())
         }
         ReadQuery::Committed(percent) => {
             let read = log.read_committed(offset(percent), usize::MAX, true).unwrap();

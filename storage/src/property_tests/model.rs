@@ -356,5 +356,5 @@ impl LogModel {
 
 /// Reads all batches from `offset` up to `bound`.
 pub(super) fn read(log: &Log, offset: Offset, bound: Offset) -> Bytes {
-    log.read(offset, usize::MAX, bound, true).unwrap().to_bytes().unwrap()
+    log.read_all(offset, bound)
 }

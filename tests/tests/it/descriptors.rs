@@ -10,8 +10,10 @@ use protocol_codec::records::{BatchBuilder, split_batches};
 use protocol_codec::wire::Records;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
+use tests::mirror::read_log;
 use tests::ports::free_port;
 use tests::topics::create_topic;
+use tests::transactions::produce_request;
 
 use crate::web_console::http_request;
 
@@ -131,6 +133,22 @@ fn serves_more_partitions_than_file_descriptors() {
     assert_eq!(end_offsets(&mut client), vec![(NONE, 3); PARTITIONS as usize]);
     read_all(&mut client, 3);
     broker.stop();
+}
+
+#[test]
+fn serves_a_partition_with_more_small_segments_than_file_descriptors() {
+    let limit = format!(r#"ulimit -n {LIMIT} && exec "$@""#);
+    let node = Node::new().run_by(&["sh", "-c", &limit, "sh"]);
+    let _broker = node.start();
+    let mut client = Client::connect(&node.bootstrap());
+    create_topic(&mut client, "old", 1, &[("retention.ms", "-1"), ("segment.ms", "1")]);
+    for second in 0..LIMIT as i64 {
+        let records = [(second * 1_000, Vec::new())];
+        let request = produce_request(BatchBuilder::new(), ("old", &[0]), &records);
+        let response = client.call(9, &produce::Request { acks: 1, ..request });
+        assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
+    }
+    assert_eq!(read_log(&node.bootstrap(), ("old", 0), 0).batches.len(), LIMIT);
 }
 
 #[test]
