@@ -98,7 +98,9 @@ impl Position {
     pub(super) fn request(&self, max_bytes: i32) -> FetchPartition {
         let (offset, partition_max_bytes) = match self.check {
             // The batch may be larger in an older format.
-            Check::Batch(last) => (self.end - 1, last.batch_length.saturating_mul(2)),
+            Check::Batch(last) => {
+                (self.end - 1, i32::try_from(2 * last.size()).unwrap_or(i32::MAX))
+            }
             Check::Epoch(_) | Check::Passed => (self.next, max_bytes),
         };
         FetchPartition { fetch_offset: offset.0, partition_max_bytes, ..Default::default() }
@@ -124,8 +126,12 @@ impl Position {
             Check::Passed => return self.accept(fetched, source).map(Some),
         };
         let check_epoch = Check::Epoch(LeaderEpoch(ours.partition_leader_epoch));
+        let mut records = Bytes::new();
         self.check = match headers(&fetched.records).next().transpose()? {
-            Some(theirs) if is_same_batch(&ours, &theirs, fetched.is_converted) => Check::Passed,
+            Some(theirs) if is_same_batch(&ours, &theirs, fetched.is_converted) => {
+                records = fetched.records.slice(theirs.size()..);
+                Check::Passed
+            }
             Some(theirs) if theirs.base_offset >= self.end.0 => check_epoch,
             // In the older formats, compaction also changes the offset range of a batch.
             Some(_) if fetched.is_converted && fetched.is_compacted => check_epoch,
@@ -135,9 +141,12 @@ impl Position {
             }
             None => self.check,
         };
-        // With more to copy, only the next append shows whether the partition makes progress.
+        // With more to copy, only an append shows whether the partition makes progress.
         let is_complete = self.check == Check::Passed && source.end == self.end;
-        is_complete.then(|| self.accept(Fetched::default(), source)).transpose()
+        let is_accepted = is_complete || headers(&records).next().is_some();
+        is_accepted
+            .then(|| self.accept(Fetched { records, ..Fetched::default() }, source))
+            .transpose()
     }
 
     fn accept(&mut self, fetched: Fetched, source: Range<Offset>) -> Result<Accepted, Problem> {

@@ -125,3 +125,12 @@ fn without_a_topic_id_only_an_uninterrupted_copy_or_an_empty_log_skips_offsets()
     assert_eq!(skip(&mut position), Ok(()));
     assert_eq!(skip(&mut Position::new(Offset(10), None, None)), Ok(()));
 }
+
+#[test]
+fn the_batches_after_the_compared_one_are_not_fetched_again() {
+    let mut position = after_first_batch();
+    assert_eq!(position.request(1000).partition_max_bytes, 122);
+    let accepted = respond(&mut position, &[batch(0), batch(10)], 30).unwrap().unwrap();
+    assert_eq!((accepted.offsets, accepted.records.len()), (Offset(10)..Offset(20), 61));
+    assert_eq!(requested(&position), (20, -1));
+}
