@@ -141,7 +141,7 @@ impl LocalMirror {
         }
         previous.values().for_each(|leader| leader.retire());
         let share = |limit: u64| limit.saturating_mul(fetched_here) / fetched.max(1);
-        rate::set_limit(&mut self.shared.limit.lock(), mirror.rate_limit.map(share));
+        self.shared.limit.lock().set(mirror.rate_limit.map(share));
         self.leaders.send_replace(Arc::new(leaders));
         self.shared.needs_routing.notify_one();
         self.shared.needs_report.notify_one();

@@ -1,19 +1,31 @@
 //! Reads the position of a local log, and appends the responses that continue it.
 
+use std::collections::VecDeque;
 use std::fmt::Display;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_replication::partition::copying::CopyError;
 use bytes::Bytes;
+use node_common::blocking;
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
-use storage::ReadError;
 use storage::log::follow::FollowerAppendError;
-use tokio::time::Instant;
+use storage::{ReadError, catch_panic, with_group_commit};
+use tokio::time::{Instant, sleep};
 
-use super::leader::{Assignment, Leader, Problem};
+use super::leader::{Assignment, Leader, Problem, Shared};
 use super::position::{Accepted, Position};
+
+/// A larger step is appended in a blocking context, so that another thread serves the worker's other tasks.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// Each partition of a step counts as this many additional bytes, because it needs its own write.
+const PARTITION_BYTES: usize = 4 << 10;
+
+/// The records of one response, by partition.
+pub(super) type Appends = Vec<(Arc<Assignment>, Accepted)>;
 
 /// Returns the position at which the local log ends. It reads the last batch.
 pub(super) fn position(assignment: &Assignment) -> Result<Position, Problem> {
@@ -49,12 +61,61 @@ pub(super) fn position(assignment: &Assignment) -> Result<Position, Problem> {
     Ok(Position::new(end, last, epoch))
 }
 
-/// Appends the response to a request that was sent at `sent_at`, and updates the progress.
-pub(super) fn append(
-    assignment: &Assignment,
-    accepted: &Accepted,
-    sent_at: Instant,
-) -> Result<(), Problem> {
+/// Appends the response to a request that was sent at `sent_at`, at the pace of the rate limit. It interrupts the
+/// partitions that have an error.
+pub(super) async fn append_in_steps(shared: &Shared, appends: Appends, sent_at: Instant) {
+    let mut rest = VecDeque::from(appends);
+    while !rest.is_empty() {
+        let step_bytes = shared.limit.lock().step_bytes();
+        let (step, bytes) = take_step(&mut rest, step_bytes);
+        if bytes > 0 {
+            let delay = shared.limit.lock().schedule_step(bytes, shared.node.clock.monotonic_ms());
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
+        }
+        let is_long = bytes + step.len() * PARTITION_BYTES > INLINE_BYTES_MAX;
+        blocking::allow_if(is_long, || with_group_commit(|| append_step(step, sent_at)));
+    }
+}
+
+/// Removes batches until they have `bytes_min` bytes, and returns them with their size.
+fn take_step(
+    rest: &mut VecDeque<(Arc<Assignment>, Accepted)>,
+    bytes_min: usize,
+) -> (Appends, usize) {
+    let mut step = Vec::new();
+    let mut bytes = 0;
+    while bytes < bytes_min
+        && let Some((assignment, mut accepted)) = rest.pop_front()
+    {
+        if !assignment.is_current() {
+            continue;
+        }
+        if let Some(later) = accepted.split_off(bytes_min - bytes) {
+            rest.push_front((assignment.clone(), later));
+        }
+        bytes += accepted.records.len();
+        step.push((assignment, accepted));
+    }
+    (step, bytes)
+}
+
+fn append_step(step: Appends, sent_at: Instant) {
+    for (assignment, accepted) in step {
+        let name = assignment.leader.partition.topic_partition();
+        let result = catch_panic(format_args!("mirroring {name}"), || {
+            append(&assignment, &accepted, sent_at)
+        });
+        let panicked = || Err(Problem::Retriable("internal error; see the broker's log".into()));
+        if let Err(problem) = result.unwrap_or_else(panicked) {
+            assignment.interrupt(problem);
+        }
+    }
+}
+
+/// Appends the records of one partition, and updates its progress.
+fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Result<(), Problem> {
     let (leader, offsets) = (&assignment.leader, &accepted.offsets);
     let was_empty = leader.log.log_start_offset() >= offsets.start;
     if !offsets.is_empty() {

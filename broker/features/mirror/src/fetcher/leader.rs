@@ -17,11 +17,10 @@ use controller::features::mirror::image::{
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::Log;
-use storage::RateLimiter;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::rate::Throughput;
+use super::rate::{Limit, Throughput};
 
 /// The first delay before a partition is assigned again. It doubles up to [`BACKOFF_DOUBLINGS_MAX`] times.
 const BACKOFF_MIN: Duration = Duration::from_millis(30);
@@ -34,7 +33,7 @@ pub(super) type Leaders = Arc<BTreeMap<PartitionId, Arc<Leader>>>;
 pub(super) struct Shared {
     pub(super) name: Arc<str>,
     pub(super) node: Arc<NodeContext>,
-    pub(super) limit: Mutex<RateLimiter>,
+    pub(super) limit: Mutex<Limit>,
     pub(super) needs_routing: Notify,
     pub(super) needs_report: Notify,
     pub(super) bytes: AtomicU64,
@@ -44,7 +43,7 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn new(name: Arc<str>, node: Arc<NodeContext>) -> Self {
-        let limit = Mutex::new(RateLimiter::new(u64::MAX, Duration::ZERO));
+        let limit = Mutex::default();
         let (needs_routing, needs_report) = Default::default();
         let (bytes, records, missed_offsets) = Default::default();
         Self { name, node, limit, needs_routing, needs_report, bytes, records, missed_offsets }

@@ -63,6 +63,29 @@ pub(super) struct Accepted {
     pub(super) source: Range<Offset>,
 }
 
+impl Accepted {
+    /// Keeps the first batches that together have at least `bytes_min` bytes, and returns the others if there are any.
+    /// The checks of the whole response apply to the first part.
+    pub(super) fn split_off(&mut self, bytes_min: usize) -> Option<Self> {
+        if self.records.len() <= bytes_min {
+            return None;
+        }
+        let mut bytes = 0;
+        let last = headers(&self.records).map_while(Result::ok).find(|header| {
+            bytes += header.size();
+            bytes >= bytes_min
+        });
+        let end = Offset(last.filter(|_| bytes < self.records.len())?.next_offset());
+        Some(Self {
+            records: self.records.split_off(bytes),
+            offsets: end..std::mem::replace(&mut self.offsets.end, end),
+            skipped: 0,
+            has_gap: false,
+            source: self.source.clone(),
+        })
+    }
+}
+
 impl Position {
     /// Creates the position of a log that ends at `end`, with its last batch and epoch as far as they are available.
     pub(super) fn new(end: Offset, last: Option<BatchHeader>, epoch: Option<LeaderEpoch>) -> Self {

@@ -12,17 +12,71 @@ const BURST: Duration = Duration::from_millis(250);
 /// The time constant of the moving average of [`Throughput`], in seconds.
 const AVERAGE_SECONDS: f64 = 5.0;
 
-/// Sets this broker's share of the rate limit of a mirror. A change ends the delay that the old limit has caused.
-pub(super) fn set_limit(limiter: &mut RateLimiter, bytes_per_second: Option<u64>) {
-    let rate = bytes_per_second.unwrap_or(u64::MAX).max(1);
-    if limiter.rate() != rate {
-        *limiter = RateLimiter::new(rate, BURST);
+/// The time's worth of records that one step appends, and its smallest size. A local producer can wait for the fsync of
+/// one step.
+const STEP: Duration = Duration::from_millis(2);
+const STEP_BYTES_MIN: usize = 64 << 10;
+
+/// The unused time that appends are credited, because a timer fires a few milliseconds late.
+const STEP_BURST: Duration = Duration::from_millis(5);
+
+/// This broker's share of the rate limit of a mirror.
+///
+/// Responses are large, so that a distant source reaches the limit. Their records are appended in small, even steps, so
+/// that the disk and the followers see no bursts.
+#[derive(Debug)]
+pub(super) struct Limit {
+    fetches: RateLimiter,
+    /// It is a quarter faster, so that only `fetches` determines the throughput.
+    appends: RateLimiter,
+}
+
+impl Default for Limit {
+    fn default() -> Self {
+        Self::new(u64::MAX)
     }
 }
 
-/// Returns the size limit of one response.
-pub(super) fn response_bytes_max(limiter: &RateLimiter) -> i32 {
-    ((limiter.rate() as f64 * BURST.as_secs_f64()) as i32).max(1)
+impl Limit {
+    fn new(rate: u64) -> Self {
+        let appends = RateLimiter::new(rate.saturating_add(rate / 4), STEP_BURST);
+        Self { fetches: RateLimiter::new(rate, BURST), appends }
+    }
+
+    /// Sets the rate. A change ends the delay that the old rate has caused.
+    pub(super) fn set(&mut self, bytes_per_second: Option<u64>) {
+        let rate = bytes_per_second.unwrap_or(u64::MAX).max(1);
+        if self.fetches.rate() != rate {
+            *self = Self::new(rate);
+        }
+    }
+
+    /// Returns the size limit of one response.
+    pub(super) fn response_bytes_max(&self) -> i32 {
+        ((self.fetches.rate() as f64 * BURST.as_secs_f64()) as i32).max(1)
+    }
+
+    pub(super) fn record_response(&mut self, bytes: usize, now_ms: i64) {
+        self.fetches.record(bytes as u64, now_ms);
+    }
+
+    /// Returns the time until the next request may be sent.
+    pub(super) fn request_delay(&mut self, now_ms: i64) -> Duration {
+        self.fetches.delay(now_ms)
+    }
+
+    /// Returns the size at which a step is complete.
+    pub(super) fn step_bytes(&self) -> usize {
+        ((self.fetches.rate() as f64 * STEP.as_secs_f64()) as usize).max(STEP_BYTES_MIN)
+    }
+
+    /// Charges a step, and returns the time for which it must wait for the earlier ones. The result is bounded, because
+    /// the task handles nothing else in the meantime.
+    pub(super) fn schedule_step(&mut self, bytes: usize, now_ms: i64) -> Duration {
+        let delay = self.appends.delay(now_ms);
+        self.appends.record(bytes as u64, now_ms);
+        delay.min(BURST)
+    }
 }
 
 /// The exponential moving average of the bytes that one partition copies.
@@ -64,19 +118,33 @@ mod tests {
 
     #[test]
     fn limit_accumulates_delays_but_not_idle_time() {
-        let mut limiter = RateLimiter::default();
-        set_limit(&mut limiter, Some(1000));
-        limiter.record(1000, 0);
-        limiter.record(2000, 0);
-        set_limit(&mut limiter, Some(1000));
-        assert_eq!((limiter.delay(0), response_bytes_max(&limiter)), (3 * SECOND, 250));
-        limiter.record(1000, 60_000);
-        assert_eq!(limiter.delay(60_000), SECOND - BURST);
-        set_limit(&mut limiter, None);
+        let mut limit = Limit::default();
+        limit.set(Some(1000));
+        limit.record_response(1000, 0);
+        limit.record_response(2000, 0);
+        limit.set(Some(1000));
+        assert_eq!((limit.request_delay(0), limit.response_bytes_max()), (3 * SECOND, 250));
+        limit.record_response(1000, 60_000);
+        assert_eq!(limit.request_delay(60_000), SECOND - BURST);
+        limit.set(None);
         assert_eq!(
-            (limiter.delay(60_000), response_bytes_max(&limiter)),
+            (limit.request_delay(60_000), limit.response_bytes_max()),
             (Duration::ZERO, i32::MAX)
         );
+    }
+
+    #[test]
+    fn steps_are_spread_evenly_even_after_an_idle_time() {
+        let mut limit = Limit::new(40_000_000);
+        assert_eq!(limit.step_bytes(), 80_000);
+        let mut delays =
+            |now_ms| [(); 5].map(|()| limit.schedule_step(100_000, now_ms).as_millis());
+        assert_eq!(delays(0), [0, 2, 4, 6, 8]);
+        assert_eq!(delays(60_000), [0, 0, 0, 1, 3]);
+
+        let mut unlimited = Limit::default();
+        assert!(unlimited.step_bytes() > 1 << 30);
+        assert_eq!([(); 2].map(|()| unlimited.schedule_step(4 << 20, 0)), [Duration::ZERO; 2]);
     }
 
     #[test]

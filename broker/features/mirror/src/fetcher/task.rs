@@ -23,13 +23,11 @@ use protocol_codec::messages::offset_for_leader_epoch::{
 use protocol_codec::records::legacy;
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
-use storage::catch_panic;
 use tokio::time::{Instant, sleep};
 
-use super::append;
+use super::append::{self, Appends};
 use super::leader::{Assignment, Problem, Shared};
 use super::position::{Accepted, Fetched, Position};
-use super::rate;
 
 /// The last Fetch version with topic names, and the last one that a mirror uses with topic IDs.
 const VERSION_WITH_NAMES: i16 = 12;
@@ -56,16 +54,11 @@ const PROBE_WAIT_MS: i32 = 2000;
 /// The number of consecutive empty probes which show that compaction has removed the end of a log.
 const EMPTY_PROBES: u32 = 3;
 
-/// A larger response is appended in a blocking context, so that another thread can read the next one.
-const APPEND_INLINE_MAX: usize = 256 << 10;
-
 /// The source's topic ID, or the local one if the source has none, and the partition index.
 type Key = (Uuid, i32);
 
 /// The partitions that the router has assigned to a task since its last request.
 pub(super) type Inbox = Mutex<Vec<Assignment>>;
-
-type Appends = Vec<(Arc<Assignment>, Accepted)>;
 
 /// Fetches partitions from one broker of the source.
 pub(super) struct FetchTask {
@@ -169,7 +162,7 @@ impl FetchTask {
                 self.reposition(&out_of_range).await?;
             }
             in_flight = self.send(version)?;
-            append_all(appends, sent_at);
+            append::append_in_steps(&self.shared, appends, sent_at).await;
             self.sweep(is_complete.then_some(sent_at));
         }
         Ok(())
@@ -177,7 +170,7 @@ impl FetchTask {
 
     /// Returns the time until the rate limit and the source's quota allow the next request.
     fn delay(&self) -> Duration {
-        let limited = self.shared.limit.lock().delay(self.shared.node.clock.monotonic_ms());
+        let limited = self.shared.limit.lock().request_delay(self.shared.node.clock.monotonic_ms());
         limited.max(self.throttled_until.saturating_duration_since(Instant::now()))
     }
 
@@ -222,7 +215,7 @@ impl FetchTask {
         request.max_wait_ms =
             if self.is_probing { PROBE_WAIT_MS } else { self.max_wait().as_millis() as i32 };
         request.max_bytes =
-            rate::response_bytes_max(&self.shared.limit.lock()).min(self.response_bytes_max);
+            self.shared.limit.lock().response_bytes_max().min(self.response_bytes_max);
         Ok(Some((self.broker.client().try_send(version, &request)?, now)))
     }
 
@@ -314,7 +307,7 @@ impl FetchTask {
                 }
             }
         }
-        self.shared.limit.lock().record(bytes as u64, self.shared.node.clock.monotonic_ms());
+        self.shared.limit.lock().record_response(bytes, self.shared.node.clock.monotonic_ms());
         (appends, out_of_range, unvalidated)
     }
 
@@ -505,23 +498,6 @@ impl Entry {
             "waiting for the local replicas, which are slow or fewer than min.insync.replicas",
         )
     }
-}
-
-fn append_all(appends: Appends, sent_at: Instant) {
-    let bytes: usize = appends.iter().map(|(_, accepted)| accepted.records.len()).sum();
-    blocking::allow_if(bytes > APPEND_INLINE_MAX, || {
-        for (assignment, accepted) in appends {
-            let name = assignment.leader.partition.topic_partition();
-            let result = catch_panic(format_args!("mirroring {name}"), || {
-                append::append(&assignment, &accepted, sent_at)
-            });
-            let panicked =
-                || Err(Problem::Retriable("internal error; see the broker's log".into()));
-            if let Err(problem) = result.unwrap_or_else(panicked) {
-                assignment.interrupt(problem);
-            }
-        }
-    });
 }
 
 /// Describes an error of the source, with its fix if one is known.

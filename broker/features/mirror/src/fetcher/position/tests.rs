@@ -134,3 +134,14 @@ fn the_batches_after_the_compared_one_are_not_fetched_again() {
     assert_eq!((accepted.offsets, accepted.records.len()), (Offset(10)..Offset(20), 61));
     assert_eq!(requested(&position), (20, -1));
 }
+
+#[test]
+fn a_response_is_split_between_batches() {
+    let mut position = Position::new(Offset::ZERO, None, None);
+    let batches = [batch(0), batch(10), batch(30)];
+    let mut first = respond(&mut position, &batches, 40).unwrap().unwrap();
+    assert_eq!(first.split_off(123), None);
+    let later = first.split_off(62).unwrap();
+    let parts = [first, later].map(|it| (it.offsets, it.records.len(), it.has_gap));
+    assert_eq!(parts, [(Offset(0)..Offset(20), 122, true), (Offset(20)..Offset(40), 61, false)]);
+}
