@@ -8,7 +8,8 @@
 //! | `fetcher/follow.rs` | applies a response to one partition |
 //!
 //! Replicas that are catching up use separate fetchers (lanes). Producers wait for the in-sync replicas, which must not
-//! be delayed by large catch-up responses.
+//! be delayed by large catch-up responses. For the same reason, read-only partitions have their own lanes: their leader
+//! may be catching up with another cluster.
 //!
 //! A leader change only puts the partition into the inbox of the new leader's fetcher. The old fetcher drops it on its
 //! own, at the latest when the old leader rejects the fetch.
@@ -70,15 +71,16 @@ struct FetcherId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Lane {
     InSync(u64),
+    /// In sync, but without producers.
+    ReadOnly(u64),
     CatchUp(u64),
 }
 
 impl Lane {
-    fn for_partition(key: PartitionKey, is_in_sync: bool, lanes: u64) -> Self {
+    fn for_partition(key: PartitionKey, kind: fn(u64) -> Self, lanes: u64) -> Self {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        let number = hasher.finish() % lanes;
-        if is_in_sync { Self::InSync(number) } else { Self::CatchUp(number) }
+        kind(hasher.finish() % lanes)
     }
 }
 
@@ -162,9 +164,12 @@ impl ReplicaFetchers {
     }
 
     fn source(&self, leader: BrokerId, partition: &Partition) -> FetcherId {
-        let is_in_sync = partition.replication().is_in_sync_here;
-        let lane =
-            Lane::for_partition(key(partition), is_in_sync, self.lanes.load(Ordering::Acquire));
+        let kind = match (partition.replication().is_in_sync_here, partition.is_read_only()) {
+            (true, false) => Lane::InSync,
+            (true, true) => Lane::ReadOnly,
+            (false, _) => Lane::CatchUp,
+        };
+        let lane = Lane::for_partition(key(partition), kind, self.lanes.load(Ordering::Acquire));
         FetcherId { leader, lane }
     }
 
@@ -221,13 +226,13 @@ mod tests {
 
     #[test]
     fn partitions_are_spread_over_as_many_connections_as_configured() {
-        let lanes = |is_in_sync, count| {
+        let lanes = |kind: fn(u64) -> Lane, count| {
             let keys = (0..100).map(|partition| (Uuid::ONE, partition));
-            keys.map(|key| Lane::for_partition(key, is_in_sync, count)).collect::<HashSet<_>>()
+            keys.map(|key| Lane::for_partition(key, kind, count)).collect::<HashSet<_>>()
         };
-        assert_eq!([1, 3].map(|count| lanes(true, count).len()), [1, 3]);
+        assert_eq!([1, 3].map(|count| lanes(Lane::InSync, count).len()), [1, 3]);
         assert!(
-            lanes(true, 3).is_disjoint(&lanes(false, 3)),
+            lanes(Lane::InSync, 3).is_disjoint(&lanes(Lane::CatchUp, 3)),
             "in-sync and catch-up replicas use different lanes"
         );
     }
