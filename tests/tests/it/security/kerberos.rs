@@ -14,6 +14,7 @@ use tests::cluster::{NODES, configured, wait_until};
 use tests::environment::{barnabas_binary, kafka_tools};
 use tests::java::java;
 use tests::kdc::Kdc;
+use tests::mirror::{CONFIG_DIR_KEY, Mirror, Sources, topic_status};
 use tests::ports::free_port;
 use tests::secured::AUTHORIZER;
 use tests::tool::{self, ToolOutput, kcat_command, output_of};
@@ -85,6 +86,39 @@ fn clients_authenticate_with_mapped_names() {
     assert!(
         barnabas(&kdc, &format!("topic list -b {address} -F {file}"), "").ok().contains("letters")
     );
+}
+
+#[test]
+#[ignore = "needs Kerberos; run ./test full"]
+fn a_mirror_authenticates_with_a_keytab_across_a_restart_of_its_source() {
+    const SERVICE: &str = "kafka/localhost";
+    let kdc = Kdc::start(&[SERVICE, "copier"], "1h");
+    let node = with_kerberos(Node::new(), &kdc, SERVICE);
+    let address = node.bootstrap().replace("127.0.0.1", "localhost");
+    let node = node.with("advertised.listeners", &format!("PLAINTEXT://{address}"));
+    let sources = Sources::default();
+    let properties = [
+        ("security.protocol", "SASL_PLAINTEXT".to_owned()),
+        ("sasl.jaas.config", kdc.jaas("copier")),
+    ];
+    sources.set("old", &address, &properties.map(|(key, value)| (key.to_owned(), value)));
+    let destination = Node::new()
+        .run_by(&["env", &format!("KAFKA_OPTS={}", kdc.jvm_option())])
+        .with(CONFIG_DIR_KEY, sources.dir());
+    let _destination = destination.start();
+    let mirror = Mirror::new("old", &destination.bootstrap());
+    let produce = format!("produce orders -F {}/old.properties", sources.dir());
+    for count in [1, 2] {
+        let source = node.start();
+        let _ = barnabas(&kdc, &produce, "record\n").ok();
+        if count == 1 {
+            mirror.run("create");
+        }
+        mirror.wait_for("the record is copied", |status| {
+            topic_status(status, "orders")["partitions"][0]["high_watermark"] == count
+        });
+        source.kill();
+    }
 }
 
 /// Starts an exchange with a cached ticket for `kafka/broker.test`, which needs neither `krb5.conf` nor the KDC.
