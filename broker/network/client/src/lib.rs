@@ -28,7 +28,7 @@ use broker_config::{ConnectTimeout, Listeners, PeerConfig, SaslConfig, SaslIdent
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::{ClientTls, NodeTls};
 use broker_transport::budget::MemoryBudget;
-use broker_transport::buffers::BufferPool;
+use broker_transport::buffers::{BufferPool, LARGE_POOLED_EACH_MAX};
 use bytes::{Bytes, BytesMut};
 use controller::BoxFuture;
 use node_common::address::Address;
@@ -434,7 +434,7 @@ impl Default for ClientConfig {
             startup_grace: LOST_AFTER,
             metadata_age_max: Duration::from_secs(60),
             response_bytes_max: 100 << 20,
-            budget: MemoryBudget::new(256 << 20),
+            budget: MemoryBudget::new(256 << 20).with_min_part(LARGE_POOLED_EACH_MAX),
             pool: Arc::default(),
             security: Security::default(),
             resends_max: 0,

@@ -57,6 +57,8 @@ pub struct MemoryBudget {
     /// The part of the capacity that this handle may use.
     share: Arc<Share>,
     shares: Arc<PerPrincipal<Share>>,
+    /// See [`MemoryBudget::with_min_part`].
+    part_bytes_min: usize,
 }
 
 /// The limits of one principal. Its permits are acquired before those of the whole budget, so that the principal's waiting
@@ -130,7 +132,15 @@ impl MemoryBudget {
             waiting: Arc::default(),
             share: Arc::new(Share::new(capacity_units)),
             shares: Arc::default(),
+            part_bytes_min: 0,
         }
+    }
+
+    /// Lets a frame reserve `bytes` before they have arrived. A frame of that size then needs one buffer, which the pool
+    /// can reuse, instead of being copied each time that it grows. It suits responses, which the reader has requested.
+    #[must_use]
+    pub fn with_min_part(self, bytes: usize) -> Self {
+        Self { part_bytes_min: bytes, ..self }
     }
 
     /// Returns a handle to this budget that is limited to the share of the connection's current principal.
@@ -196,7 +206,7 @@ impl MemoryBudget {
     pub fn next_part(&self, arrived: usize, missing: usize) -> usize {
         let free = (self.capacity.available_permits() * UNIT_BYTES)
             .saturating_sub(self.capacity_bytes() / 2);
-        missing.min(arrived.max(free / FREE_CAPACITY_DIVISOR))
+        missing.min(arrived.max(free / FREE_CAPACITY_DIVISOR).max(self.part_bytes_min))
     }
 
     /// Returns whether a principal cannot receive a large frame because other principals hold the memory.
@@ -338,5 +348,13 @@ mod tests {
     #[test]
     fn reads_system_memory() {
         assert!(MemoryBudget::from_system_memory().buffers_max >= 64);
+    }
+
+    #[test]
+    fn a_minimum_part_covers_a_frame_at_once() {
+        let budget = MemoryBudget::new(256 << 20);
+        assert_eq!(budget.next_part(1000, 5 << 20), 1 << 20);
+        let budget = budget.with_min_part(8 << 20);
+        assert_eq!([5, 50].map(|mib| budget.next_part(1000, mib << 20)), [5 << 20, 8 << 20]);
     }
 }

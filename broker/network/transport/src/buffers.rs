@@ -18,7 +18,7 @@ const SMALL_POOLED_MAX: usize = 32;
 const LARGE_POOLED_BYTES_MAX: usize = 16 << 20;
 
 /// Buffers larger than this are not pooled.
-const LARGE_POOLED_EACH_MAX: usize = 8 << 20;
+pub const LARGE_POOLED_EACH_MAX: usize = 8 << 20;
 
 /// Large buffer capacities are rounded up to a multiple of this, so that they can be reused for other sizes.
 const LARGE_STEP_BYTES: usize = 128 << 10;
