@@ -27,6 +27,31 @@ pub fn of_writes(address: &str, topic: &str, acks: i16, duration: Duration) -> V
     }
 }
 
+/// Writes `per_second` single records with `acks=all` for `duration`, and returns the seconds until each response. A
+/// write that had to wait for the previous one counts from the time at which it was due, so a stall affects all of them.
+#[must_use]
+pub fn of_paced_writes(
+    address: &str,
+    topic: &str,
+    per_second: u32,
+    duration: Duration,
+) -> Vec<f64> {
+    let mut connection = Connection::open(address);
+    let frame = produce::frame(topic, 0, -1, &batches::plain(1, RECORD_BYTES));
+    let start = Instant::now();
+    let count = (duration.as_secs_f64() * f64::from(per_second)) as u32;
+    let write = |number: u32| {
+        let due = start + Duration::from_secs(1) / per_second * number;
+        let sent = due.checked_duration_since(Instant::now()).map_or(due, |wait| {
+            std::thread::sleep(wait);
+            Instant::now()
+        });
+        produce::base_offset(connection.call(&frame));
+        sent.elapsed().as_secs_f64()
+    };
+    (1..=count).map(write).collect()
+}
+
 /// A producer that sends records at a fixed rate. It has one request in flight, and batches the records that become due
 /// in the meantime.
 #[derive(Clone, Copy, Debug)]

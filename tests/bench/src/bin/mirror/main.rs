@@ -12,11 +12,13 @@
 //! | `promote` | Promoting 1,000 partitions of a quiet source | 2 s |
 //! | `memory` | The additional memory of 5,000 mirrored partitions | 100 MB |
 //! | `resume` | The p99 latency of local writes while they catch up | Twice the usual |
+//! | `limited` | The same during a long catch-up with a rate limit, on one node and on three | Twice the usual |
 //! | `idle` | The wakeups of a node without a mirror | The same as an older `BARNABAS_BIN` |
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a program that prints figures")]
 
 mod comparison;
+mod limited;
 mod offsets;
 mod partitions;
 mod setup;
@@ -27,8 +29,8 @@ use std::time::Duration;
 use bench::figures::{Figures, print_comparison};
 use tests::barnabas::Node;
 
-const ROWS: [&str; 8] =
-    ["catch-up", "compressed", "lag", "offsets", "promote", "memory", "resume", "idle"];
+const ROWS: [&str; 9] =
+    ["catch-up", "compressed", "lag", "offsets", "promote", "memory", "resume", "limited", "idle"];
 
 fn main() {
     let selected: Vec<String> = std::env::args().skip(1).collect();
@@ -47,6 +49,7 @@ fn main() {
             "promote" => alone(partitions::promote()),
             "memory" => alone(partitions::memory()),
             "resume" => alone(partitions::resume()),
+            "limited" => alone(limited::latency()),
             _ => alone(idle()),
         };
         print_comparison(&ours, "MirrorMaker 2", &theirs);
