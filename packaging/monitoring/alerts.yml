@@ -134,6 +134,17 @@ groups:
           summary: The source has records after the cutover, or a group is active in both clusters.
           runbook: docs/start/migration.md#troubleshooting
 
+      - alert: BarnabasMirrorGroupLeftBehind
+        expr: |-
+          max by (namespace, job, mirror) (
+            barnabas_mirror_groups_left_behind > 0 or barnabas_mirror_groups_diverged > 0
+          )
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A group still uses the source after a promotion, or has made progress in both clusters.
+          runbook: docs/start/migration.md#troubleshooting
+
       - alert: BarnabasClockSuspect
         expr: barnabas_clock_suspect == 1
         for: 15m

@@ -612,6 +612,25 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_mirror_groups_left_behind{job="good", mirror="a"}', values: 0x50 1x9}
+      - {series: 'barnabas_mirror_groups_left_behind{job="bad", mirror="a"}', values: 1x60}
+      - {series: 'barnabas_mirror_groups_diverged{job="good", mirror="b"}', values: 0x60}
+      - {series: 'barnabas_mirror_groups_diverged{job="bad", mirror="b"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasMirrorGroupLeftBehind
+        exp_alerts:
+          - exp_labels: {job: bad, mirror: a, severity: warning}
+            exp_annotations:
+              summary: A group still uses the source after a promotion, or has made progress in both clusters.
+              runbook: docs/start/migration.md#troubleshooting
+          - exp_labels: {job: bad, mirror: b, severity: warning}
+            exp_annotations:
+              summary: A group still uses the source after a promotion, or has made progress in both clusters.
+              runbook: docs/start/migration.md#troubleshooting
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_registry_available{job="good"}', values: 1x57 0x2}
       - {series: 'barnabas_registry_available{job="bad"}', values: 0x60}
     alert_rule_test:

@@ -169,16 +169,13 @@ impl Broker {
             held_back: BlockedReaders::default(),
         });
         let controller_authorizer = ControllerAuthorizer::new(&parts.config.load());
-        let (auto_topics, shares) = (parts.auto_topics.clone(), share_context.clone());
+        let auto_topics = parts.auto_topics.clone();
         let mirroring = Mirroring::new(
             node.clone(),
             parts.replicas.clone(),
             parts.groups.clone(),
             parts.transactions.clone(),
-            Box::new(move |key| {
-                let shares = shares.clone();
-                Box::pin(async move { persister::summarize(&shares, &key).await })
-            }),
+            Box::new(persister::MirroredShares(share_context.clone())),
             fs,
             Arc::new(move |name: &str| auto_topics.create([name], None)),
         );

@@ -5,6 +5,7 @@ mod settings;
 mod text;
 mod transfer;
 mod wait;
+mod wait_group;
 
 use std::time::Duration;
 

@@ -44,9 +44,9 @@ impl JsonApi for MirrorApi<'_> {
 /// Returns the operation on the cluster that a request needs, and whether it changes a mirror.
 fn access(request: &MirrorRequest) -> (Operation, bool) {
     match request {
-        MirrorRequest::Describe { .. } | MirrorRequest::Cutovers { .. } => {
-            (Operation::Describe, false)
-        }
+        MirrorRequest::Describe { .. }
+        | MirrorRequest::CompareGroup { .. }
+        | MirrorRequest::Cutovers { .. } => (Operation::Describe, false),
         MirrorRequest::Peer(_) => (Operation::ClusterAction, false),
         MirrorRequest::Check { .. } | MirrorRequest::DescribeTransfer { .. } => {
             (Operation::Alter, false)

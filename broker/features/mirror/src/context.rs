@@ -36,9 +36,14 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Starts creating the internal topic with the given name.
 pub type CreateTopic = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Reads the summary of a share partition from its coordinator.
-pub type SummarizeShare =
-    Box<dyn Fn(ShareKey) -> BoxFuture<Result<StateSummary, ApiError>> + Send + Sync>;
+/// The client of the share coordinators.
+pub trait ShareStore: Send + Sync {
+    /// Returns the summary of a share partition.
+    fn summarize(&self, key: ShareKey) -> BoxFuture<Result<StateSummary, ApiError>>;
+
+    /// Resets a share partition to a start offset from the source. `epoch` is the epoch of its group.
+    fn copy(&self, key: ShareKey, epoch: i32, offset: i64) -> BoxFuture<Result<(), ApiError>>;
+}
 
 /// Handles a request that a broker addresses to itself, because it has no connection to its own listener.
 pub(crate) type LocalPeer =
@@ -50,7 +55,7 @@ pub(crate) struct Context {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) groups: GroupCoordinator,
     pub(crate) transactions: TransactionCoordinator,
-    pub(crate) summarize_share: SummarizeShare,
+    pub(crate) shares: Box<dyn ShareStore>,
     pub(crate) sources: Sources,
     pub(crate) create_topic: CreateTopic,
     pub(crate) local: LocalPeer,

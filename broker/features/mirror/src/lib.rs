@@ -46,5 +46,5 @@ mod topics;
 mod transfer;
 
 pub use api::MirrorApi;
-pub use context::{CreateTopic, SummarizeShare};
+pub use context::{CreateTopic, ShareStore};
 pub use service::Mirroring;

@@ -1,22 +1,34 @@
-//! The sync of committed offsets.
+//! The sync of committed offsets, of the start offsets of share groups, and of group configs.
 //!
-//! Each round reads all offsets from the source, caps them at the local high watermarks and sends them to the group
-//! coordinators. A coordinator writes only what has changed, and rejects groups that have used this cluster. A round
-//! therefore does not depend on the writes of earlier ones, and any broker can take over.
+//! Each round reads all offsets from the source, caps them at the local high watermarks or the cutover offsets, and sends
+//! them to the group coordinators. A coordinator writes only what has changed, and never replaces the progress of a group in
+//! this cluster. A round therefore does not depend on the writes of earlier ones, and any broker can take over.
 
+mod configs;
 mod read;
+mod round;
+pub(crate) mod share;
+mod target;
 mod write;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use broker_client::cluster::Cluster;
-use broker_client::json_api::mirror::PartitionProgress;
-use broker_client::json_api::mirror::groups::{GroupCommit, OffsetsStatus, PartitionCommit};
+use broker_client::json_api::mirror::groups::{
+    GroupActivity, GroupState, GroupStatus, LISTED_GROUPS_MAX, OffsetsStatus,
+};
+use controller::ApiError;
+use controller::features::mirror::image::Mirror;
 use node_common::prometheus::exposition::Exposition;
-use protocol_codec::messages::offset_fetch::OffsetFetchResponsePartition;
-use protocol_codec::{ErrorCode, Uuid};
+use node_common::sort::OrderBy as _;
+use protocol_codec::Uuid;
+use tokio::time::{Instant, sleep};
 
-use self::read::SourceGroup;
+use self::read::Known;
+use self::round::{Report, Round, Scope};
+use self::target::is_synced;
 pub(crate) use self::write::commit;
 use crate::context::Context;
 use crate::selection::Matcher;
@@ -24,37 +36,60 @@ use crate::selection::Matcher;
 /// The offsets per commit. With the default maximum of 4 KiB of metadata each, they fit in one batch of 1 MiB.
 pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
 
+/// The shortest interval for group configs.
+const CONFIGS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Lengthens [`CONFIGS_INTERVAL`], because the configs of every group are read.
+const CONFIGS_INTERVAL_PER_GROUP: Duration = Duration::from_millis(2);
+
+/// How long the check before a promotion waits for a pending commit or for the end of an election.
+const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(5);
+
+const PREFLIGHT_INTERVAL: Duration = Duration::from_millis(200);
+
 /// Syncs the committed offsets of one mirror.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetSync {
     status: OffsetsStatus,
-    /// The groups that had offsets when they were last read.
-    known: BTreeSet<String>,
+    known: Known,
+    /// The end of the first round.
+    observed_since: Option<Instant>,
+    /// By group name.
+    history: BTreeMap<String, History>,
+    configs_due: Option<Instant>,
 }
 
-/// A topic whose offsets are synced.
+/// The past activity of a group on the source.
 #[derive(Debug, Default)]
-struct Target {
-    source_id: Uuid,
-    since_ms: i64,
-    /// Ordered by index. It lacks the partitions whose leader did not respond.
-    partitions: Vec<PartitionProgress>,
+struct History {
+    position: i64,
+    changed: Option<Instant>,
+    had_promoted_topic: bool,
+    is_left_behind: bool,
 }
 
-/// The state of one round.
-#[derive(Debug, Default)]
-struct Round {
-    is_final: bool,
-    targets: BTreeMap<String, Target>,
-    commits: Vec<GroupCommit>,
-    status: OffsetsStatus,
+impl History {
+    fn update(&mut self, report: &Report, now: Instant) {
+        let status = &report.status;
+        let has_committed = self.position != status.source_position;
+        self.position = status.source_position;
+        if has_committed {
+            self.changed = Some(now);
+        }
+        // The first round after a promotion can find a commit from before it.
+        let was_active = self.is_left_behind || (has_committed && self.had_promoted_topic);
+        self.is_left_behind = report.has_promoted_topic
+            && (status.source.has_members || (was_active && status.state != GroupState::Moved));
+        self.had_promoted_topic = report.has_promoted_topic;
+    }
 }
 
 impl OffsetSync {
-    /// Runs one round for all topics that are being mirrored, or the final one for the topics in `final_for`.
+    /// Runs one round for all topics that are mirrored or promoted, or the final one for the topics in `final_for`.
     ///
     /// # Errors
-    /// The first reason why an offset was not synced. A final round also fails for a pending transactional commit.
+    /// The first reason why an offset was not synced. A final round also fails for a pending transactional commit, and for a
+    /// group that is behind or has diverged.
     pub(crate) async fn sync(
         &mut self,
         context: &Context,
@@ -63,184 +98,183 @@ impl OffsetSync {
         final_for: &[Uuid],
     ) -> Result<(), String> {
         let now_ms = context.node.clock.wall_ms();
-        let mut round = Round { is_final: !final_for.is_empty(), ..Round::default() };
-        let (image, mut stable) = (context.node.image(), BTreeMap::new());
-        for (id, state) in image.mirrors.topics_of(mirror) {
-            if state.state.is_fetching()
-                && (!round.is_final || final_for.contains(&id))
-                && let Some(topic) = image.topics.by_id(&id)
-            {
-                let (source_id, since_ms) = (state.source_topic_id, state.since_ms);
-                let target = Target { source_id, since_ms, partitions: Vec::new() };
-                round.targets.insert(topic.name.to_string(), target);
-                if round.is_final {
-                    stable.insert(topic.name.to_string(), topic.partition_count());
-                }
-            }
+        let mirror = context.node.image().mirrors.get(mirror).cloned();
+        let mirror = mirror.ok_or("the mirror was deleted")?;
+        let is_final = !final_for.is_empty();
+        let scope = if is_final { Scope::Promotion(final_for) } else { Scope::All };
+        let round = Round::run(context, &mirror, source, scope, &mut self.known).await;
+        if is_final || self.configs_due.is_none_or(|due| due <= Instant::now()) {
+            let groups = groups_with_configs(&round);
+            let result = configs::sync(context, &mirror.name, source, &groups, false).await;
+            self.status.config_error = result.err();
+            let count = u32::try_from(groups.len()).unwrap_or(u32::MAX);
+            let interval = CONFIGS_INTERVAL + CONFIGS_INTERVAL_PER_GROUP * count;
+            self.configs_due = (count > 0).then(|| Instant::now() + interval);
         }
-        if let Some(definition) = image.mirrors.get(mirror)
-            && !round.targets.is_empty()
-        {
-            match Matcher::new(&definition.groups.include, &definition.groups.exclude) {
-                Ok(matcher) => {
-                    let (known, error) = (&mut self.known, &mut round.status.error);
-                    let groups = read::groups(source, &matcher, &stable, known, error).await;
-                    round.copy(context, mirror, source, &groups).await;
-                }
-                Err(error) => round.fail(error.to_string()),
-            }
+        if is_final {
+            return round.blockers().into_iter().next().map_or(Ok(()), Err);
         }
-        let result = round.status.error.clone().map_or(Ok(()), Err);
-        if !round.is_final {
-            let synced_at_ms = if result.is_ok() { Some(now_ms) } else { self.status.synced_at_ms };
-            self.status = OffsetsStatus { synced_at_ms, ..round.status };
+        self.status.error = round.first_error();
+        if self.status.error.is_none() {
+            self.status.synced_at_ms = Some(now_ms);
         }
-        result
+        self.record(round.reports, Instant::now());
+        self.status.error.clone().map_or(Ok(()), Err)
     }
 
     /// Returns the result of the last round that covered all topics.
     pub(crate) fn status(&self) -> OffsetsStatus {
         self.status.clone()
     }
-}
 
-impl Round {
-    fn fail(&mut self, message: String) {
-        self.status.error.get_or_insert(message);
-    }
-
-    async fn copy(
-        &mut self,
+    /// Returns the reasons for which a promotion of `topics` must be refused before any producer moves. It writes nothing,
+    /// so any broker can call it.
+    pub(crate) async fn blockers(
         context: &Context,
         mirror: &str,
         source: &Cluster,
-        groups: &BTreeMap<String, SourceGroup>,
-    ) {
-        let used: BTreeSet<&str> =
-            groups.values().flat_map(|group| &group.topics).map(|topic| &*topic.name).collect();
-        self.targets.retain(|name, _| used.contains(name.as_str()));
-        if self.targets.is_empty() {
-            return;
-        }
-        self.remove_recreated_topics(source).await;
-        for (topic, partitions) in context.progress(mirror).await {
-            if let Some(target) = self.targets.get_mut(&topic) {
-                target.partitions = partitions;
+        topics: &[Uuid],
+    ) -> Vec<String> {
+        let mirror = context.node.image().mirrors.get(mirror).cloned();
+        let Some(mirror) = mirror.filter(|_| !topics.is_empty()) else { return Vec::new() };
+        let deadline = Instant::now() + PREFLIGHT_TIMEOUT;
+        let mut known = Known::new();
+        loop {
+            let scope = Scope::Preflight(topics);
+            let round = Round::run(context, &mirror, source, scope, &mut known).await;
+            if round.first_error().is_none() || Instant::now() >= deadline {
+                return round.blockers();
             }
+            sleep(PREFLIGHT_INTERVAL).await;
         }
-        for (name, group) in groups {
-            self.plan(name, group);
-        }
-        let (mut moved, mut active_in_both) = (BTreeSet::new(), BTreeSet::new());
-        for (group, code) in write::send(context, std::mem::take(&mut self.commits)).await {
-            match code {
-                ErrorCode::None => {}
-                ErrorCode::NonEmptyGroup | ErrorCode::IllegalGeneration => {
-                    let is_active = groups.get(&group).is_some_and(|group| group.has_members);
-                    if is_active && code == ErrorCode::NonEmptyGroup {
-                        active_in_both.insert(group.clone());
-                    }
-                    moved.insert(group);
-                }
-                code => self.fail(format!(
-                    "this cluster's coordinator returned {code} for the offsets of group {group}; if the error persists, run barnabas doctor or exclude the group from the mirror"
-                )),
-            }
-        }
-        self.status.behind.retain(|group| !moved.contains(group));
-        self.status.moved = moved.into_iter().collect();
-        self.status.active_in_both = active_in_both.into_iter().collect();
     }
 
-    /// OffsetFetch identifies topics by name. The offsets belong to the mirrored topic if its ID is unchanged afterwards.
-    async fn remove_recreated_topics(&mut self, source: &Cluster) {
-        let mut targets = std::mem::take(&mut self.targets);
-        let names: Vec<&str> = targets.keys().map(String::as_str).collect();
-        let response = source.metadata(Some(names.as_slice())).await;
-        let topics = match response {
-            Ok(response) => response.topics,
-            Err(error) => {
-                return self.fail(format!("cannot describe the source's topics: {error}"));
+    /// Replaces the groups in the status.
+    fn record(&mut self, reports: BTreeMap<String, Report>, now: Instant) {
+        let age = |at: Instant| u64::try_from((now - at).as_millis()).unwrap_or(u64::MAX);
+        if self.status.error.is_none() {
+            self.history.retain(|name, _| reports.contains_key(name));
+        }
+        let mut listed = Vec::new();
+        for (name, mut report) in reports {
+            if report.status.state != GroupState::Unknown {
+                let position = report.status.source_position;
+                let new = History { position, ..History::default() };
+                self.history.entry(name.clone()).or_insert(new).update(&report, now);
             }
+            if let Some(history) = self.history.get(&name) {
+                report.status.source.commit_age_ms = history.changed.map(age);
+                report.status.is_left_behind = history.is_left_behind;
+            }
+            listed.push(report.status);
+        }
+        let count = |is_counted: fn(&GroupStatus) -> bool| {
+            listed.iter().filter(|group| is_counted(group)).count()
         };
-        for topic in topics {
-            let name = topic.name.as_deref().unwrap_or_default();
-            let is_same =
-                |target: &Target| [Uuid::ZERO, topic.topic_id].contains(&target.source_id);
-            if topic.error_code == 0 && targets.get(name).is_some_and(is_same) {
-                self.targets.extend(targets.remove_entry(name));
-            }
-        }
-        if let Some(name) = targets.keys().next() {
-            self.fail(format!("topic {name} is unavailable or was recreated on the source"));
-        }
-    }
-
-    /// Adds the commits of one group.
-    fn plan(&mut self, name: &str, group: &SourceGroup) {
-        let (before, mut is_behind) = (self.commits.len(), false);
-        for topic in &group.topics {
-            let Some(target) = self.targets.get(&*topic.name) else { continue };
-            let mut partitions = Vec::new();
-            for entry in &topic.partitions {
-                match target.translate(entry, self.is_final) {
-                    Ok(None) => {}
-                    Ok(Some(commit)) => {
-                        is_behind |= commit.offset < entry.committed_offset;
-                        partitions.push(commit);
-                    }
-                    Err(reason) => {
-                        let (topic, index) = (&topic.name, entry.partition_index);
-                        self.status.error.get_or_insert_with(|| {
-                            format!("the offset of group {name} for {topic}-{index} is not synced, because {reason}")
-                        });
-                    }
-                }
-            }
-            self.commits.extend(partitions.chunks(OFFSETS_PER_COMMIT).map(|chunk| GroupCommit {
-                group: name.to_owned(),
-                topic: topic.name.to_string(),
-                since_ms: target.since_ms,
-                partitions: chunk.to_vec(),
-            }));
-        }
-        self.status.groups += usize::from(self.commits.len() > before);
-        if is_behind {
-            self.status.behind.push(name.to_owned());
-        }
+        let status = &mut self.status;
+        status.observed_ms = age(*self.observed_since.get_or_insert(now));
+        status.groups = listed.len();
+        status.behind = count(|it| it.state == GroupState::Behind);
+        status.moved = count(|it| it.state == GroupState::Moved);
+        status.diverged = count(|it| it.state == GroupState::Diverged);
+        status.active_in_both = count(GroupStatus::is_active_in_both);
+        status.left_behind = count(|it| it.is_left_behind);
+        listed.order_by_key(|group| Reverse(urgency(group)));
+        listed.truncate(LISTED_GROUPS_MAX);
+        status.listed = listed;
     }
 }
 
-impl Target {
-    /// Returns the local commit for an offset of the source, or `None` if the group has no offset for the partition.
-    fn translate(
-        &self,
-        entry: &OffsetFetchResponsePartition,
-        is_final: bool,
-    ) -> Result<Option<PartitionCommit>, String> {
-        match ErrorCode::from_code(entry.error_code).unwrap_or(ErrorCode::UnknownServerError) {
-            ErrorCode::None if entry.committed_offset < 0 => return Ok(None),
-            ErrorCode::None => {}
-            ErrorCode::UnstableOffsetCommit => return Err("its transaction is open".to_owned()),
-            code => return Err(format!("the source returned {code}")),
-        }
-        let index = self.partitions.binary_search_by_key(&entry.partition_index, |it| it.partition);
-        let local = index.ok().and_then(|index| self.partitions.get(index));
-        let local = local.ok_or("the partition has no leader in this cluster")?;
-        let is_capped = entry.committed_offset > local.high_watermark;
-        // The high watermark of a new leader can be lower than the one that the promotion has checked.
-        if is_capped && is_final && local.lag() != Some(0) {
-            return Err("the partition has not caught up".to_owned());
-        }
-        // A Java consumer ignores metadata whose epoch is below the committed one, and then hangs.
-        let keeps_epoch = !is_capped && entry.committed_leader_epoch < local.leader_epoch;
-        Ok(Some(PartitionCommit {
-            partition: entry.partition_index,
-            offset: if is_capped { local.high_watermark } else { entry.committed_offset },
-            leader_epoch: if keeps_epoch { entry.committed_leader_epoch } else { -1 },
-            metadata: entry.metadata.as_deref().unwrap_or_default().to_owned(),
-        }))
+/// Returns a key that is higher the sooner the operator must look at a group.
+fn urgency(group: &GroupStatus) -> (bool, bool, bool, bool) {
+    (
+        group.state == GroupState::Diverged || group.is_left_behind || group.is_active_in_both(),
+        group.state > GroupState::Moved,
+        group.source.has_members || group.source.commit_age_ms.is_some(),
+        group.state != GroupState::Moved,
+    )
+}
+
+/// Returns the groups whose configs follow the source. Like the offsets, they stop doing so when a group is in use here.
+fn groups_with_configs<'a>(round: &'a Round<'_>) -> Vec<&'a str> {
+    let follows = |state| matches!(state, GroupState::Synced | GroupState::Behind);
+    let reports = round.reports.iter();
+    let reports = reports.filter(|(_, report)| report.has_configs && follows(report.status.state));
+    reports.map(|(name, _)| name.as_str()).collect()
+}
+
+/// Reads one group in both clusters. Returns `None` if the source has no offsets of it for the mirror's topics.
+///
+/// # Errors
+/// The mirror does not select the group. Its credentials must not reveal the source's other groups.
+pub(crate) async fn compare_group(
+    context: &Context,
+    mirror: &Mirror,
+    group: &str,
+) -> Result<Option<GroupStatus>, ApiError> {
+    if !Matcher::new(&mirror.groups.include, &mirror.groups.exclude)?.matches(group) {
+        return Err(ApiError::invalid(format!(
+            "the offsets of group {group} are not synced, because the mirror does not select it; add it with barnabas \
+             mirror alter --groups"
+        )));
     }
+    Ok(compare(context, mirror, group).await)
+}
+
+async fn compare(context: &Context, mirror: &Mirror, group: &str) -> Option<GroupStatus> {
+    let unknown = |reason| GroupStatus {
+        group: group.to_owned(),
+        state: GroupState::Unknown,
+        reason: Some(reason),
+        ..GroupStatus::default()
+    };
+    let source = context.sources.open(&mirror.name, Some(&*mirror.source_cluster_id));
+    let source = match source.cluster().await {
+        Ok(source) => source,
+        Err(error) => return Some(unknown(error.to_string())),
+    };
+    let mut known = Known::from([(group.to_owned(), false)]);
+    let mut round = Round::run(context, mirror, &source, Scope::Group(group), &mut known).await;
+    round.check_group(mirror, &source).await;
+    if let Some(error) = round.error.take() {
+        return Some(unknown(error));
+    }
+    let groups = groups_with_configs(&round);
+    let configs = configs::sync(context, &mirror.name, &source, &groups, true).await;
+    let mut report = round.reports.remove(group)?;
+    match configs {
+        Ok(true) => {
+            let reason = format!("the configs of group {group} have not been copied yet");
+            report.raise(GroupState::Behind, Some(reason));
+        }
+        // Only the configs of a share group decide which records it gets.
+        Err(reason) if report.status.is_share_group => {
+            report.raise(GroupState::Unknown, Some(reason));
+        }
+        Ok(false) | Err(_) => {}
+    }
+    Some(report.status)
+}
+
+/// Clears the state of the groups while the source is not being read. Consumers move here when it fails.
+pub(crate) fn mark_unknown(status: &mut OffsetsStatus) {
+    let mut listed = std::mem::take(&mut status.listed);
+    for group in &mut listed {
+        group.source = GroupActivity::default();
+        group.is_left_behind = false;
+        group.state = GroupState::Unknown;
+        group.reason = Some(format!(
+            "group {} is not being read, because the mirror is paused or its source is unavailable",
+            group.group
+        ));
+    }
+    *status = OffsetsStatus {
+        synced_at_ms: status.synced_at_ms,
+        groups: status.groups,
+        listed,
+        error: status.error.take(),
+        ..OffsetsStatus::default()
+    };
 }
 
 /// Writes the metrics of one mirror's offsets. `now_ms` is in milliseconds since the Unix epoch.
@@ -253,37 +287,29 @@ pub(crate) fn collect(mirror: &str, status: &OffsetsStatus, now_ms: i64, out: &m
     }
     let help = "Groups that have offsets for mirrored topics on the source.";
     out.gauge("barnabas_mirror_groups", help, &labels, status.groups as f64);
-    let (help, count) = ("Groups that have members in both clusters.", status.active_in_both.len());
-    out.gauge("barnabas_mirror_groups_active_in_both", help, &labels, count as f64);
+    let help = "Groups that have members in both clusters.";
+    out.gauge("barnabas_mirror_groups_active_in_both", help, &labels, status.active_in_both as f64);
+    let help = "Groups whose progress on the source cannot be synced.";
+    out.gauge("barnabas_mirror_groups_diverged", help, &labels, status.diverged as f64);
+    let help = "Groups that still use the source although one of their topics is promoted.";
+    out.gauge("barnabas_mirror_groups_left_behind", help, &labels, status.left_behind as f64);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the offset and the epoch that are committed for a partition that has 100 of 200 records, in epoch 7.
-    fn translate(offset: i64, epoch: i32, is_final: bool) -> Result<Option<(i64, i32)>, String> {
-        let partitions = vec![PartitionProgress {
-            leader_epoch: 7,
-            high_watermark: 100,
-            source_end_offset: Some(200),
-            ..Default::default()
-        }];
-        let entry = OffsetFetchResponsePartition {
-            committed_offset: offset,
-            committed_leader_epoch: epoch,
-            ..Default::default()
-        };
-        let commit = Target { partitions, ..Target::default() }.translate(&entry, is_final)?;
-        Ok(commit.map(|commit| (commit.offset, commit.leader_epoch)))
-    }
-
     #[test]
-    fn a_commit_is_never_ahead_of_the_local_partition() {
-        assert_eq!(translate(100, 6, true), Ok(Some((100, 6))));
-        assert_eq!(translate(100, 7, true), Ok(Some((100, -1))));
-        assert_eq!(translate(101, 6, false), Ok(Some((100, -1))));
-        assert!(translate(101, 6, true).is_err());
-        assert_eq!(translate(-1, -1, true), Ok(None));
+    fn the_status_counts_all_groups_and_lists_the_urgent_ones() {
+        let report = |index: usize| {
+            let state = if index == 9999 { GroupState::Diverged } else { GroupState::Moved };
+            let status = GroupStatus { group: index.to_string(), state, ..Default::default() };
+            (index.to_string(), Report { status, ..Report::default() })
+        };
+        let mut sync = OffsetSync::default();
+        sync.record((0..10_000).map(report).collect(), Instant::now());
+        let status = sync.status();
+        assert_eq!((status.groups, status.moved, status.diverged), (10_000, 9999, 1));
+        assert_eq!((status.listed.len(), &*status.listed[0].group), (LISTED_GROUPS_MAX, "9999"));
     }
 }

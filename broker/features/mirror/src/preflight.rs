@@ -8,6 +8,7 @@ use controller::features::mirror::image::Mirror;
 use tokio::time::{Instant, sleep};
 
 use crate::context::{Context, LocalTopic, message};
+use crate::offsets::OffsetSync;
 use crate::promotion::SourceEnds;
 use crate::selection::Matcher;
 use crate::{acls, topics};
@@ -39,7 +40,8 @@ pub(crate) async fn sync(
     }
 }
 
-/// Waits until all records that the source has now are copied, and until their transactions have ended.
+/// Waits until all records that the source has now are copied, and until their transactions have ended. Then checks
+/// the groups.
 ///
 /// # Errors
 /// The reasons why that has not happened within [`CATCH_UP_TIMEOUT`].
@@ -57,7 +59,8 @@ pub(crate) async fn check(
         }
         let refusals = ends.refusals(topics, &context.progress(&mirror.name).await);
         if refusals.is_empty() {
-            return Ok(());
+            let ids: Vec<_> = topics.iter().map(|local| local.topic.id).collect();
+            return refuse(OffsetSync::blockers(context, &mirror.name, source, &ids).await);
         }
         if Instant::now() >= deadline {
             return refuse(refusals.into_values().collect());

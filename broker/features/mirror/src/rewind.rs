@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::json_api::mirror::PeerRequest;
 use broker_client::json_api::mirror::groups::FailbackTopic;
 use broker_coordinator::group::event::OffsetFetch;
+use broker_coordinator::group::offsets::copy::CopyMode;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::transaction::view::TransactionFilter;
 use controller::command::TruncateTopic;
@@ -16,10 +17,10 @@ use node_common::internal_topics::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::context::Context;
-use crate::offsets::OFFSETS_PER_COMMIT;
+use crate::offsets::{OFFSETS_PER_COMMIT, share};
 
 type Topics = BTreeMap<String, FailbackTopic>;
 
@@ -91,14 +92,15 @@ pub(crate) async fn handle(
     let (listed, mut commits) = (context.groups.list_groups().await, Vec::new());
     check(listed.error_code)?;
     check_loaded(&led, &loaded_partitions(context))?;
+    let mut shares = Vec::new();
     for group in listed.groups {
-        let (id, before) = (&group.group_id, commits.len());
-        let uses_topics = if &*group.protocol_type == "share" {
-            check_share_group(context, id, topics).await?
+        let (id, before) = (&group.group_id, commits.len() + shares.len());
+        if &*group.protocol_type == "share" {
+            shares.extend(plan_share_group(context, id, topics).await?);
         } else {
             commits.extend(plan(context, id, topics).await?);
-            commits.len() > before
-        };
+        }
+        let uses_topics = commits.len() + shares.len() > before;
         if uses_topics && &*group.group_state != "Empty" {
             return Err(ApiError::invalid(format!(
                 "group {id} has members in this cluster, which could skip or repeat records; stop them and retry"
@@ -108,11 +110,15 @@ pub(crate) async fn handle(
     if validate_only {
         return Ok(());
     }
+    for (group, topic_id, offsets) in &shares {
+        let result = share::copy(context, CopyMode::Force, group, *topic_id, offsets).await;
+        result.map_err(unavailable)?;
+    }
     let mut writes = Vec::new();
     for commit in commits {
-        writes.push(context.groups.copy_offsets(true, commit));
+        writes.push(context.groups.copy_offsets(CopyMode::Force, commit));
     }
-    join_all(writes).await.into_iter().try_for_each(check)
+    join_all(writes).await.into_iter().try_for_each(|it| it.map(|_| ()).map_err(unavailable))
 }
 
 fn led_partitions(context: &Context, image: &MetadataImage, name: &str) -> Vec<i32> {
@@ -176,20 +182,20 @@ async fn plan(
     Ok(commits)
 }
 
-/// Returns whether a share group has state for the topics, or an error if it may have completed a discarded record.
-async fn check_share_group(
+/// Returns a share group's start offsets for each of the topics, or an error if it may have completed a discarded record.
+async fn plan_share_group(
     context: &Context,
     group: &StrBytes,
     topics: &Topics,
-) -> Result<bool, ApiError> {
+) -> Result<Vec<(StrBytes, Uuid, BTreeMap<i32, i64>)>, ApiError> {
     let states = context.groups.share_states(group, false).await;
     let (_, states) = states.map_err(|_| unavailable(ErrorCode::CoordinatorNotAvailable))?;
-    let mut uses_topics = false;
+    let mut planned = Vec::new();
     for (topic_id, topic) in states.initialized {
         let Some(target) = topics.get(&*topic.name) else { continue };
-        uses_topics = true;
+        let mut offsets = BTreeMap::new();
         for index in topic.partitions {
-            let state = (context.summarize_share)(ShareKey::new(group, topic_id, index)).await?;
+            let state = context.shares.summarize(ShareKey::new(group, topic_id, index)).await?;
             let offset = state.start_offset.min(end_of(target, index));
             if offset < state.start_offset || state.complete_count > 0 {
                 return Err(ApiError::invalid(format!(
@@ -198,9 +204,11 @@ async fn check_share_group(
                     topic.name
                 )));
             }
+            offsets.insert(index, offset);
         }
+        planned.push((group.clone(), topic_id, offsets));
     }
-    Ok(uses_topics)
+    Ok(planned)
 }
 
 /// A read-only topic accepts no marker, so a transaction that includes it could not complete before the next cutover.

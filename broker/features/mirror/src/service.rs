@@ -26,7 +26,7 @@ use protocol_codec::ErrorCode;
 use storage::fs::Fs;
 use tokio::runtime::Handle;
 
-use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, SummarizeShare, message};
+use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, ShareStore, message};
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
 use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
@@ -59,7 +59,7 @@ impl Mirroring {
         replicas: Arc<ReplicaManager>,
         groups: GroupCoordinator,
         transactions: TransactionCoordinator,
-        summarize_share: SummarizeShare,
+        shares: Box<dyn ShareStore>,
         fs: Arc<dyn Fs>,
         create_topic: CreateTopic,
     ) -> Arc<Self> {
@@ -75,7 +75,7 @@ impl Mirroring {
                 replicas,
                 groups,
                 transactions,
-                summarize_share,
+                shares,
                 sources,
                 create_topic,
                 local,
@@ -128,6 +128,9 @@ impl Mirroring {
                     statuses.push(self.describe(&mirror).await);
                 }
                 encode_body(&statuses)
+            }
+            MirrorRequest::CompareGroup { mirror, group } => {
+                encode_body(&offsets::compare_group(context, &*self.find(&mirror)?, &group).await?)
             }
             MirrorRequest::Promote { mirror, topics, safeguard } => {
                 let mirror = self.find(&mirror)?;

@@ -155,17 +155,22 @@ impl MirrorSync {
         loop {
             let (image, next) = (self.context.node.image(), Instant::now() + INTERVAL);
             // `sync_metadata` reports connection errors.
-            if is_cut_over(&image, &self.name) {
-                self.status.lock().offsets = Default::default();
-            } else if self.mirror(&image).is_some_and(|mirror| !mirror.is_paused)
+            let is_read = if self.mirror(&image).is_some_and(|mirror| !mirror.is_paused)
                 && let Ok(cluster) = source.cluster().await
             {
                 let mut offsets = self.offsets.lock().await;
-                let _in_status = offsets.sync(&self.context, &self.name, &cluster, &[]).await;
+                let result = offsets.sync(&self.context, &self.name, &cluster, &[]).await;
                 self.status.lock().offsets = offsets.status();
+                result.is_ok()
             } else {
-                // The source's members are unknown, and consumers move here when it fails.
-                self.status.lock().offsets.active_in_both.clear();
+                offsets::mark_unknown(&mut self.status.lock().offsets);
+                false
+            };
+            if !is_read && is_cut_over(&image, &self.name) {
+                // The source may have been retired.
+                let offsets = &mut self.status.lock().offsets;
+                offsets.synced_at_ms = None;
+                offsets.error = None;
             }
             sleep_until(next).await;
         }

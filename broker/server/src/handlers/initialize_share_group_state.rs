@@ -16,7 +16,8 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> InterBrokerResponse<Response> {
-    let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
+    let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence, barnabas_copied } =
+        request;
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
     let handler = ShareStateHandler::new(broker, context, &group_id);
     let topics = handler.topics(topics, |_| false);
@@ -24,7 +25,11 @@ pub(crate) async fn handle(
     let results = map_partitions!(topics, InitializeStateResult, |topic_id, entry| {
         let partition = entry.partition;
         let (state_epoch, start_offset) = (entry.state_epoch, entry.start_offset);
-        let operation = StateRequest::Initialize { state_epoch, start_offset };
+        let operation = if barnabas_copied {
+            StateRequest::Copy { state_epoch, start_offset }
+        } else {
+            StateRequest::Initialize { state_epoch, start_offset }
+        };
         let (error_code, error_message) =
             handler.change(topic_id, partition, operation, stamp).await;
         PartitionResult { partition, error_code, error_message }

@@ -32,6 +32,7 @@ pub(crate) async fn handle(
                 start_offset: summary.start_offset,
                 delivery_complete_count: summary.complete_count,
                 barnabas_written_epoch: if with_epoch { summary.written_epoch } else { -1 },
+                barnabas_last_copy: if with_epoch { summary.last_copy } else { -1 },
                 ..Default::default()
             },
             Err(error) => {

@@ -68,7 +68,8 @@ impl<'a> ShareStateHandler<'a> {
         operation: &StateRequest,
     ) -> Result<ShareKey, ApiError> {
         let (leader_epoch, state_epoch) = match *operation {
-            StateRequest::Initialize { state_epoch, .. } => (0, state_epoch),
+            StateRequest::Initialize { state_epoch, .. }
+            | StateRequest::Copy { state_epoch, .. } => (0, state_epoch),
             StateRequest::Read { leader_epoch } => (leader_epoch, 0),
             StateRequest::Write { leader_epoch, state_epoch, .. } => (leader_epoch, state_epoch),
             StateRequest::Summarize | StateRequest::Delete => (0, 0),

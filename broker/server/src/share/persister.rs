@@ -3,6 +3,7 @@
 //! Transient errors (the coordinator is moving, loading or unreachable) are retried for up to [`RETRY_TIMEOUT`]. The
 //! state topic is created if it is missing.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use broker_coordinator::share::coordinator::event::{StateRequest, StateSummary};
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::state::{PersistedState, batches_of};
+use broker_mirror::ShareStore;
 use broker_replication::inter_broker::{TopicPartitionKey, send_to_leader};
-use controller::ApiError;
+use controller::{ApiError, BoxFuture};
 use node_common::backoff::Backoff;
 use node_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol_codec::messages::{
@@ -79,12 +81,39 @@ pub(crate) async fn reset(
     state_epoch: i32,
     start_offset: i64,
 ) -> Result<(), ApiError> {
-    match change(context, key, &StateRequest::Initialize { state_epoch, start_offset }).await {
+    let request = |state_epoch| StateRequest::Initialize { state_epoch, start_offset };
+    initialize(context, key, state_epoch, request).await
+}
+
+/// Sends the request that `request` returns for a state epoch.
+async fn initialize(
+    context: &ShareContext,
+    key: &ShareKey,
+    state_epoch: i32,
+    request: impl Fn(i32) -> StateRequest,
+) -> Result<(), ApiError> {
+    match change(context, key, &request(state_epoch)).await {
         Err(error) if is_fenced_after_loss(context, &error) => {
             let state_epoch = summarize(context, key).await?.state_epoch;
-            change(context, key, &StateRequest::Initialize { state_epoch, start_offset }).await
+            change(context, key, &request(state_epoch)).await
         }
         result => result,
+    }
+}
+
+/// Gives cluster mirroring access to the share coordinators.
+pub(crate) struct MirroredShares(pub(crate) Arc<ShareContext>);
+
+impl ShareStore for MirroredShares {
+    fn summarize(&self, key: ShareKey) -> BoxFuture<Result<StateSummary, ApiError>> {
+        let context = self.0.clone();
+        Box::pin(async move { summarize(&context, &key).await })
+    }
+
+    fn copy(&self, key: ShareKey, epoch: i32, offset: i64) -> BoxFuture<Result<(), ApiError>> {
+        let context = self.0.clone();
+        let request = move |state_epoch| StateRequest::Copy { state_epoch, start_offset: offset };
+        Box::pin(async move { initialize(&context, &key, epoch, request).await })
     }
 }
 
@@ -224,8 +253,8 @@ async fn send_remote(
     let (group_id, topic_id, partition) = (group.clone(), *topic_id, *partition);
     let (barnabas_metadata_index, barnabas_sequence) = Stamp::encode(stamp);
     macro_rules! exchange {
-        (stamped $api:ident $version:expr, $topic:ident, $data:expr) => {
-            exchange!($api $version, $topic, $data, barnabas_metadata_index, barnabas_sequence)
+        (stamped $api:ident $version:expr, $topic:ident, $data:expr $(, $field:ident)*) => {
+            exchange!($api $version, $topic, $data, barnabas_metadata_index, barnabas_sequence $(, $field)*)
         };
         ($api:ident $version:expr, $topic:ident, $data:expr $(, $field:ident)*) => {{
             let topics = vec![$api::$topic { topic_id, partitions: vec![$data] }];
@@ -238,10 +267,12 @@ async fn send_remote(
         }};
     }
     match operation {
-        StateRequest::Initialize { state_epoch, start_offset } => {
+        StateRequest::Initialize { state_epoch, start_offset }
+        | StateRequest::Copy { state_epoch, start_offset } => {
+            let barnabas_copied = matches!(operation, StateRequest::Copy { .. });
             let (state_epoch, start_offset) = (*state_epoch, *start_offset);
             let data = initialize::PartitionData { partition, state_epoch, start_offset };
-            exchange!(stamped initialize 0, InitializeStateData, data);
+            exchange!(stamped initialize 0, InitializeStateData, data, barnabas_copied);
         }
         StateRequest::Delete => {
             exchange!(stamped delete 0, DeleteStateData, delete::PartitionData { partition });
@@ -276,6 +307,7 @@ async fn send_remote(
                 written_epoch: result.barnabas_written_epoch,
                 start_offset: result.start_offset,
                 complete_count: result.delivery_complete_count,
+                last_copy: result.barnabas_last_copy,
             }));
         }
     }

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use broker_admin::groups;
 use broker_admin::mirror::Summary;
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::{MirrorStatus, TopicState};
 use clap::Args;
 
-use super::settings::matcher;
-use super::{Target, parse_limit, text};
+use super::{Target, parse_limit, text, wait_group};
 use crate::cli::failure::Failure;
 use crate::cli::style::print_done;
 
@@ -18,7 +16,7 @@ pub(in crate::cli) struct WaitArgs {
     /// The number of offsets that may remain in all partitions together. A busy source rarely allows 0.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     max_lag: i64,
-    /// Wait only until the committed offsets of this group are synced. Stop its members first.
+    /// Wait only until this group has stopped on the source, and would resume here at the same position.
     #[arg(long, conflicts_with = "max_lag")]
     group: Option<String>,
     /// Fail after this time [default: no limit].
@@ -48,6 +46,9 @@ impl Syncs {
 
 impl WaitArgs {
     pub(super) async fn wait(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if let Some(group) = &self.group {
+            return wait_group::wait(cluster, &self.target.name, group, self.limit).await;
+        }
         let (mut syncs, mut outcome) = (Syncs::default(), Ok(false));
         let mut is_settled = |status: &MirrorStatus| {
             outcome = self.evaluate(status, &mut syncs);
@@ -61,20 +62,7 @@ impl WaitArgs {
                 text::progress(&Summary::of(&status))
             )));
         }
-        // The status does not list a misspelled or hidden group as behind, but its members would reset their offsets.
-        if let Some(group) = &self.group {
-            let described = groups::describe(cluster, group).await?;
-            if groups::committed(cluster, &described).await?.is_empty() {
-                return Err(Failure::new(format!(
-                    "the source shows no offsets of group {group} for the mirrored topics; check the name, and that \
-                     the mirror's user has Describe on the group"
-                )));
-            }
-        }
-        print_done(&match &self.group {
-            Some(group) => format!("The offsets of group {group} are synced."),
-            None => format!("Mirror {} has caught up.", self.target.name),
-        });
+        print_done(&format!("Mirror {} has caught up.", self.target.name));
         Ok(())
     }
 
@@ -92,22 +80,8 @@ impl WaitArgs {
         let is_fresh = syncs.observe(offsets.synced_at_ms);
         let is_finished =
             !topics.is_empty() && topics.iter().all(|entry| entry.state == TopicState::Stopped);
-        let Some(group) = &self.group else {
-            let is_synced = is_fresh && (self.max_lag > 0 || offsets.behind.is_empty());
-            return Ok(
-                is_finished || (is_synced && Summary::of(status).has_caught_up(self.max_lag))
-            );
-        };
-        let reason = if !matcher(&status.settings.groups)?(group) {
-            "the mirror does not select it; add it with barnabas mirror alter --groups"
-        } else if is_finished {
-            "all topics are promoted; set them with barnabas group seek"
-        } else if is_fresh && offsets.moved.contains(group) {
-            "it has already used this cluster; to sync it again, delete it here with barnabas group delete"
-        } else {
-            return Ok(is_fresh && !offsets.behind.contains(group));
-        };
-        Err(Failure::new(format!("the offsets of group {group} are not synced, because {reason}")))
+        let is_synced = is_fresh && (self.max_lag > 0 || offsets.behind == 0);
+        Ok(is_finished || (is_synced && Summary::of(status).has_caught_up(self.max_lag)))
     }
 }
 

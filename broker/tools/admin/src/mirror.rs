@@ -1,5 +1,6 @@
 //! Manages mirrors, and summarizes their status for the CLI, the web console and `doctor`.
 
+mod group_problems;
 mod summary;
 pub mod transfer;
 

@@ -18,6 +18,7 @@ fn each_request_needs_its_cluster_permission() {
     let requests = [
         (describe, json!({"describe": {}})),
         (describe, json!({"cutovers": {"source_cluster_id": "other"}})),
+        (describe, json!({"compare_group": {"mirror": "m", "group": "g"}})),
         (alter, json!({"check": {"mirror": "m", "settings": {}}})),
         (alter, json!({"create": {"mirror": "m", "settings": {}}})),
         (alter, json!({"alter": {"mirror": "m", "settings": {}}})),

@@ -55,7 +55,7 @@ fn migrates_a_topic_and_a_group_and_returns_to_the_source() {
     assert_contains(&produce(new, &[], "early\n").failed(), "kafka");
 
     assert_contains(&cli("mirror wait kafka --group billing").failed(), "shows no offsets");
-    let _ = run_cli(old, "group seek billing --topic orders --to 2 --yes").ok();
+    let _ = run_cli(old, "consume orders --group billing --from start -n 2").ok();
     assert_contains(&cli("mirror wait kafka --group other").failed(), "does not select it");
     let _ = cli("mirror wait kafka --group billing").ok();
     assert_eq!(cli("consume orders --group billing").ok(), "3\n");

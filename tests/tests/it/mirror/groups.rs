@@ -1,22 +1,37 @@
 //! The sync of committed offsets.
 
-use serde_json::json;
-use tests::coordinator::retry_transient;
+use serde_json::Value;
+use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::member::Member;
 use tests::mirror::{committed_offset, topic_status, wait_for_commit};
 use tests::transactions::Producer;
 
-use super::{Pair, lines};
+use super::{Pair, Site, assert_contains, lines};
 
 const ORDERS: (&str, i32) = ("orders", 0);
+
+/// Returns a group's part of a mirror's status, or null.
+fn group_status(status: &Value, group: &str) -> Value {
+    let mut groups = status["sync"]["offsets"]["listed"].as_array().into_iter().flatten();
+    groups.find(|entry| entry["group"] == group).cloned().unwrap_or_default()
+}
+
+/// Starts a transaction that commits an offset of the group `billing`.
+fn begin_commit(site: &Site, offset: (&str, i64)) -> Producer {
+    let client = &mut site.client();
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "billing");
+    let producer = Producer::start(client, "app");
+    assert_eq!(retry_transient(|| producer.add_offsets(client, 3, "billing")), 0);
+    assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "billing", offset)), 0);
+    producer
+}
 
 #[test]
 fn a_group_that_was_ahead_of_the_mirror_skips_nothing_after_a_failover() {
     let mut pair = Pair::mirroring(&["orders"]);
     pair.source.commit("billing", 20);
-    pair.mirror.wait_for("the group is behind", |it| {
-        it["sync"]["offsets"]["behind"] == json!(["billing"])
-    });
+    pair.mirror
+        .wait_for("the group is behind", |it| group_status(it, "billing")["state"] == "behind");
     wait_for_commit(&pair.destination.address, "billing", ORDERS, 10);
     pair.source.write("orders", 10..30);
     wait_for_commit(&pair.destination.address, "billing", ORDERS, 20);
@@ -31,15 +46,19 @@ fn a_group_that_was_ahead_of_the_mirror_skips_nothing_after_a_failover() {
 }
 
 #[test]
+#[ignore = "needs ten seconds; run ./test full"]
 fn a_promotion_waits_for_the_first_commit_of_a_group_in_another_topic() {
     let pair = Pair::mirroring(&["orders", "refunds"]);
     pair.source.commit("billing", 4);
     let client = &mut pair.source.client();
-    let mut producer = Producer::start(client, "app");
-    assert_eq!(retry_transient(|| producer.add_offsets(client, 3, "billing")), 0);
-    assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "billing", ("refunds", 7))), 0);
+    let mut abandoned = begin_commit(&pair.source, ("refunds", 6));
+    assert_contains(pair.mirror.try_run("promote --fence").failed(), "billing for refunds-0");
+    assert_eq!(abandoned.end(client, 3, false), 0);
 
-    pair.mirror.run("promote --fence --no-wait");
+    // The write delays the promotion until the next transaction has begun.
+    pair.source.write("orders", 10..11);
+    pair.mirror.run("promote --fence --when-idle --no-wait");
+    let mut producer = begin_commit(&pair.source, ("refunds", 7));
     pair.mirror.wait_for("the promotion names the pending commit", |status| {
         assert_ne!(topic_status(status, "refunds")["state"], "stopped");
         let reason = status["sync"]["waiting_for"]["refunds"].as_str().unwrap_or_default();
@@ -69,20 +88,21 @@ fn a_group_that_has_moved_is_never_overwritten() {
     }
     mirror.wait_for("the groups are reported", |status| {
         let offsets = &status["sync"]["offsets"];
-        offsets["moved"] == json!(["billing", "both", "manual"])
-            && offsets["active_in_both"] == json!(["both"])
+        let states =
+            ["billing", "both", "manual"].map(|it| group_status(status, it)["state"].clone());
+        states == ["diverged", "moved", "diverged"] && offsets["active_in_both"] == 1
     });
     for group in ["billing", "manual"] {
         assert_eq!(committed_offset(&destination.address, group, ORDERS), Some(7), "{group}");
     }
     pair.source.kill();
     pair.mirror.wait_for("the source's members are no longer reported", |status| {
-        status["sync"]["offsets"]["active_in_both"] == json!([])
+        status["sync"]["offsets"]["active_in_both"] == 0
     });
 }
 
 #[test]
-fn nothing_is_synced_for_stopped_topics_and_excluded_groups() {
+fn nothing_is_synced_for_failed_over_topics_and_excluded_groups() {
     let pair = Pair::mirroring(&["orders", "stopped"]);
     pair.mirror.run("alter --exclude-groups private");
     pair.mirror.run("failover --topics stopped --yes");
@@ -97,4 +117,135 @@ fn nothing_is_synced_for_stopped_topics_and_excluded_groups() {
     }
     wait_for_commit(&pair.destination.address, "billing", ("stopped", 0), -1);
     wait_for_commit(&pair.destination.address, "private", ORDERS, -1);
+}
+
+#[test]
+fn a_rehearsed_group_blocks_the_promotion_until_it_is_deleted() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    assert_eq!(source.run("consume orders --group billing --from start -n 2"), lines(0..2));
+    mirror.run("wait --group billing");
+    assert_eq!(destination.run("consume orders --group billing -n 1"), lines(2..3));
+    assert_contains(mirror.try_run("wait --group billing").failed(), "already used this cluster");
+
+    assert_eq!(source.run("consume orders --group billing -n 5"), lines(2..7));
+    for command in ["promote --source-stopped", "wait --group billing"] {
+        assert_contains(mirror.try_run(command).failed(), "barnabas group delete billing");
+    }
+    destination.run("group delete billing --yes");
+    mirror.run("wait --group billing");
+    assert_eq!(destination.run("consume orders --group billing -n 1"), lines(7..8));
+    // A group that has really moved does not block the promotion.
+    mirror.run("promote --source-stopped --no-wait");
+}
+
+#[test]
+fn a_rehearsal_without_progress_is_synced_again() {
+    let pair = Pair::mirroring(&["orders"]);
+    pair.source.commit("billing", 4);
+    wait_for_commit(&pair.destination.address, "billing", ORDERS, 4);
+    pair.destination.commit("billing", 4);
+    pair.source.commit("billing", 9);
+    wait_for_commit(&pair.destination.address, "billing", ORDERS, 9);
+}
+
+#[test]
+fn waiting_for_a_group_covers_its_members_and_its_pending_first_commits() {
+    let pair = Pair::mirroring(&["orders", "refunds"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    source.run("consume orders --group billing --from start -n 4");
+    source.commit("running", 4);
+    Member::new("running", "member", "orders").heartbeat(&mut source.client());
+    for group in ["billing", "running"] {
+        wait_for_commit(&destination.address, group, ORDERS, 4);
+    }
+    assert_contains(mirror.try_run("wait --group running --for 1ms").failed(), "still has members");
+
+    let mut producer = begin_commit(source, ("refunds", 7));
+    let refusal = mirror.try_run("wait --group billing --for 1ms").failed();
+    assert_contains(
+        refusal,
+        "billing for refunds-0 is not synced, because its transaction is open",
+    );
+    assert_eq!(producer.end(&mut source.client(), 3, true), 0);
+    mirror.run("wait --group billing");
+    assert_eq!(committed_offset(&destination.address, "billing", ("refunds", 0)), Some(7));
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn the_output_of_a_transaction_is_not_promoted_before_its_input_offsets() {
+    let pair = Pair::mirroring(&["orders", "invoices", "logs"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    // As with a lagging mirror, the offset is beyond the records of `orders` in this cluster.
+    let mut producer = begin_commit(source, ("orders", 30));
+    let client = &mut source.client();
+    assert_eq!(retry_transient(|| producer.add_partition(client, 3, "invoices")), 0);
+    assert_eq!(producer.append(client, 9, "invoices", &[(0, b"invoice".to_vec())]), 0);
+    assert_eq!(producer.end(client, 3, true), 0);
+    wait_for_commit(&destination.address, "billing", ORDERS, 10);
+
+    let refusal = mirror.try_run("promote --source-stopped --topics invoices").failed();
+    assert_contains(refusal, "billing has read orders-0 up to offset 30");
+    // No transaction has written to this topic.
+    mirror.run("promote --source-stopped --topics logs");
+    source.write("orders", 10..30);
+    mirror.run("promote --source-stopped --topics invoices");
+    assert_eq!(committed_offset(&destination.address, "billing", ORDERS), Some(30));
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_group_that_is_left_behind_is_reported_and_can_still_move() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    for group in ["forgotten", "stopped"] {
+        source.run(&format!("consume orders --group {group} --from start -n 2"));
+    }
+    mirror.run("promote --source-stopped");
+    destination.write("orders", 10..12);
+    Member::new("stopped", "member", "orders").heartbeat(&mut destination.client());
+    mirror.wait_for("a round has followed the promotion", |status| {
+        group_status(status, "stopped")["state"] == "moved"
+    });
+
+    source.commit("forgotten", 8);
+    let status = mirror.wait_for("the group is left behind", |status| {
+        group_status(status, "forgotten")["is_left_behind"] == true
+    });
+    assert_eq!(status["sync"]["offsets"]["left_behind"], 1);
+    assert!(group_status(&status, "forgotten")["source"]["commit_age_ms"].is_u64());
+    assert_contains(mirror.try_run("describe").stdout, "promoted topics: forgotten;");
+
+    mirror.run("wait --group forgotten");
+    assert_eq!(destination.run("consume orders --group forgotten -n 4"), lines(8..12));
+    mirror.wait_for("the group has moved", |status| status["sync"]["offsets"]["left_behind"] == 0);
+
+    // Offset 11 identifies different records in the two clusters.
+    source.commit("late", 11);
+    assert_contains(mirror.try_run("wait --group late").failed(), "the cutover was at 10");
+    wait_for_commit(&destination.address, "late", ORDERS, 10);
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_share_group_keeps_its_backlog_and_its_configs() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.source.run("config set --group workers share.delivery.count.limit=3");
+    for offset in [2, 4] {
+        pair.source.run(&format!("group seek workers --topic orders --to {offset} --yes"));
+        pair.mirror.run("wait --group workers");
+    }
+    let configs = pair.destination.run("config get --group workers");
+    assert_contains(configs, "share.delivery.count.limit");
+    assert_eq!(pair.destination.run("consume orders --share-group workers -n 6"), lines(4..10));
+
+    // Neither a restart nor a reset by the operator hands the group back to the source.
+    pair.destination.run("group seek workers --to 1 --yes");
+    pair.destination.restart();
+    pair.mirror
+        .wait_for("the group has moved", |it| group_status(it, "workers")["state"] == "moved");
+    pair.source.run("group seek workers --to 6 --yes");
+    assert_contains(pair.mirror.try_run("wait --group workers").failed(), "in both clusters");
+    assert_eq!(pair.destination.run("consume orders --share-group workers -n 9"), lines(1..10));
 }

@@ -18,6 +18,7 @@ use super::describe;
 use super::described::GroupDescription;
 use super::event::{ClientInfo, Event, GroupResponse, JoinRequest, OffsetFetch, Token, TxnCommit};
 use super::offsets;
+use super::offsets::copy::{Comparison, CopyMode};
 use crate::runtime::owned::owned_str;
 use crate::runtime::{Reply, await_reply};
 
@@ -163,24 +164,22 @@ impl GroupCoordinator {
         }
     }
 
-    /// Writes the offsets that a group has committed in another cluster, unless it has used this one. Each topic must
-    /// exist and have both its name and its ID set.
+    /// Compares the offsets that a group has committed in another cluster with its offsets here, and writes them if `mode`
+    /// permits it. Each topic must exist and have both its name and its ID set.
     ///
-    /// Returns the first error code, or 0. It is `NON_EMPTY_GROUP` if the group has members. Unless `force` is set, it is
-    /// `ILLEGAL_GENERATION` if the group has had members or has committed offsets since the last copy.
-    pub async fn copy_offsets(&self, force: bool, request: offset_commit::Request) -> i16 {
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND` for a share group, or the first error of the commit.
+    pub async fn copy_offsets(
+        &self,
+        mode: CopyMode,
+        request: offset_commit::Request,
+    ) -> Result<Comparison, ErrorCode> {
         let group_id = request.group_id.clone();
-        let waiter = self.submit(&group_id, |token| Event::CopyOffsets { token, force, request });
+        let waiter = self.submit(&group_id, |token| Event::CopyOffsets { token, mode, request });
         let reply = timeout(self.config().offsets_commit_timeout, await_reply(waiter)).await;
         match reply.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
-            Ok(GroupResponse::OffsetCommit(response)) => {
-                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-                partitions
-                    .map(|partition| partition.error_code)
-                    .find(|code| *code != 0)
-                    .unwrap_or(0)
-            }
-            other => reply_error(other).into(),
+            Ok(GroupResponse::Copied(result)) => result,
+            other => Err(reply_error(other)),
         }
     }
 

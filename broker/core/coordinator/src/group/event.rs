@@ -19,6 +19,7 @@ use storage::{EndTransaction, Verification, VerificationGuard};
 use super::background_task::{BackgroundTask, TaskResult};
 use super::consumer::heartbeat::ConsumerHeartbeat;
 use super::kind::Group;
+use super::offsets::copy::{Comparison, CopyMode};
 use super::record::GroupRecord;
 use super::share;
 use super::share::group::StatePartitions;
@@ -64,7 +65,7 @@ pub enum Event {
     /// Offsets from another cluster. See [`super::GroupCoordinator::copy_offsets`].
     CopyOffsets {
         token: Token,
-        force: bool,
+        mode: CopyMode,
         request: offset_commit::Request,
     },
     /// Topics have a name, and an ID if the client sent one.
@@ -186,6 +187,7 @@ pub enum GroupResponse {
     Heartbeat(heartbeat::Response),
     Leave(leave_group::Response),
     OffsetCommit(offset_commit::Response),
+    Copied(Result<Comparison, ErrorCode>),
     /// The caller must verify the transaction with its coordinator and then retry with this guard.
     Unverified(VerificationGuard),
     OffsetFetch(offset_fetch::OffsetFetchResponseGroup),

@@ -228,8 +228,9 @@ impl GroupMachine {
             Event::OffsetCommit(token, version, request) => {
                 self.commit(now, &mut out, token, version, &request);
             }
-            Event::CopyOffsets { token, force, request } => {
-                self.copy_offsets(now, &mut out, token, force, request);
+            Event::CopyOffsets { token, mode, request } => {
+                let result = self.copy_offsets(now, &mut out, mode, request);
+                out.reply(token, GroupResponse::Copied(result));
             }
             Event::TxnOffsetCommit(token, commit) => {
                 return self.commit_in_transaction(now, token, &commit);

@@ -4,7 +4,7 @@
 //! is empty and has no protocol type. A [`pending`] offset also keeps its group alive until the transaction ends.
 
 pub(super) mod commit;
-pub(super) mod copy;
+pub mod copy;
 pub(super) mod delete;
 pub(super) mod expire;
 pub(super) mod fetch;
@@ -43,6 +43,8 @@ pub(crate) struct CommittedOffset {
     pub(crate) topic_id: Uuid,
     /// Whether the offset was [copied](copy) from another cluster, and not committed by a client of this one.
     is_copied: bool,
+    /// The offset that was last copied for this partition, or [`INVALID_OFFSET`].
+    last_copy: i64,
     /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
     /// it.
     sequence: u64,
@@ -58,6 +60,11 @@ impl CommittedOffset {
             expire_timestamp_ms: record.expire_timestamp,
             topic_id: record.topic_id,
             is_copied: record.barnabas_copied,
+            last_copy: if record.barnabas_copied {
+                record.offset
+            } else {
+                record.barnabas_last_copy
+            },
             sequence,
         }
     }

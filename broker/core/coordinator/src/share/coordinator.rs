@@ -196,9 +196,17 @@ impl ShareStateMachine {
             Some(Ordering::Equal | Ordering::Greater) | None => {}
         }
         match request {
-            StateRequest::Initialize { state_epoch, start_offset } => StateResponse::Done(
-                self.initialize(now, out, key, state_epoch, start_offset, stamp),
-            ),
+            StateRequest::Initialize { state_epoch, start_offset } => {
+                let last_copy = self.summary(key).last_copy;
+                let new = ShareSnapshot::new(now.wall_ms, state_epoch, start_offset);
+                let snapshot = ShareSnapshot { last_copy, ..new };
+                StateResponse::Done(self.initialize(out, key, snapshot, stamp))
+            }
+            StateRequest::Copy { state_epoch, start_offset } => {
+                let new = ShareSnapshot::new(now.wall_ms, state_epoch, start_offset);
+                let snapshot = ShareSnapshot { last_copy: start_offset, ..new };
+                StateResponse::Done(self.initialize(out, key, snapshot, stamp))
+            }
             StateRequest::Read { leader_epoch } => {
                 StateResponse::State(self.read(now, out, key, leader_epoch, stamp))
             }
@@ -225,7 +233,9 @@ impl ShareStateMachine {
     ) -> Option<Ordering> {
         let snapshot = self.states.get(key)?;
         let last = match request {
-            StateRequest::Initialize { .. } | StateRequest::Delete => snapshot.group_stamp,
+            StateRequest::Initialize { .. } | StateRequest::Copy { .. } | StateRequest::Delete => {
+                snapshot.group_stamp
+            }
             StateRequest::Read { leader_epoch } | StateRequest::Write { leader_epoch, .. } => {
                 snapshot.leader_stamp.filter(|_| snapshot.leader_epoch == *leader_epoch)
             }
@@ -237,18 +247,15 @@ impl ShareStateMachine {
     /// Creates a share partition's state, or resets it to a new start offset.
     fn initialize(
         &mut self,
-        now: Now,
         out: &mut Outcome,
         key: &ShareKey,
-        state_epoch: i32,
-        start_offset: i64,
+        mut snapshot: ShareSnapshot,
         stamp: Option<Stamp>,
     ) -> Result<(), ApiError> {
         let before = self.states.get(key);
-        if before.is_some_and(|snapshot| snapshot.state_epoch > state_epoch) {
+        if before.is_some_and(|before| before.state_epoch > snapshot.state_epoch) {
             return Err(fenced_state_epoch());
         }
-        let mut snapshot = ShareSnapshot::new(now.wall_ms, state_epoch, start_offset);
         snapshot.group_stamp = stamp;
         if let Some(before) = before {
             snapshot.snapshot_epoch = before.snapshot_epoch.wrapping_add(1);
@@ -322,6 +329,7 @@ impl ShareStateMachine {
             written_epoch: -1,
             start_offset: NO_OFFSET,
             complete_count: -1,
+            last_copy: NO_OFFSET,
         };
         self.states.get(key).map_or_else(unknown, StateSummary::from)
     }
@@ -349,6 +357,7 @@ impl From<&ShareSnapshot> for StateSummary {
             written_epoch: snapshot.written_epoch,
             start_offset: snapshot.start_offset,
             complete_count: snapshot.complete_count,
+            last_copy: snapshot.last_copy,
         }
     }
 }

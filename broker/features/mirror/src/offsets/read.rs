@@ -1,15 +1,16 @@
-//! Reads the committed offsets of the source's groups.
+//! Reads the committed offsets of the source's groups, and the start offsets of its share groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 use futures_util::future::join_all;
-use protocol_codec::ErrorCode;
+use protocol_codec::messages::describe_share_group_offsets::{
+    self, DescribeShareGroupOffsetsRequestGroup,
+};
 use protocol_codec::messages::{list_groups, offset_fetch};
-use tokio::time::timeout;
-
-use crate::selection::Matcher;
+use protocol_codec::{ErrorCode, StrBytes};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The last OffsetFetch version for a single group. Kafka 2.8 has no later one, so the requests are pipelined instead.
 const FETCH_VERSION: i16 = 7;
@@ -22,38 +23,69 @@ const NAMED_PARTITIONS_MAX: usize = 100_000;
 /// Limits how long one unresponsive broker delays the groups of the others.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a group with a pending commit is read again. Of many running applications, one nearly always has such a commit.
+const PENDING_TIMEOUT: Duration = Duration::from_millis(500);
+
+const PENDING_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The offsets of a group by topic.
+type Topics = BTreeMap<String, Vec<SourceOffset>>;
+
+/// The groups that had offsets when they were last read, and whether each is a share group.
+pub(super) type Known = BTreeMap<String, bool>;
+
 /// A group of the source.
 #[derive(Debug, Default)]
 pub(super) struct SourceGroup {
-    /// The broker that has listed the group.
-    coordinator: Option<i32>,
+    /// The broker that has listed the group. Without one, its members are unknown.
+    pub(super) coordinator: Option<i32>,
     pub(super) has_members: bool,
-    pub(super) topics: Vec<offset_fetch::OffsetFetchResponseTopic>,
+    pub(super) is_share_group: bool,
+    pub(super) is_standalone: bool,
+    /// Whether group configs apply, which is not the case for the classic protocol.
+    pub(super) has_configs: bool,
+    pub(super) topics: Topics,
+    /// The reason why the offsets could not be read.
+    pub(super) error: Option<String>,
 }
 
-/// Returns the selected groups whose offsets can be read, and stores the first failure in `error`.
+/// The position of a group in one partition.
+#[derive(Debug, Default)]
+pub(super) struct SourceOffset {
+    pub(super) partition: i32,
+    /// -1 if a share group has not read the partition yet.
+    pub(super) offset: i64,
+    pub(super) leader_epoch: i32,
+    pub(super) metadata: StrBytes,
+    /// The number of records that a share group has not completed, if the source reports it.
+    pub(super) lag: Option<i64>,
+    pub(super) error_code: i16,
+}
+
+/// Returns the selected groups that have or may have offsets, and stores a failure to list them in `error`.
 ///
 /// No broker lists a group whose coordinator is moving or offline. The `known` groups are therefore read until their
-/// coordinator confirms that they have no offsets. `stable` has the partition counts of the topics that are being
-/// promoted. If there are any, only they are read, and a pending transactional commit yields an error code.
+/// coordinator confirms that they have no offsets. `stable` has partition counts by topic. If there are any, only these
+/// topics are read, and a pending transactional commit yields an error code.
 pub(super) async fn groups(
     source: &Cluster,
-    matcher: &Matcher,
+    is_selected: &(dyn Fn(&str) -> bool + Sync),
     stable: &BTreeMap<String, i32>,
-    known: &mut BTreeSet<String>,
+    known: &mut Known,
     error: &mut Option<String>,
 ) -> BTreeMap<String, SourceGroup> {
     let mut listed = BTreeMap::new();
-    known.retain(|name| matcher.matches(name));
+    known.retain(|name, _| is_selected(name));
     match list(source, &mut listed).await {
         Ok(()) => {
-            for name in known.iter() {
-                listed.entry(name.clone()).or_default();
+            for (name, &is_share_group) in known.iter() {
+                let unlisted = SourceGroup { is_share_group, ..SourceGroup::default() };
+                listed.entry(name.clone()).or_insert(unlisted);
             }
         }
         Err(cause) => *error = Some(format!("cannot list the source's groups: {cause}")),
     }
-    listed.retain(|name, _| matcher.matches(name));
+    listed.retain(|name, _| is_selected(name));
     let named: usize = stable.values().map(|count| count.unsigned_abs() as usize).sum();
     let concurrency = (NAMED_PARTITIONS_MAX / named.max(1)).clamp(1, CONCURRENT_FETCHES_MAX);
     let (mut pending, mut groups) = (listed.into_iter(), BTreeMap::new());
@@ -64,7 +96,7 @@ pub(super) async fn groups(
         }
         let mut fetches = Vec::new();
         for (name, group) in &chunk {
-            fetches.push(fetch(source, name, group.coordinator, stable));
+            fetches.push(fetch(source, name, group, stable));
         }
         let results = join_all(fetches).await;
         for ((name, group), result) in chunk.into_iter().zip(results) {
@@ -73,20 +105,20 @@ pub(super) async fn groups(
                 // The group may have offsets for other topics.
                 Ok(topics) if topics.is_empty() => {}
                 Ok(topics) => {
-                    known.insert(name.clone());
+                    known.insert(name.clone(), group.is_share_group);
                     groups.insert(name, SourceGroup { topics, ..group });
                 }
                 Err(cause) => {
-                    error.get_or_insert_with(|| {
-                        format!("cannot read the offsets of group {name} on the source: {cause}")
-                    });
+                    let error =
+                        format!("cannot read the offsets of group {name} on the source: {cause}");
+                    groups.insert(name, SourceGroup { error: Some(error), ..group });
                 }
             }
         }
     }
 }
 
-/// Adds the groups of all brokers that respond, except share groups, and returns the last error.
+/// Adds the groups of all brokers that respond, and returns the last error.
 async fn list(
     source: &Cluster,
     groups: &mut BTreeMap<String, SourceGroup>,
@@ -98,10 +130,15 @@ async fn list(
     for (id, response) in source.send_to_each_within(requests, TIMEOUT).await {
         match response.and_then(|it| check(it.error_code, None).map(|()| it.groups)) {
             Ok(listed) => {
-                for group in listed.iter().filter(|group| &*group.protocol_type != "share") {
-                    let has_members = !["", "Empty", "Dead"].contains(&&*group.group_state);
-                    let entry =
-                        SourceGroup { coordinator: Some(id), has_members, topics: Vec::new() };
+                for group in listed {
+                    let entry = SourceGroup {
+                        coordinator: Some(id),
+                        has_members: !["", "Empty", "Dead"].contains(&&*group.group_state),
+                        is_share_group: &*group.protocol_type == "share",
+                        is_standalone: group.protocol_type.is_empty(),
+                        has_configs: !["", "classic"].contains(&&*group.group_type.to_lowercase()),
+                        ..SourceGroup::default()
+                    };
                     groups.insert(group.group_id.to_string(), entry);
                 }
             }
@@ -111,29 +148,28 @@ async fn list(
     result
 }
 
-/// Returns a group's offsets for the `stable` topics, or for all topics if that is empty.
 async fn fetch(
     source: &Cluster,
-    group: &str,
-    coordinator: Option<i32>,
+    name: &str,
+    group: &SourceGroup,
     stable: &BTreeMap<String, i32>,
-) -> Result<Vec<offset_fetch::OffsetFetchResponseTopic>, String> {
-    // A response omits a partition whose first commit is pending, unless the request names it.
-    let named = stable.iter().map(|(name, count)| offset_fetch::OffsetFetchRequestTopic {
-        name: name.as_str().into(),
-        partition_indexes: (0..*count).collect(),
-    });
-    let require_stable = !stable.is_empty();
-    let topics = require_stable.then(|| named.collect());
-    let group_id = group.into();
-    let request = offset_fetch::Request { group_id, topics, require_stable, ..Default::default() };
-    let unlisted = SendTo::Coordinator(CoordinatorKeyType::Group, group);
-    let to = coordinator.map_or(unlisted, SendTo::Broker);
+) -> Result<Topics, String> {
+    let unlisted = SendTo::Coordinator(CoordinatorKeyType::Group, name);
+    let to = group.coordinator.map_or(unlisted, SendTo::Broker);
     let attempt = || async {
-        let response = source.send_up_to(FETCH_VERSION, to, &request).await?;
-        check(response.error_code, None).map(|()| without_absent_offsets(response.topics))
+        if group.is_share_group {
+            return start_offsets(source, to, name).await;
+        }
+        let deadline = Instant::now() + PENDING_TIMEOUT;
+        loop {
+            let topics = committed_offsets(source, to, name, stable).await?;
+            if !has_pending_commit(&topics) || Instant::now() >= deadline {
+                return Ok(topics);
+            }
+            sleep(PENDING_INTERVAL).await;
+        }
     };
-    let result = match coordinator {
+    let result = match group.coordinator {
         Some(_) => timeout(TIMEOUT, attempt()).await,
         // A retry discards the cached coordinator.
         None => timeout(TIMEOUT, source.retry(attempt)).await,
@@ -149,14 +185,74 @@ async fn fetch(
     }
 }
 
-fn without_absent_offsets(
-    mut topics: Vec<offset_fetch::OffsetFetchResponseTopic>,
-) -> Vec<offset_fetch::OffsetFetchResponseTopic> {
-    for topic in &mut topics {
-        topic.partitions.retain(|it| it.error_code != 0 || it.committed_offset >= 0);
-        topic.partitions.shrink_to_fit();
+fn has_pending_commit(topics: &Topics) -> bool {
+    topics.values().flatten().any(|it| it.error_code == ErrorCode::UnstableOffsetCommit.code())
+}
+
+/// Returns a group's offsets for the `stable` topics, or for all topics if that is empty.
+async fn committed_offsets(
+    source: &Cluster,
+    to: SendTo<'_>,
+    group: &str,
+    stable: &BTreeMap<String, i32>,
+) -> Result<Topics, ClusterError> {
+    // A response omits a partition whose first commit is pending, unless the request names it.
+    let mut named = Vec::new();
+    for (name, count) in stable {
+        let partition_indexes = (0..*count).collect();
+        let name = name.as_str().into();
+        named.push(offset_fetch::OffsetFetchRequestTopic { name, partition_indexes });
     }
-    topics.retain(|topic| !topic.partitions.is_empty());
-    topics.shrink_to_fit();
-    topics
+    let require_stable = !stable.is_empty();
+    let topics = require_stable.then_some(named);
+    let group_id = group.into();
+    let request = offset_fetch::Request { group_id, topics, require_stable, ..Default::default() };
+    let response = source.send_up_to(FETCH_VERSION, to, &request).await?;
+    check(response.error_code, None)?;
+    let mut topics = Topics::new();
+    for topic in &response.topics {
+        let present =
+            topic.partitions.iter().filter(|it| it.error_code != 0 || it.committed_offset >= 0);
+        let offsets: Vec<_> = present
+            .map(|entry| SourceOffset {
+                partition: entry.partition_index,
+                offset: entry.committed_offset,
+                leader_epoch: entry.committed_leader_epoch,
+                metadata: entry.metadata.clone().unwrap_or_default(),
+                lag: None,
+                error_code: entry.error_code,
+            })
+            .collect();
+        if !offsets.is_empty() {
+            topics.insert(topic.name.to_string(), offsets);
+        }
+    }
+    Ok(topics)
+}
+
+/// Returns the start offsets of a share group for all its topics.
+async fn start_offsets(
+    source: &Cluster,
+    to: SendTo<'_>,
+    group: &str,
+) -> Result<Topics, ClusterError> {
+    let groups =
+        vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
+    let response = source.send(to, &describe_share_group_offsets::Request { groups }).await?;
+    let mut topics = Topics::new();
+    for group in response.groups {
+        check(group.error_code, group.error_message.as_deref())?;
+        for topic in group.topics {
+            let offsets = topic.partitions.iter().map(|entry| SourceOffset {
+                partition: entry.partition_index,
+                offset: entry.start_offset.max(-1),
+                leader_epoch: -1,
+                metadata: StrBytes::new(),
+                lag: (entry.lag >= 0 && entry.start_offset >= 0).then_some(entry.lag),
+                error_code: entry.error_code,
+            });
+            topics.insert(topic.topic_name.to_string(), offsets.collect());
+        }
+    }
+    Ok(topics)
 }

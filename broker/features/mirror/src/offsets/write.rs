@@ -3,16 +3,23 @@
 use std::collections::BTreeMap;
 
 use broker_client::json_api::mirror::PeerRequest;
-use broker_client::json_api::mirror::groups::{GroupCommit, PartitionCommit};
+use broker_client::json_api::mirror::groups::{
+    CommitOutcome, GroupActivity, GroupCommit, PartitionCommit,
+};
+use broker_coordinator::group::offsets::copy::CopyMode;
 use broker_coordinator::runtime::partition_for;
 use futures_util::future::join_all;
 use node_common::internal_topics::OFFSETS_TOPIC;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
 };
-use protocol_codec::{BrokerId, ErrorCode};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
+use super::{is_synced, share};
 use crate::context::Context;
+
+/// A group, and the result of one of its commits.
+type Outcome = (String, Result<CommitOutcome, ErrorCode>);
 
 /// The approximate size of a request to another broker.
 const REQUEST_BYTES: usize = 256 * 1024;
@@ -21,7 +28,7 @@ const REQUEST_BYTES: usize = 256 * 1024;
 const ENTRY_BYTES: usize = 80;
 
 /// Sends each commit once, and returns its group and its result.
-pub(super) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<(String, ErrorCode)> {
+pub(super) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome> {
     let image = context.node.image();
     let topic = image.topics.by_name(OFFSETS_TOPIC);
     if topic.is_none() && !commits.is_empty() {
@@ -45,7 +52,7 @@ async fn send_to(
     context: &Context,
     mut coordinator: Option<BrokerId>,
     mut commits: Vec<GroupCommit>,
-) -> Vec<(String, ErrorCode)> {
+) -> Vec<Outcome> {
     let mut results = Vec::new();
     while !commits.is_empty() {
         let (mut chunk, mut bytes) = (Vec::new(), 0);
@@ -58,10 +65,10 @@ async fn send_to(
             chunk.push(commit);
         }
         let groups: Vec<String> = chunk.iter().map(|commit| commit.group.clone()).collect();
-        let mut codes = Vec::new();
+        let mut outcomes: Vec<Result<CommitOutcome, i16>> = Vec::new();
         if let Some(id) = coordinator {
-            match context.call::<Vec<i16>>(id, PeerRequest::CommitOffsets(chunk)).await {
-                Ok(response) => codes = response,
+            match context.call(id, PeerRequest::CommitOffsets(chunk)).await {
+                Ok(response) => outcomes = response,
                 Err(error) => {
                     tracing::debug!(broker = id.0, %error, "Failed to send mirrored offsets");
                     // Each further request would wait for the same timeout.
@@ -70,35 +77,58 @@ async fn send_to(
             }
         }
         for (index, group) in groups.into_iter().enumerate() {
-            let code = codes.get(index).copied().and_then(ErrorCode::from_code);
-            results.push((group, code.unwrap_or(ErrorCode::CoordinatorNotAvailable)));
+            let missing = ErrorCode::CoordinatorNotAvailable;
+            let outcome = outcomes.get(index).copied().unwrap_or(Err(missing.code()));
+            results
+                .push((group, outcome.map_err(|it| ErrorCode::from_code(it).unwrap_or(missing))));
         }
     }
     results
 }
 
-/// Writes offsets with this broker's coordinator, and returns one error code for each commit.
-pub(crate) async fn commit(context: &Context, commits: &[GroupCommit]) -> Vec<i16> {
+/// Writes offsets with this broker's coordinator, and returns an outcome or an error code for each commit.
+pub(crate) async fn commit(
+    context: &Context,
+    commits: &[GroupCommit],
+) -> Vec<Result<CommitOutcome, i16>> {
     let mut results = Vec::new();
     for commit in commits {
         results.push(commit_one(context, commit));
     }
-    join_all(results).await
+    join_all(results).await.into_iter().map(|it| it.map_err(i16::from)).collect()
 }
 
-async fn commit_one(context: &Context, commit: &GroupCommit) -> i16 {
+async fn commit_one(context: &Context, commit: &GroupCommit) -> Result<CommitOutcome, ErrorCode> {
     let image = context.node.image();
     let topic_id = image.topics.by_name(&commit.topic).map(|topic| topic.id).filter(|id| {
         let topic = image.mirrors.topic(id);
-        topic.is_some_and(|topic| topic.state.is_fetching() && topic.since_ms == commit.since_ms)
+        topic.is_some_and(|topic| is_synced(topic) && topic.since_ms == commit.since_ms)
     });
     // Either the request was delayed, or this broker's metadata lags.
-    let Some(topic_id) = topic_id else { return ErrorCode::UnknownTopicOrPartition.into() };
-    let partitions = commit.partitions.iter().map(request_partition).collect();
-    let name = commit.topic.as_str().into();
-    let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
-    let request = Request { group_id: commit.group.as_str().into(), topics, ..Request::default() };
-    context.groups.copy_offsets(false, request).await
+    let topic_id = topic_id.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let mode = if commit.validate_only { CopyMode::Compare } else { CopyMode::Sync };
+    let group_id = StrBytes::from(commit.group.as_str());
+    let comparison = if commit.is_share_group {
+        let offsets: BTreeMap<_, _> =
+            commit.partitions.iter().map(|it| (it.partition, it.offset)).collect();
+        share::copy(context, mode, &group_id, topic_id, &offsets).await?
+    } else {
+        let partitions = commit.partitions.iter().map(request_partition).collect();
+        let name = commit.topic.as_str().into();
+        let topics = vec![OffsetCommitRequestTopic { name, topic_id, partitions }];
+        let request = Request { group_id, topics, ..Request::default() };
+        context.groups.copy_offsets(mode, request).await?
+    };
+    let now_ms = context.node.clock.wall_ms();
+    let age = |at_ms: i64| now_ms.saturating_sub(at_ms).max(0).unsigned_abs();
+    Ok(CommitOutcome {
+        is_in_use: comparison.is_in_use(),
+        has_source_progress: comparison.has_source_progress,
+        activity: GroupActivity {
+            has_members: comparison.has_members,
+            commit_age_ms: comparison.committed_ms.map(age),
+        },
+    })
 }
 
 fn request_partition(commit: &PartitionCommit) -> OffsetCommitRequestPartition {

@@ -14,8 +14,8 @@ use self::groups::{AclsStatus, FailbackTopic, GroupCommit, OffsetsStatus};
 use self::transfer::{Direction, TopicStep};
 use super::JsonRequest;
 
-/// The body of a Mirror request. `Describe` and `Cutovers` need Describe on the cluster, `Peer` needs ClusterAction, and
-/// the others need Alter.
+/// The body of a Mirror request. `Describe`, `CompareGroup` and `Cutovers` need Describe on the cluster, `Peer` needs
+/// ClusterAction, and the others need Alter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorRequest {
@@ -32,6 +32,9 @@ pub enum MirrorRequest {
     Delete { mirror: String },
     /// Returns a [`MirrorStatus`] for each mirror, or only for `mirror`.
     Describe { mirror: Option<String> },
+    /// Reads a group in both clusters and returns its [`groups::GroupStatus`], or `null` if the source has no offsets of it
+    /// for the mirror's topics. Unlike `Describe`, it finds pending transactional commits, but reports no past activity.
+    CompareGroup { mirror: String, group: String },
     /// Begins a promotion and returns the names of its topics, which complete together. They are writable once
     /// `Describe` reports [`TopicState::Stopped`]. It fails without a change if the promotion could not complete now.
     Promote { mirror: String, topics: Selection, safeguard: Safeguard },
@@ -80,7 +83,8 @@ pub enum PeerRequest {
     /// Returns the topic name and the [`Truncation`] for each partition of these topics that the broker leads, given their
     /// cutover points. The range of a truncation can be empty.
     PlanTruncations { topics: BTreeMap<String, Vec<PartitionCutover>> },
-    /// Writes mirrored offsets of groups that the broker coordinates, and returns an error code for each commit.
+    /// Writes mirrored offsets of groups that the broker coordinates. Returns a [`groups::CommitOutcome`] or an error
+    /// code for each commit.
     CommitOffsets(Vec<GroupCommit>),
     /// Fails if a group or a transaction that the broker coordinates prevents the truncation of these topics. Unless
     /// `validate_only` is set, it also rewinds their committed offsets.

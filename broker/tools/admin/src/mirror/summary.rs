@@ -7,6 +7,7 @@ use broker_client::json_api::mirror::{MirrorStatus, SyncStatus, TopicState, Topi
 use node_common::shell;
 use serde::Serialize;
 
+use super::group_problems;
 use crate::names::abbreviate;
 
 /// The state of a mirror, without the details of its partitions.
@@ -133,6 +134,9 @@ impl Summary {
                 abbreviate(&returned)
             ));
         }
+        if let Some(sync) = &status.sync {
+            summary.problems.extend(group_problems::of(&sync.offsets));
+        }
         match &status.sync {
             // The source of a finished mirror may have been shut down.
             Some(_) if is_finished => summary.is_complete = true,
@@ -170,13 +174,6 @@ impl Summary {
         for (subject, error) in errors {
             self.problems
                 .extend(error.map(|error| format!("the {subject} are not synced: {error}")));
-        }
-        if !offsets.active_in_both.is_empty() {
-            self.problems.push(format!(
-                "these groups have members in both clusters and process records twice: {}; stop \
-                 their members on the source",
-                abbreviate(&offsets.active_in_both)
-            ));
         }
         if let Some(count @ 1..) = acls.map(|acls| acls.local_only) {
             self.notes.push(format!(

@@ -56,7 +56,7 @@ pub(super) async fn run(scenario: &Scenario, number: usize) -> String {
     let points = check_points(&required, &status, is_forced);
     let (_, first) = points.first_key_value().expect("plain-0 exists");
     let commit = required.commit.or(group.last_commit()).expect("the group has committed");
-    // Nothing is synced after the cutover, so only a former coordinator makes this wait.
+    // The required commit precedes the cutover, so only a former coordinator makes this wait.
     eventually(async || match commit.fetch(destination).await? {
         offset if offset > first.offset => {
             fail(format!("{commit:?} is synced as {offset}, beyond {first:?} of plain"))

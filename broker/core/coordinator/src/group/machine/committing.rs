@@ -10,6 +10,7 @@ use crate::group::describe;
 use crate::group::event::{GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCommit};
 use crate::group::kind::Group;
 use crate::group::offsets;
+use crate::group::offsets::copy::{Comparison, CopyMode};
 use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::EntryKind;
@@ -45,26 +46,32 @@ impl GroupMachine {
         &mut self,
         now: Now,
         out: &mut Outcome,
-        token: Token,
-        force: bool,
+        mode: CopyMode,
         mut request: offset_commit::Request,
-    ) {
+    ) -> Result<Comparison, ErrorCode> {
         let group = self.groups.get(&request.group_id);
-        let admitted = offsets::copy::admit(group, &self.offsets, force, &request);
+        let comparison = offsets::copy::compare(group, &self.offsets, &request)?;
+        if !comparison.admits(mode)? {
+            return Ok(comparison);
+        }
         // The clock of an earlier coordinator may have been ahead, and the copy must not seem to precede its members.
         let copied_ms = now.wall_ms.max(group.and_then(Group::empty_since_ms).unwrap_or(0));
-        if admitted.is_ok() && !force {
+        if mode == CopyMode::Sync {
             // Rewriting old offsets keeps them from expiring while the other cluster has them.
             let fresh_ms = now.wall_ms.saturating_sub(self.config.offsets_retention_ms / 10);
             offsets::copy::remove_unchanged(&self.offsets, fresh_ms, &mut request);
         }
-        let response = self.write_offsets(now, out, admitted, &request);
+        let response = self.write_offsets(now, out, Ok(()), &request);
         for record in &mut out.records {
             if let GroupRecord::Offset { value: Some(value), .. } = record {
-                (value.barnabas_copied, value.commit_timestamp) = (true, copied_ms);
+                value.barnabas_copied = true;
+                value.barnabas_last_copy = offsets::INVALID_OFFSET;
+                value.commit_timestamp = copied_ms;
             }
         }
-        out.reply(token, GroupResponse::OffsetCommit(response));
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let failed = partitions.find(|partition| partition.error_code != 0);
+        failed.and_then(|it| ErrorCode::from_code(it.error_code)).map_or(Ok(comparison), Err)
     }
 
     /// Handles TxnOffsetCommit. The records take effect when the transaction commits.

@@ -150,8 +150,13 @@ pub(crate) fn commit(
         let existing = || committed?.get(&topic.name);
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|partition| {
-            let value = offset_value(topic, partition, ctx.now, expire_timestamp_ms);
+            let mut value = offset_value(topic, partition, ctx.now, expire_timestamp_ms);
             let index = partition.partition_index;
+            if let Some(old) = existing().and_then(|offsets| offsets.get(&index))
+                && old.is_for(topic.topic_id)
+            {
+                value.barnabas_last_copy = old.last_copy;
+            }
             let record = GroupRecord::offset(&request.group_id, &topic.name, index, Some(value));
             let is_too_large =
                 is_metadata_too_large(ctx.config, partition) || !ctx.offset_fits(&record);
@@ -201,7 +206,7 @@ fn offset_value(
         commit_timestamp: now.wall_ms,
         expire_timestamp: expire_timestamp_ms,
         topic_id: topic.topic_id,
-        barnabas_copied: false,
+        ..OffsetCommitValue::default()
     }
 }
 

@@ -1,41 +1,104 @@
 //! Offsets that are copied from another cluster. They never replace the progress that a group has made in this one.
+//!
+//! Each offset remembers the last copy. A cluster has made progress if its offset differs from that copy, so the rule needs
+//! no clock, and also covers consumers that commit without being members.
+
+use std::collections::BTreeMap;
 
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::offset_commit::Request;
 
-use super::Offsets;
+use super::{INVALID_OFFSET, Offsets};
 use crate::group::kind::Group;
 use crate::group::record::STRING_BYTES_MAX;
 
-/// Checks that the group is idle and, unless `force` is set, has not used this cluster since the last copy.
-pub(crate) fn admit(
+/// The changes that a copy may make.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyMode {
+    /// Only compares the offsets.
+    Compare,
+    /// Writes the offsets unless the group is in use.
+    Sync,
+    /// Also replaces the progress of a group, unless it has members.
+    Force,
+}
+
+/// The state of a group before a copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Comparison {
+    pub has_members: bool,
+    /// Whether the group has made progress in this cluster since the last copy.
+    pub has_local_progress: bool,
+    /// Whether the group has made progress in the other cluster since the last copy.
+    pub has_source_progress: bool,
+    /// When a client of this cluster last committed, in milliseconds since the Unix epoch.
+    pub committed_ms: Option<i64>,
+}
+
+impl Comparison {
+    /// Adds the offsets of one partition. An absent offset is -1.
+    pub fn add(&mut self, local: i64, last_copy: i64, source: i64) {
+        if local != source {
+            self.has_local_progress |= local != last_copy;
+            self.has_source_progress |= source != last_copy && source != INVALID_OFFSET;
+        }
+    }
+
+    /// Returns whether this cluster owns the offsets.
+    pub fn is_in_use(&self) -> bool {
+        self.has_members || self.has_local_progress
+    }
+
+    /// Returns whether the offsets are to be written.
+    ///
+    /// # Errors
+    /// `NON_EMPTY_GROUP` if a forced copy finds members.
+    pub fn admits(&self, mode: CopyMode) -> Result<bool, ErrorCode> {
+        match mode {
+            CopyMode::Compare => Ok(false),
+            CopyMode::Sync => Ok(!self.is_in_use()),
+            CopyMode::Force if self.has_members => Err(ErrorCode::NonEmptyGroup),
+            CopyMode::Force => Ok(true),
+        }
+    }
+}
+
+/// Compares the offsets in `request` with all offsets that the group has for the same topics.
+pub(crate) fn compare(
     group: Option<&Group>,
     offsets: &Offsets,
-    force: bool,
     request: &Request,
-) -> Result<(), ErrorCode> {
+) -> Result<Comparison, ErrorCode> {
     if request.group_id.len() > STRING_BYTES_MAX {
         return Err(ErrorCode::InvalidGroupId);
     }
-    let Some(group) = group else { return Ok(()) };
-    if !group.is_idle() || offsets.pending_of(group.id()).next().is_some() {
-        return Err(ErrorCode::NonEmptyGroup);
+    if matches!(group, Some(Group::Share(_))) {
+        return Err(ErrorCode::GroupIdNotFound);
     }
-    let Some(committed) = offsets.group(group.id()).filter(|_| !force) else { return Ok(()) };
+    let has_members = group.is_some_and(|group| !group.is_idle())
+        || offsets.pending_of(&request.group_id).next().is_some();
+    let mut comparison = Comparison { has_members, ..Comparison::default() };
     for topic in &request.topics {
-        let Some(partitions) = committed.get(&topic.name) else { continue };
-        let mut existing = partitions.values().filter(|it| it.is_for(topic.topic_id));
-        let latest_ms = existing.clone().map(|it| it.commit_timestamp_ms).max();
-        let had_members = latest_ms.is_some() && latest_ms < group.empty_since_ms();
-        // Consumers with a manual assignment commit without being members.
-        if had_members || existing.any(|it| !it.is_copied) {
-            return Err(ErrorCode::IllegalGeneration);
+        let mut source = BTreeMap::new();
+        source.extend(topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset)));
+        let existing = offsets.group(&request.group_id).and_then(|it| it.get(&topic.name));
+        for (index, local) in existing.into_iter().flatten() {
+            if local.is_for(topic.topic_id) {
+                let source = source.remove(index).unwrap_or(INVALID_OFFSET);
+                comparison.add(local.offset, local.last_copy, source);
+                let committed_ms = (!local.is_copied).then_some(local.commit_timestamp_ms);
+                comparison.committed_ms = comparison.committed_ms.max(committed_ms);
+            }
+        }
+        for source in source.into_values() {
+            comparison.add(INVALID_OFFSET, INVALID_OFFSET, source);
         }
     }
-    Ok(())
+    Ok(comparison)
 }
 
-/// Removes the partitions for which the same values were copied at or after `fresh_ms`.
+/// Removes the partitions for which the same values were copied at or after `fresh_ms`, and those for which a client has
+/// committed the copied offset again, because its metadata is newer.
 pub(crate) fn remove_unchanged(offsets: &Offsets, fresh_ms: i64, request: &mut Request) {
     let Some(committed) = offsets.group(&request.group_id) else { return };
     for topic in &mut request.topics {
@@ -43,11 +106,12 @@ pub(crate) fn remove_unchanged(offsets: &Offsets, fresh_ms: i64, request: &mut R
         let topic_id = topic.topic_id;
         topic.partitions.retain(|new| {
             existing.get(&new.partition_index).is_none_or(|old| {
-                old.commit_timestamp_ms < fresh_ms
-                    || old.topic_id != topic_id
-                    || old.offset != new.committed_offset
+                let is_outdated = old.commit_timestamp_ms < fresh_ms
                     || old.leader_epoch != new.committed_leader_epoch
-                    || Some(&old.metadata) != new.committed_metadata.as_ref()
+                    || Some(&old.metadata) != new.committed_metadata.as_ref();
+                !old.is_for(topic_id)
+                    || old.last_copy != new.committed_offset
+                    || (old.is_copied && is_outdated)
             })
         });
     }

@@ -26,6 +26,11 @@ pub enum StateRequest {
         state_epoch: i32,
         start_offset: i64,
     },
+    /// Like `Initialize`, for a start offset that a mirror has copied from another cluster.
+    Copy {
+        state_epoch: i32,
+        start_offset: i64,
+    },
     /// Reads the full state for a new partition leader.
     Read {
         leader_epoch: i32,
@@ -54,9 +59,10 @@ impl StateRequest {
         match self {
             StateRequest::Read { .. } => StateResponse::State(Err(error)),
             StateRequest::Summarize => StateResponse::Summary(Err(error)),
-            StateRequest::Initialize { .. } | StateRequest::Write { .. } | StateRequest::Delete => {
-                StateResponse::Done(Err(error))
-            }
+            StateRequest::Initialize { .. }
+            | StateRequest::Copy { .. }
+            | StateRequest::Write { .. }
+            | StateRequest::Delete => StateResponse::Done(Err(error)),
         }
     }
 }
@@ -72,6 +78,8 @@ pub struct StateSummary {
     pub start_offset: i64,
     /// The number of completed records after the start offset, or -1 if unknown.
     pub complete_count: i32,
+    /// The start offset of the last [`StateRequest::Copy`], or -1.
+    pub last_copy: i64,
 }
 
 /// The outcome of one event of the share coordinator.

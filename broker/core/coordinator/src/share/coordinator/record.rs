@@ -53,6 +53,8 @@ pub struct ShareSnapshot {
     pub written_epoch: i32,
     pub start_offset: i64,
     pub complete_count: i32,
+    /// The start offset that a mirror has last copied, or -1.
+    pub last_copy: i64,
     pub created_ms: i64,
     pub written_ms: i64,
     pub records: PersistedRanges,
@@ -71,6 +73,7 @@ impl ShareSnapshot {
             written_epoch: -1,
             start_offset,
             complete_count: 0,
+            last_copy: -1,
             created_ms: now_ms,
             written_ms: now_ms,
             records: OffsetRanges::default(),
@@ -156,6 +159,7 @@ fn value_of(snapshot: &ShareSnapshot) -> Value {
         barnabas_leader_index,
         barnabas_leader_sequence,
         barnabas_written_epoch: snapshot.written_epoch,
+        barnabas_last_copy: snapshot.last_copy,
     })
 }
 
@@ -165,6 +169,7 @@ fn snapshot_of(value: &ShareSnapshotValue) -> ShareSnapshot {
     snapshot.snapshot_epoch = value.snapshot_epoch;
     snapshot.leader_epoch = value.leader_epoch;
     snapshot.written_epoch = value.barnabas_written_epoch;
+    snapshot.last_copy = value.barnabas_last_copy;
     snapshot.written_ms = value.write_timestamp;
     snapshot.group_stamp = Stamp::decode(value.barnabas_group_index, value.barnabas_group_sequence);
     snapshot.leader_stamp =

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
 use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
@@ -11,10 +10,12 @@ use protocol_codec::messages::offset_commit::{
 use crate::group::GroupConfig;
 use crate::group::event::{Event, GroupResponse, Now, Token};
 use crate::group::machine::GroupMachine;
+use crate::group::offsets::copy::CopyMode;
 use crate::group::record::GroupRecord;
 use crate::runtime::StateMachine;
 
-const MOVED: Result<usize, ErrorCode> = Err(ErrorCode::IllegalGeneration);
+const MOVED: Result<usize, &str> = Err("moved");
+const DIVERGED: Result<usize, &str> = Err("diverged");
 
 fn machine() -> GroupMachine {
     GroupMachine::new(Arc::new(GroupConfig::default()))
@@ -31,14 +32,16 @@ fn request(committed_offset: i64) -> Request {
 }
 
 /// Returns the number of records that were written.
-fn copy(machine: &mut GroupMachine, ms: i64, offset: i64) -> Result<usize, ErrorCode> {
-    let event = Event::CopyOffsets { token: Token(1), force: false, request: request(offset) };
+fn copy(machine: &mut GroupMachine, ms: i64, offset: i64) -> Result<usize, &'static str> {
+    let mode = CopyMode::Sync;
+    let event = Event::CopyOffsets { token: Token(1), mode, request: request(offset) };
     let out = machine.handle(Now::exact(ms, ms), event);
-    let GroupResponse::OffsetCommit(response) = &out.replies[0].1 else { panic!("not a commit") };
-    match response.topics[0].partitions.first().map_or(0, |partition| partition.error_code) {
-        0 => Ok(out.records.len()),
-        code => Err(ErrorCode::from_code(code).unwrap()),
+    let GroupResponse::Copied(Ok(comparison)) = &out.replies[0].1 else { panic!("not a copy") };
+    if !comparison.is_in_use() {
+        return Ok(out.records.len());
     }
+    assert!(out.records.is_empty());
+    if comparison.has_source_progress { DIVERGED } else { MOVED }
 }
 
 fn commit(machine: &mut GroupMachine, ms: i64, offset: i64) {
@@ -59,21 +62,29 @@ fn last_member_leaves(machine: &mut GroupMachine, ms: i64) {
 }
 
 #[test]
-fn changes_are_copied_until_a_client_commits() {
+fn changes_are_copied_until_a_client_makes_progress() {
     let mut machine = machine();
     assert_eq!(copy(&mut machine, 200, 5), Ok(1));
     assert_eq!(copy(&mut machine, 201, 5), Ok(0));
     assert_eq!(copy(&mut machine, 202, 3), Ok(1));
-    commit(&mut machine, 203, 3);
-    assert_eq!(copy(&mut machine, 204, 9), MOVED);
+    // A rewind is progress too.
+    for offset in [4, 0, 20] {
+        commit(&mut machine, 203, offset);
+        assert_eq!(copy(&mut machine, 204, 3), MOVED);
+        assert_eq!(copy(&mut machine, 205, 9), DIVERGED);
+    }
+    assert_eq!(copy(&mut machine, 206, 20), Ok(1));
+    assert_eq!(copy(&mut machine, 207, 21), Ok(1));
 }
 
 #[test]
-fn a_member_that_committed_nothing_ends_the_copying() {
+fn a_member_that_made_no_progress_does_not_end_the_copying() {
     let mut machine = machine();
     assert_eq!(copy(&mut machine, 200, 5), Ok(1));
+    commit(&mut machine, 250, 5);
     last_member_leaves(&mut machine, 300);
-    assert_eq!(copy(&mut machine, 400, 9), MOVED);
+    assert_eq!(copy(&mut machine, 350, 5), Ok(0));
+    assert_eq!(copy(&mut machine, 400, 9), Ok(1));
 }
 
 #[test]
@@ -83,8 +94,9 @@ fn a_failback_replaces_old_offsets_and_keeps_them_from_expiring() {
         let mut machine = machine();
         commit(&mut machine, 50, 9);
         last_member_leaves(&mut machine, empty_ms);
-        assert_eq!(copy(&mut machine, 90, 5), MOVED);
-        let rewind = Event::CopyOffsets { token: Token(1), force: true, request: request(9) };
+        assert_eq!(copy(&mut machine, 90, 5), DIVERGED);
+        let rewind =
+            Event::CopyOffsets { token: Token(1), mode: CopyMode::Force, request: request(9) };
         machine.handle(Now::exact(100, 100), rewind);
         assert_eq!(copy(&mut machine, 200, 5), Ok(1));
         let later_ms = 2 * machine.config.offsets_retention_ms;

@@ -154,6 +154,7 @@ fn show_response(reply: &GroupResponse) -> String {
         GroupResponse::OffsetCommit(_)
         | GroupResponse::OffsetFetch(_)
         | GroupResponse::OffsetDelete(_) => show_offsets(reply),
+        GroupResponse::Copied(result) => format!("{result:?}"),
         GroupResponse::Unverified(_) => "needs verification".to_owned(),
         // Share groups are tested in `share/tests.rs`.
         GroupResponse::ShareHeartbeat(_)

@@ -1,0 +1,104 @@
+//! Copies the configs that are set on the source's groups. It removes none.
+
+use std::sync::Arc;
+
+use broker_client::cluster::{Cluster, SendTo, check};
+use broker_config::describe::ConfigSource;
+use controller::MetadataImage;
+use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
+use controller::image::configs::{ConfigResource, ConfigResourceType};
+use protocol_codec::messages::describe_configs::{
+    DescribeConfigsResource, DescribeConfigsResult, Request,
+};
+
+use crate::context::{Context, message};
+
+/// Limits the size of a response and of a metadata log entry.
+const GROUPS_PER_REQUEST: usize = 200;
+
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// Copies the configs of `groups`, and returns whether any differed. With `validate_only`, it changes nothing.
+///
+/// # Errors
+/// The first reason why the configs of a group are not copied. Those of the other groups may have been.
+pub(super) async fn sync(
+    context: &Context,
+    mirror: &str,
+    source: &Cluster,
+    groups: &[&str],
+    validate_only: bool,
+) -> Result<bool, String> {
+    let mut errors = Vec::new();
+    let mut has_changes = false;
+    for chunk in groups.chunks(GROUPS_PER_REQUEST) {
+        let mut request = Request::default();
+        request.resources.extend(chunk.iter().map(|name| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Group.code(),
+            resource_name: (*name).into(),
+            configuration_keys: None,
+        }));
+        let response = source.send(SendTo::Any, &request).await;
+        let response =
+            response.map_err(|error| format!("cannot read the source's group configs: {error}"))?;
+        let mut changes = Vec::new();
+        for result in response.results.iter().filter(|it| chunk.contains(&&*it.resource_name)) {
+            match change(&context.node.image(), mirror, result) {
+                Ok(change) => changes.extend(change),
+                Err(cause) => errors.push((result.resource_name.to_string(), cause)),
+            }
+        }
+        if changes.is_empty() {
+            continue;
+        }
+        has_changes = true;
+        let results = context.node.controller.submit(AlterConfigs { changes, validate_only }).await;
+        for altered in results.map_err(|error| format!("cannot set group configs: {error}"))? {
+            if let Err(error) = altered.result {
+                errors.push((altered.resource.name.to_string(), message(error)));
+            }
+        }
+    }
+    match errors.first() {
+        Some((group, cause)) => {
+            Err(format!("the configs of group {group} are not copied: {cause}"))
+        }
+        None => Ok(has_changes),
+    }
+}
+
+/// Returns the change that gives a group the source's configs, or `None` if it has them.
+fn change(
+    image: &MetadataImage,
+    mirror: &str,
+    result: &DescribeConfigsResult,
+) -> Result<Option<ConfigChange>, String> {
+    check(result.error_code, result.error_message.as_deref()).map_err(|error| {
+        format!("{error}; grant the mirror's user DescribeConfigs on the group")
+    })?;
+    let resource = ConfigResource::new(ConfigResourceType::Group, &*result.resource_name);
+    let mut operations = Vec::new();
+    for config in &result.configs {
+        let name: &str = &config.name;
+        let Some(value) = config.value.as_deref() else { continue };
+        if config.config_source != ConfigSource::Group.wire_id()
+            || image.configs.value(&resource, name).is_some_and(|local| &**local == value)
+        {
+            continue;
+        }
+        // Otherwise the source could make this cluster write to any topic.
+        if name == DEAD_LETTER_TOPIC && !value.is_empty() {
+            let topic = image.topics.by_name(value).and_then(|it| image.mirrors.topic(&it.id));
+            if topic.is_none_or(|topic| &*topic.mirror != mirror) {
+                return Err(format!(
+                    "its dead-letter topic {value} is not part of the mirror; mirror that topic, or set {name} here"
+                ));
+            }
+        }
+        operations.push((Arc::from(name), ConfigOperation::Set(Some(Arc::from(value)))));
+    }
+    if operations.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(ConfigChange { resource, operations: ConfigOperations::Incremental(operations) }))
+}
