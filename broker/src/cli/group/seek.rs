@@ -1,6 +1,6 @@
 //! `barnabas group seek`: resets the offsets of an inactive group.
 
-use broker_admin::groups;
+use broker_admin::groups::{self, GroupKind};
 use broker_admin::offsets;
 use broker_admin::offsets::{OffsetSpec, Offsets};
 use broker_client::cluster::Cluster;
@@ -21,9 +21,12 @@ use crate::cli::zone::{ZoneArgs, now_ms};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SeekArgs {
-    /// The group, which does not have to exist yet. A new consumer group starts at these offsets, while a new share
-    /// group starts according to share.auto.offset.reset.
+    /// The group, which does not have to exist yet.
     group: String,
+    /// Create a share group if the group does not exist [default: if it has share.* configs, or --to-group is a share
+    /// group].
+    #[arg(long)]
+    share: bool,
     /// New position: start, end, an offset, a time such as 2026-12-17T10:00 (UTC) or -10m, or +N or -N records relative
     /// to the committed offset.
     #[arg(
@@ -67,14 +70,25 @@ impl SeekArgs {
             .map(|to| position::parse_past(to, &self.zone, now_ms()))
             .transpose()?;
         self.cluster.run(async |cluster| {
-            let group = require_inactive(&cluster, &self.group).await?;
+            let mut group = require_inactive(&cluster, &self.group).await?;
             let committed = groups::committed(&cluster, &group).await?;
+            groups::infer_kind(&cluster, &mut group).await;
+            if self.share && *group.kind.get_or_insert(GroupKind::Share) != GroupKind::Share {
+                return Err(Failure::new(format!(
+                    "group {} exists and is not a share group; delete it first with barnabas group delete",
+                    self.group
+                )));
+            }
             let offsets = match &to {
                 Some(to) => {
                     let partitions = self.partitions(&cluster, &committed).await?;
                     to.find(&cluster, &partitions, &committed).await?
                 }
-                None => self.source_offsets(&cluster).await?,
+                None => {
+                    let (kind, offsets) = self.source_offsets(&cluster).await?;
+                    group.kind = group.kind.or(kind);
+                    offsets
+                }
             };
             let partitions: Vec<TopicPartition> = offsets.keys().cloned().collect();
             let ends = offsets::find(&cluster, &partitions, OffsetSpec::End).await?;
@@ -88,8 +102,11 @@ impl SeekArgs {
         })
     }
 
-    /// Returns the selected offsets of the group that `--to-group` names.
-    async fn source_offsets(&self, cluster: &Cluster) -> Result<Offsets, Failure> {
+    /// Returns the type and the selected offsets of the group that `--to-group` names.
+    async fn source_offsets(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<(Option<GroupKind>, Offsets), Failure> {
         let name = self.to_group.as_deref().unwrap_or_default();
         let source = groups::describe(cluster, name).await?;
         let mut offsets = groups::committed(cluster, &source).await?;
@@ -103,7 +120,7 @@ impl SeekArgs {
                  each group"
             )));
         }
-        Ok(offsets)
+        Ok((source.kind, offsets))
     }
 
     async fn partitions(

@@ -19,7 +19,7 @@ use protocol_codec::{ErrorCode, StrBytes, TopicPartition};
 use serde::Serialize;
 
 pub use self::available::{lag_available, list_available};
-pub use self::changes::{commit, delete, delete_offsets};
+pub use self::changes::{commit, delete, delete_offsets, infer_kind};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
 pub use self::leader_lag::LeaderLags;
 

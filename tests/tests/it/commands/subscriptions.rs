@@ -134,3 +134,23 @@ fn a_share_group_member_acknowledges_only_printed_records() {
     }
     broker.stop();
 }
+
+#[test]
+fn seeking_creates_a_share_group_where_one_is_meant() {
+    let node = Node::new()
+        .with("offsets.topic.num.partitions", "1")
+        .with("share.coordinator.state.topic.num.partitions", "1");
+    let _broker = node.start();
+    let bootstrap = &node.bootstrap();
+    produce(bootstrap, "jobs", "a b c");
+    let _ = run_cli(bootstrap, "config set --group configured share.delivery.count.limit=3").ok();
+    let seek = |args: &str| run_cli(bootstrap, &format!("group seek {args} --topic jobs --yes"));
+    for args in ["configured --to 1", "copy --to-group configured", "flag --to 1 --share"] {
+        let _ = seek(args).ok();
+    }
+    for group in ["configured", "copy", "flag"] {
+        assert_eq!(consume(bootstrap, &format!("jobs --share-group {group} -n 2")), "b c");
+    }
+    let _ = seek("plain --to 1").ok();
+    assert!(seek("plain --to 1 --share").failed().contains("is not a share group"));
+}

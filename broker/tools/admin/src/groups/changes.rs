@@ -14,8 +14,25 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::{GroupDescription, GroupKind, committed, share, with_group_context};
+use crate::configs::{self, ConfigTarget, ConfigValueSource};
 use crate::grouping::by_topic;
 use crate::offsets::Offsets;
+
+/// Marks a group that does not exist yet as a share group if a `share.*` config is set for it. [`commit`] would otherwise
+/// create a classic group, which no share consumer can join. Configs that the user may not describe are ignored.
+pub async fn infer_kind(cluster: &Cluster, group: &mut GroupDescription) {
+    if group.kind.is_some() {
+        return;
+    }
+    let target = ConfigTarget::Group(group.group.clone());
+    let configs = configs::describe(cluster, &target).await.unwrap_or_default();
+    if configs
+        .iter()
+        .any(|it| it.source == ConfigValueSource::Group && it.name.starts_with("share."))
+    {
+        group.kind = Some(GroupKind::Share);
+    }
+}
 
 /// Sets the offsets from which an inactive group resumes.
 ///

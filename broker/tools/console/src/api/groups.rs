@@ -184,8 +184,9 @@ pub(super) async fn reset_offsets(
     Json(request): Json<ResetOffsetsRequest>,
 ) -> Result<Json<Vec<OffsetChange>>, ApiError> {
     let position = position(&request.to, Clock::new().wall_ms())?;
-    let described = describe_inactive(&user, &request.group).await?;
+    let mut described = describe_inactive(&user, &request.group).await?;
     let committed = groups::committed(&cluster, &described).await?;
+    groups::infer_kind(&cluster, &mut described).await;
     let selected =
         selection::partitions(&cluster, request.topic.as_deref(), &request.partitions).await?;
     let partitions = selected.unwrap_or_else(|| committed.keys().cloned().collect());
