@@ -1,6 +1,8 @@
 //! `barnabas mirror`: copies the topics of another cluster, and makes them writable.
 
 mod cutover;
+mod observed;
+mod readiness;
 mod settings;
 mod text;
 mod transfer;
@@ -18,6 +20,7 @@ use node_common::shell;
 use tokio::time::{Instant, sleep};
 
 use self::cutover::{ChangeArgs, PromoteArgs, UnfenceArgs};
+use self::readiness::ReadinessArgs;
 use self::settings::SettingsArgs;
 use self::text::Description;
 use self::transfer::{ReturnArgs, TransferArgs};
@@ -54,6 +57,10 @@ pub(super) enum MirrorCommand {
     Describe(DescribeArgs),
     /// Wait until a mirror has caught up with the records and the committed offsets of its source.
     Wait(WaitArgs),
+    /// Show the producers and the groups that are active in each cluster.
+    ///
+    /// The exit code is 3 if a client is left on the source, or if that cannot be ruled out.
+    Readiness(ReadinessArgs),
     /// Pause a mirror. Its topics stay read-only.
     Pause(Target),
     /// Resume a paused mirror.
@@ -180,6 +187,7 @@ impl MirrorCommand {
             | Self::Create(define) => &define.target.cluster,
             Self::Describe(DescribeArgs { target, .. })
             | Self::Wait(WaitArgs { target, .. })
+            | Self::Readiness(ReadinessArgs { target, .. })
             | Self::Promote(PromoteArgs { target, .. })
             | Self::Unfence(UnfenceArgs { target, .. })
             | Self::Failover(ChangeArgs { target, .. })
@@ -217,6 +225,7 @@ impl MirrorCommand {
             }
             Self::Describe(args) => args.describe(cluster).await,
             Self::Wait(args) => args.wait(cluster).await,
+            Self::Readiness(args) => args.show(cluster).await,
             Self::Pause(target) | Self::Resume(target) => {
                 let is_paused = matches!(self, Self::Pause(_));
                 let request = MirrorRequest::SetPaused { mirror: target.name.clone(), is_paused };

@@ -6,6 +6,7 @@ mod cutover;
 mod ecosystem;
 mod groups;
 mod promotion;
+mod readiness;
 mod schemas;
 mod security;
 mod timestamps;

@@ -17,6 +17,7 @@
 //! | `cutover.rs` | beginning a promotion, a failover or a failback |
 //! | `rewind.rs` | preparing groups and transactions for a failback |
 //! | `transfer.rs` | the brokers' part of a repair or a return |
+//! | `writes.rs` | observing the producers of both clusters |
 //! | `check.rs` | the dry run |
 //! | `sync.rs` | the tasks that one broker runs for each mirror |
 //! | `api.rs` | the permissions of the Mirror API |
@@ -44,6 +45,7 @@ mod submit;
 mod sync;
 mod topics;
 mod transfer;
+mod writes;
 
 pub use api::MirrorApi;
 pub use context::{CreateTopic, ShareStore};

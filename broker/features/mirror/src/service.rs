@@ -30,7 +30,7 @@ use crate::context::{Context, CreateTopic, LocalPeer, LocalTopic, ShareStore, me
 use crate::fetcher::Fetchers;
 use crate::source::Sources;
 use crate::sync::{MirrorSync, is_cut_over, syncing_broker};
-use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics, transfer};
+use crate::{acls, check, cutover, definition, fence, offsets, rewind, topics, transfer, writes};
 
 /// How long a request waits for the source's new topics.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -173,6 +173,12 @@ impl Mirroring {
                 let sync = self.tasks.lock().running.get(mirror.as_str()).map(|it| it.0.clone());
                 encode_body(&sync.map(|sync| sync.status()))
             }
+            PeerRequest::Writes { mirror } => {
+                encode_body(&writes::read::samples(&self.context, &mirror))
+            }
+            PeerRequest::TransactionalIds(ids) => {
+                encode_body(&writes::read::transactional_ids(&self.context, ids).await?)
+            }
             PeerRequest::PlanTruncations { topics } => {
                 encode_body(&cutover::plan_truncations(&self.context, &topics).await?)
             }
@@ -276,6 +282,7 @@ impl Mirroring {
                 topic: local.name().to_owned(),
                 state,
                 failure,
+                is_forced: local.mirrored.is_forced,
                 partition_count: local.topic.partition_count(),
                 partitions: partitions.unwrap_or_default(),
                 cutover: cutover::points(&image, local.topic.id),

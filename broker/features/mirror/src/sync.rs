@@ -22,6 +22,7 @@ use crate::context::{Context, LocalTopic, message};
 use crate::offsets::{self, OffsetSync};
 use crate::promotion::SourceEnds;
 use crate::source::Source;
+use crate::writes::WriteWatcher;
 use crate::{acls, fence, topics};
 
 /// The interval for committed offsets and end offsets.
@@ -61,6 +62,7 @@ pub(crate) struct MirrorSync {
     offsets: tokio::sync::Mutex<OffsetSync>,
     status: Mutex<SyncStatus>,
     topics_synced: Mutex<Option<Instant>>,
+    writes: WriteWatcher,
 }
 
 impl MirrorSync {
@@ -72,6 +74,7 @@ impl MirrorSync {
             source_cluster_id: mirror.source_cluster_id.clone(),
             offsets: Default::default(),
             topics_synced: Mutex::new(None),
+            writes: WriteWatcher::default(),
         }
     }
 
@@ -83,13 +86,14 @@ impl MirrorSync {
     pub(crate) fn status(&self) -> SyncStatus {
         let age = self.topics_synced.lock().map(|at| at.elapsed());
         let topics_age_ms = age.and_then(|age| u64::try_from(age.as_millis()).ok());
-        SyncStatus { topics_age_ms, ..self.status.lock().clone() }
+        SyncStatus { topics_age_ms, writes: self.writes.status(), ..self.status.lock().clone() }
     }
 
     /// Runs until it is aborted, starting when the metadata entry `index` is published.
     pub(crate) async fn run(self: Arc<Self>, index: u64) {
         if self.context.node.controller.wait_for_applied(index).await.is_ok() {
-            tokio::join!(self.sync_metadata(), self.sync_offsets(), self.watch_source());
+            let writes = Box::pin(self.writes.run(&self.context, &self.name, self.open()));
+            tokio::join!(self.sync_metadata(), self.sync_offsets(), self.watch_source(), writes);
         }
     }
 
@@ -124,6 +128,7 @@ impl MirrorSync {
     }
 
     async fn metadata_round(&self, mirror: &Mirror, source: &Cluster) -> Result<(), String> {
+        let began = Instant::now();
         let is_active = || !is_cut_over(&self.context.node.image(), &self.name);
         let (mut acls, mut report) = (None, topics::Report::default());
         if mirror.syncs_acls && is_active() {
@@ -133,7 +138,7 @@ impl MirrorSync {
         if is_active() {
             report = topics::sync(&self.context, mirror, source).await.map_err(message)?;
         }
-        *self.topics_synced.lock() = Some(Instant::now());
+        *self.topics_synced.lock() = Some(began);
         let mut status = self.status.lock();
         for (topic, reason) in &report.errors {
             if !status.topic_errors.contains_key(topic) {

@@ -34,6 +34,18 @@ impl SourceTopics {
         Ok(Self(topics))
     }
 
+    /// Returns the names of the topics that `mirror` selects.
+    pub(crate) fn selected(&self, mirror: &Mirror) -> Result<Vec<&str>, ApiError> {
+        let matcher = Matcher::new(&mirror.topics.include, &mirror.topics.exclude)?;
+        let mut names = Vec::new();
+        for (name, topic) in &self.0 {
+            if !topic.is_internal && matcher.matches_topic(name) {
+                names.push(name.as_str());
+            }
+        }
+        Ok(names)
+    }
+
     /// Returns a topic if it still has the ID `id`. [`Uuid::ZERO`] matches any ID.
     pub(crate) fn get(&self, name: &str, id: Uuid) -> Result<&MetadataResponseTopic, String> {
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
@@ -188,11 +200,7 @@ fn candidates<'a>(
             add(local.name(), source, Some(local));
         }
     }
-    let matcher = Matcher::new(&mirror.topics.include, &mirror.topics.exclude)?;
-    for (name, topic) in &listed.0 {
-        if topic.is_internal || !matcher.matches_topic(name) {
-            continue;
-        }
+    for name in listed.selected(mirror)? {
         let source = match image.topics.by_name(name).map(|it| image.mirrors.topic(&it.id)) {
             None => listed.get(name, Uuid::ZERO),
             Some(Some(mirrored)) if mirrored.mirror == mirror.name => continue,

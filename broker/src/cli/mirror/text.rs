@@ -29,17 +29,17 @@ pub(super) struct Description {
     shows_partitions: bool,
 }
 
-fn rendered(rows: &[Row]) -> String {
+pub(super) fn rendered(rows: &[Row]) -> String {
     let mut out = String::new();
     table(&mut out, rows);
     out
 }
 
-fn or_unknown(value: Option<impl ToString>) -> String {
+pub(super) fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "unknown".to_owned(), |value| value.to_string())
 }
 
-fn or_dash(text: String) -> String {
+pub(super) fn or_dash(text: String) -> String {
     if text.is_empty() { "-".to_owned() } else { text }
 }
 
@@ -47,7 +47,7 @@ fn rate(bytes_per_second: u64) -> String {
     format!("{}/s", size(bytes_per_second))
 }
 
-fn labelled(style: Style, label: &str, message: &str) -> String {
+pub(super) fn labelled(style: Style, label: &str, message: &str) -> String {
     format!("{}: {}\n", style.paint(label), terminal::escape(message))
 }
 
@@ -78,7 +78,8 @@ impl Printable for Vec<Summary> {
         for summary in self {
             let status = match summary.problems.len() {
                 0 if summary.is_paused => Style::Warning.paint("paused"),
-                0 => Style::Good.paint("ok"),
+                0 if summary.has_caught_up(i64::MAX) => Style::Good.paint("ok"),
+                0 => Style::Warning.paint("unknown"),
                 count => Style::Bad.paint(counted(count, "problem")),
             };
             let topics = &summary.topics;

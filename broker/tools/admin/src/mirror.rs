@@ -1,6 +1,7 @@
 //! Manages mirrors, and summarizes their status for the CLI, the web console and `doctor`.
 
 mod group_problems;
+mod readiness;
 mod summary;
 pub mod transfer;
 
@@ -10,6 +11,7 @@ use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus};
 use protocol_codec::ErrorCode;
 use serde::de::DeserializeOwned;
 
+pub use self::readiness::{GroupUse, IDLE_DEFAULT_MS, Location, Readiness, TopicSide, TopicUse};
 pub use self::summary::{Progress, Summary, TopicSummary};
 
 /// Sends a request once, and returns the body that [`MirrorRequest`] documents for it.

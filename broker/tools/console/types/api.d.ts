@@ -229,12 +229,50 @@ declare namespace Api {
     partition_count: number;
   }
 
+  type MirrorLocation = "both" | "source" | "unknown" | "idle" | "destination";
+
+  interface MirrorWrites {
+    last_write_ms: number | null;
+    producers: string[];
+  }
+
+  interface MirrorTopicUse {
+    topic: string;
+    location: MirrorLocation;
+    source: MirrorWrites;
+    destination: MirrorWrites;
+  }
+
+  interface MirrorGroupActivity {
+    has_members: boolean;
+    commit_age_ms: number | null;
+  }
+
+  interface MirrorGroup {
+    group: string;
+    location: MirrorLocation;
+    state: "synced" | "moved" | "behind" | "unknown" | "diverged";
+    reason: string | null;
+    is_left_behind: boolean;
+    source: MirrorGroupActivity;
+    destination: MirrorGroupActivity;
+  }
+
+  interface MirrorReadiness {
+    is_ready: boolean;
+    idle_ms: number;
+    obstacles: string[];
+    topics: MirrorTopicUse[];
+    groups: MirrorGroup[];
+  }
+
   interface Mirror extends MirrorProgress {
     mirror: string;
     source_cluster_id: string;
     is_paused: boolean;
     topics: MirrorTopic[];
     groups: number | null;
+    readiness: MirrorReadiness;
     problems: string[];
     notes: string[];
   }

@@ -111,6 +111,10 @@ fn console_shows_a_mirror_and_the_loss_of_its_source() {
 
     let mut browser = Browser::open(&format!("http://{http}/#/cluster/mirrors"));
     browser.run("await having('main td', 'orders'); await having('main td', 'mirroring');");
+    let _ = run_cli(&new.bootstrap(), "mirror wait kafka").ok();
+    let _ = produce(&old.bootstrap(), &[], "1\n").ok();
+    let _ = run_cli(&old.bootstrap(), "consume orders --group billing --from start").ok();
+    browser.run("await having('main .tiles', 'In use'); await having('main td', 'billing');");
     old.kill();
     run_cli_until(&new.bootstrap(), "mirror describe kafka", "not synced");
     browser.run(

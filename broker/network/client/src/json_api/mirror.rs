@@ -3,6 +3,7 @@
 pub mod check;
 pub mod groups;
 pub mod transfer;
+pub mod writes;
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::groups::{AclsStatus, FailbackTopic, GroupCommit, OffsetsStatus};
 use self::transfer::{Direction, TopicStep};
+use self::writes::WritesStatus;
 use super::JsonRequest;
 
 /// The body of a Mirror request. `Describe`, `CompareGroup` and `Cutovers` need Describe on the cluster, `Peer` needs
@@ -80,6 +82,10 @@ pub enum PeerRequest {
     Progress { mirror: String },
     /// Returns the [`SyncStatus`], or `null` if the broker does not sync the mirror.
     SyncStatus { mirror: String },
+    /// Returns a [`writes::PartitionSample`] for each partition of a writable topic that the broker leads.
+    Writes { mirror: String },
+    /// Returns the producer ID and the transactional ID of each of these producers that the broker coordinates.
+    TransactionalIds(Vec<i64>),
     /// Returns the topic name and the [`Truncation`] for each partition of these topics that the broker leads, given their
     /// cutover points. The range of a truncation can be empty.
     PlanTruncations { topics: BTreeMap<String, Vec<PartitionCutover>> },
@@ -141,7 +147,7 @@ pub struct MirrorStatus {
 pub struct SyncStatus {
     /// The broker that runs the tasks.
     pub broker: i32,
-    /// The time since the topics were last synced, or `None` before the first sync.
+    /// The time since the last successful sync of the topics began, or `None` before the first sync.
     pub topics_age_ms: Option<u64>,
     /// The reason why the last sync of the topics failed.
     pub error: Option<String>,
@@ -158,6 +164,7 @@ pub struct SyncStatus {
     pub offsets: OffsetsStatus,
     /// `None` if ACLs are not being synced.
     pub acls: Option<AclsStatus>,
+    pub writes: WritesStatus,
 }
 
 /// The state of a mirror topic. Only a stopped topic is writable.
@@ -184,6 +191,8 @@ pub struct TopicStatus {
     pub state: TopicState,
     /// The reason for [`TopicState::Failed`].
     pub failure: Option<String>,
+    /// Whether a failover, as opposed to a promotion, has stopped the topic.
+    pub is_forced: bool,
     pub partition_count: i32,
     /// Ordered by index. It lacks partitions whose leader is unavailable, and is empty for a stopped topic.
     pub partitions: Vec<PartitionProgress>,

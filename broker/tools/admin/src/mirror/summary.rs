@@ -10,6 +10,9 @@ use serde::Serialize;
 use super::group_problems;
 use crate::names::abbreviate;
 
+/// An older observation of the source is ignored. The syncing broker pauses for at most 20 s between two.
+pub(super) const OBSERVATION_AGE_MAX_MS: u64 = 60_000;
+
 /// The state of a mirror, without the details of its partitions.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Summary {
@@ -53,15 +56,11 @@ pub struct Progress {
 }
 
 impl Progress {
-    fn of(topics: &[TopicStatus], is_paused: bool) -> Self {
+    pub(super) fn of(status: &MirrorStatus, topics: &[TopicStatus]) -> Self {
         let mut total = Self { lag: Some(0), ..Self::default() };
         for topic in topics.iter().filter(|topic| !topic.state.is_cut_over()) {
-            if is_paused || !is_fetching(topic) || lacks_leaders(topic) {
-                total.lag = None;
-            }
+            total.lag = total.lag.zip(lag(status, topic)).map(|(sum, lag)| sum.saturating_add(lag));
             for partition in &topic.partitions {
-                let lag = partition.lag().filter(|_| partition.error.is_none());
-                total.lag = total.lag.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
                 total.lag_bytes = total.lag_bytes.saturating_add(partition.lag_bytes);
                 total.bytes_per_second =
                     total.bytes_per_second.saturating_add(partition.bytes_per_second);
@@ -70,6 +69,24 @@ impl Progress {
         let remaining_ms = total.lag_bytes.saturating_mul(1000).checked_div(total.bytes_per_second);
         Self { remaining_ms: remaining_ms.filter(|_| total.lag > Some(0)), ..total }
     }
+}
+
+/// A fetcher knows the source's end offset only from its last response, which is old while a rate limit or a quota holds
+/// it back. The lag therefore also considers the end offsets that the syncing broker has read.
+fn lag(status: &MirrorStatus, topic: &TopicStatus) -> Option<i64> {
+    if status.is_paused || !is_fetching(topic) || lacks_leaders(topic) {
+        return None;
+    }
+    let mut fetched = 0_i64;
+    let mut copied = 0_i64;
+    for partition in &topic.partitions {
+        fetched = fetched.saturating_add(partition.lag().filter(|_| partition.error.is_none())?);
+        copied = copied.saturating_add(partition.high_watermark);
+    }
+    let writes = &status.sync.as_ref()?.writes;
+    let observed = writes.source.get(&topic.topic).filter(|it| it.error.is_none())?;
+    let is_current = writes.age_ms? <= OBSERVATION_AGE_MAX_MS;
+    is_current.then(|| fetched.max(observed.offsets.saturating_sub(copied)))
 }
 
 fn is_fetching(topic: &TopicStatus) -> bool {
@@ -87,13 +104,13 @@ impl Summary {
             topic: topic.topic.clone(),
             state: topic.state,
             partition_count: topic.partition_count,
-            progress: Progress::of(slice::from_ref(topic), status.is_paused),
+            progress: Progress::of(status, slice::from_ref(topic)),
         });
         let mut summary = Self {
             mirror: status.mirror.clone(),
             source_cluster_id: status.source_cluster_id.clone(),
             is_paused: status.is_paused,
-            progress: Progress::of(&status.topics, status.is_paused),
+            progress: Progress::of(status, &status.topics),
             topics: topics.collect(),
             problems: topic_problems(status),
             ..Self::default()
@@ -263,6 +280,7 @@ fn topic_problems(status: &MirrorStatus) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use broker_client::json_api::mirror::PartitionProgress;
+    use broker_client::json_api::mirror::writes::{Writes, WritesStatus};
 
     use super::*;
 
@@ -280,9 +298,11 @@ mod tests {
             }],
             ..Default::default()
         };
+        let source = ["a", "b"].map(|name| (name.to_owned(), Writes::default())).into();
+        let writes = WritesStatus { age_ms: Some(0), source, ..Default::default() };
         MirrorStatus {
             mirror: "old".to_owned(),
-            sync: Some(SyncStatus { topics_age_ms: Some(0), ..Default::default() }),
+            sync: Some(SyncStatus { topics_age_ms: Some(0), writes, ..Default::default() }),
             topics: vec![topic("a"), topic("b")],
             ..Default::default()
         }
@@ -297,11 +317,20 @@ mod tests {
     }
 
     #[test]
+    fn the_lag_includes_records_that_no_fetch_has_seen() {
+        let mut status = status();
+        status.sync.as_mut().unwrap().writes.source.get_mut("a").unwrap().offsets = 1000;
+        assert_eq!(Summary::of(&status).progress.lag, Some(920));
+    }
+
+    #[test]
     fn incomplete_or_stale_status_has_not_caught_up() {
-        let changes: [fn(&mut MirrorStatus); 8] = [
+        let changes: [fn(&mut MirrorStatus); 10] = [
             |status| status.is_paused = true,
             |status| status.sync = None,
             |status| status.sync = Some(SyncStatus::default()),
+            |status| status.sync.as_mut().unwrap().writes.age_ms = Some(u64::MAX),
+            |status| status.sync.as_mut().unwrap().writes.source.clear(),
             |status| status.topics.clear(),
             |status| status.topics[0].partition_count = 2,
             |status| status.topics[0].state = TopicState::Failed,

@@ -1,7 +1,7 @@
-//! `GET /api/mirrors`: the lag, the remaining time and the problems of each mirror.
+//! `GET /api/mirrors`: the lag, the remaining time, the problems and the clients of each mirror.
 
 use axum::Json;
-use broker_admin::mirror::{self, Summary};
+use broker_admin::mirror::{self, IDLE_DEFAULT_MS, Readiness, Summary};
 use broker_security::Operation;
 use serde::Serialize;
 
@@ -11,11 +11,22 @@ use crate::user::ConsoleUser;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Mirrors {
-    mirrors: Vec<Summary>,
+    mirrors: Vec<Mirror>,
+}
+
+#[derive(Debug, Serialize)]
+struct Mirror {
+    #[serde(flatten)]
+    summary: Summary,
+    readiness: Readiness,
 }
 
 pub(super) async fn list(user: ConsoleUser) -> Result<Json<Mirrors>, ApiError> {
     let mirrors = mirror::list(&user.cluster).await;
     let mirrors = mirrors.map_err(on_cluster(&user, Operation::Describe))?;
-    Ok(Json(Mirrors { mirrors: mirrors.iter().map(Summary::of).collect() }))
+    let mirrors = mirrors.iter().map(|status| Mirror {
+        summary: Summary::of(status),
+        readiness: Readiness::of(status, IDLE_DEFAULT_MS, &|_| true),
+    });
+    Ok(Json(Mirrors { mirrors: mirrors.collect() }))
 }
