@@ -14,7 +14,7 @@ use crate::error::{ApiError, ControllerError};
 pub use crate::features::balancer::{Balance, BalancerChange, MoveChange};
 pub use crate::features::mirror::commands::{
     ChangeMirrors, MirrorChange, MirrorReport, MirrorTopicChange, NewMirrorTopic,
-    TruncatePartition, TruncateTopic,
+    TruncatePartition, TruncateTopic, ValidateMirrors,
 };
 pub use crate::features::restore::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
 pub use crate::features::tier::{
@@ -177,7 +177,8 @@ commands! {
         UnfenceBroker,
         UnregisterBroker,
         UnregisterController,
-        UpdateFeatures;
+        UpdateFeatures,
+        ValidateMirrors;
     // These commands need more than the image, so the Raft node or the handle executes them.
     handled:
         CallBalancer => String, Flags::CLIENT;

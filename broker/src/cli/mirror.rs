@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use broker_admin::mirror::{self, Summary};
 use broker_client::cluster::Cluster;
-use broker_client::json_api::mirror::check::CheckReport;
+use broker_client::json_api::mirror::check::{CheckReport, Severity};
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Settings, TopicState};
 use clap::{Args, Subcommand};
 use node_common::shell;
@@ -45,7 +45,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) enum MirrorCommand {
     /// Report the size, duration and obstacles of a migration, without changing anything.
     ///
-    /// The exit code is 3 if a problem would block the migration.
+    /// The exit code is 3 if a problem would block the migration, or if something could not be checked.
     Check(CheckArgs),
     /// Create a mirror, which starts to copy the selected topics and groups.
     Create(DefineArgs),
@@ -293,12 +293,16 @@ impl CheckArgs {
         let request = MirrorRequest::Check { mirror: self.define.target.name.clone(), settings };
         let report: CheckReport = mirror::call(cluster, &request).await?;
         self.output.show(&report)?;
-        if report.has_blockers() {
-            let message =
-                "the migration is blocked; fix the listed problems, or exclude their topics";
-            return Err(Failure::of_kind(FailureKind::Unhealthy, message));
-        }
-        Ok(())
+        let message = match report.severity() {
+            Some(Severity::Blocker) => {
+                "the migration is blocked; fix the listed problems, or exclude their topics"
+            }
+            Some(Severity::Unknown) => {
+                "the check is incomplete; fix or verify the items that are listed as unknown"
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::of_kind(FailureKind::Unhealthy, message))
     }
 }
 

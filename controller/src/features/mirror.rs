@@ -7,7 +7,7 @@ use std::sync::Arc;
 use node_common::internal_topics::is_coordinator_topic;
 use protocol_codec::{ErrorCode, LeaderEpoch, Uuid};
 
-use self::commands::{ChangeMirrors, MirrorChange, NewMirrorTopic};
+use self::commands::{ChangeMirrors, MirrorChange, NewMirrorTopic, ValidateMirrors};
 use super::restore;
 use crate::acl::AclBinding;
 use crate::config_rules::ConfigRules;
@@ -58,25 +58,44 @@ impl Decide for ChangeMirrors {
 
     /// Returns one result per change. A failed change writes no record.
     fn decide(&self, Decision { image, context, out, .. }: Decision<'_>) -> Self::Outcome {
-        let Self(changes) = self;
-        let mut image = image.clone();
-        let mut random = SeededRandom::new(context.seed);
-        let mut results = Vec::with_capacity(changes.len());
-        for change in changes {
-            let decision =
-                ChangeDecision { image: &image, context, random: &mut random, out: Vec::new() };
-            let records = decision.records(change);
-            results.push(records.and_then(|records| {
-                // A record that contradicts the image also fails the proposal, so no partial change is committed.
-                let replayed = records.iter().try_for_each(|record| image.replay(record));
-                out.extend(records);
-                replayed.map_err(|error| {
-                    ApiError::new(ErrorCode::UnknownServerError, error.to_string())
-                })
-            }));
-        }
-        results
+        decide_changes(&self.0, image, context, out)
     }
+}
+
+impl Decide for ValidateMirrors {
+    type Outcome = Vec<Result<(), ApiError>>;
+
+    fn flags(&self) -> Flags {
+        Flags::INTERNAL
+    }
+
+    fn decide(&self, Decision { image, context, .. }: Decision<'_>) -> Self::Outcome {
+        decide_changes(&self.0, image, context, &mut Vec::new())
+    }
+}
+
+fn decide_changes(
+    changes: &[MirrorChange],
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    out: &mut Vec<MetadataRecord>,
+) -> Vec<Result<(), ApiError>> {
+    let mut image = image.clone();
+    let mut random = SeededRandom::new(context.seed);
+    let mut results = Vec::with_capacity(changes.len());
+    for change in changes {
+        let decision =
+            ChangeDecision { image: &image, context, random: &mut random, out: Vec::new() };
+        let records = decision.records(change);
+        results.push(records.and_then(|records| {
+            // A record that contradicts the image also fails the proposal, so no partial change is committed.
+            let replayed = records.iter().try_for_each(|record| image.replay(record));
+            out.extend(records);
+            replayed
+                .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))
+        }));
+    }
+    results
 }
 
 impl ChangeDecision<'_> {

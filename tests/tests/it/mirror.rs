@@ -1,6 +1,7 @@
 //! Cluster mirroring between two Barnabas clusters. `tiered/mirror.rs` has the tests with tiered storage.
 
 mod bad_input;
+mod check;
 mod copying;
 mod cutover;
 mod ecosystem;

@@ -1,37 +1,47 @@
 //! The dry run before a migration. It changes neither cluster, so it never sends FindCoordinator, which can create the
 //! source's offsets topic. A step that fails becomes a finding, and the other steps continue.
 
+mod brokers;
 mod clients;
+mod defaults;
 mod findings;
 mod volume;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_client::cluster::{self, Cluster, ClusterError, SendTo};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::mirror::Settings;
 use broker_client::json_api::mirror::check::CheckReport;
 use broker_client::json_api::mirror::check::FindingKind::{
     Config, Conflict, Feature, Permission, Source,
 };
-use broker_config::BrokerConfig;
-use controller::config_rules::ConfigMap;
+use broker_replication::error_mapping::ToErrorCode as _;
+use controller::ApiError;
+use controller::command::{MirrorChange, ValidateMirrors};
 use controller::features::mirror::image::Mirror;
-use controller::{ApiError, MetadataImage};
 use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::metadata::{self, MetadataResponseTopic};
 use protocol_codec::topic_partition::is_legal_topic_name;
 
+pub(crate) use self::brokers::check_this_broker;
 use self::findings::Findings;
-use crate::context::{Context, source_error};
+use crate::context::{Context, message, source_error};
 use crate::selection::Matcher;
-use crate::{configs, definition};
+use crate::{configs, definition, topics};
 
 /// The bit of the Read operation in `topic_authorized_operations` (KIP-430).
 const READ_BIT: i32 = 1 << 3;
 
+/// The bits of Write and AlterConfigs, which a source fence needs.
+const FENCE_BITS: i32 = (1 << 4) | (1 << 11);
+
 /// The value of that field if the source does not report it.
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
+
+/// The number of distinct reasons for which topics are listed. Many reasons contain the name of their topic.
+const REASONS_MAX: usize = 20;
 
 /// A name that only an ACL for all topics covers.
 const PROBE_TOPIC: &str = "barnabas-mirror-check";
@@ -49,11 +59,12 @@ pub(crate) async fn check(
     let group_matcher = Matcher::new(&settings.groups.include, &settings.groups.exclude)?;
     let (image, config) = (context.node.image(), Arc::clone(&*context.node.config()));
     let base = Mirror { name: name.into(), ..Default::default() };
-    let overrides = definition::apply(base, settings.clone(), &config)?.config_overrides;
+    let mut mirror = definition::apply(base, settings.clone(), &config)?;
     let cluster_id = image.mirrors.get(name).map(|mirror| &*mirror.source_cluster_id);
     let source = context.sources.open(name, cluster_id).cluster().await;
     let source = source.map_err(|error| ApiError::invalid(error.to_string()))?;
-    definition::check_source(&image, &source.id().unwrap_or_default())?;
+    mirror.source_cluster_id = source.id().unwrap_or_default().into();
+    definition::check_source(&image, &mirror.source_cluster_id)?;
 
     let mut findings = Findings::default();
     let mut topics = list_topics(&source).await.map_err(source_error)?;
@@ -69,24 +80,21 @@ pub(crate) async fn check(
                       name, such as 'orders|payments' or 'test-.*'";
         findings.warning(Source, advice, "");
     }
-    let brokers = image.brokers.iter().filter(|it| image.brokers.accepts_replicas(it.id)).count();
-    if let Some(factor) = settings.replication_factor
-        && usize::from(factor.unsigned_abs()) > brokers
-    {
-        let advice = format!(
-            "the replication factor is {factor}, but only {brokers} broker(s) of this cluster accept replicas; \
-             lower --replicas, or add brokers"
-        );
-        findings.blocker(Config, &advice, "");
-    }
     for topic in &topics {
-        check_topic(&image, name, topic, &mut findings);
+        check_topic(topic, &mut findings);
     }
     let result = check_hidden_topics(&source, settings, &mut findings).await;
     findings.or_incomplete("the visibility of topics", result);
-    let result = check_configs(&source, &topics, &overrides, &config, &mut findings).await;
+    let result = check_tiering(&source, &topics, &mut findings).await;
     findings.or_incomplete("the topic configs", result);
-    let groups = clients::check_groups(&source, &group_matcher, &mut findings).await;
+    if let Err(error) = validate(context, mirror, &source, &topics, &mut findings).await {
+        let text = format!("cannot validate the topics: {}; repeat the check", message(error));
+        findings.unknown(Conflict, &text, "");
+    }
+    brokers::compare(context, name, &source, &mut findings).await;
+    let names: Vec<&str> = topics.iter().map(name_of).collect();
+    let groups =
+        clients::check_groups(context, name, &source, &group_matcher, &names, &mut findings).await;
     clients::check_access(&source, &image, &config, settings.sync_acls, &mut findings).await;
     let volume = volume::measure(&source, &topics, settings.bytes_per_second, &mut findings).await;
     Ok(CheckReport {
@@ -112,15 +120,10 @@ async fn list_topics(source: &Cluster) -> Result<Vec<MetadataResponseTopic>, Clu
     Ok(source.send(SendTo::Any, &request).await?.topics)
 }
 
-fn check_topic(
-    image: &MetadataImage,
-    mirror: &str,
-    topic: &MetadataResponseTopic,
-    findings: &mut Findings,
-) {
+fn check_topic(topic: &MetadataResponseTopic, findings: &mut Findings) {
     let name = name_of(topic);
     if topic.topic_authorized_operations == OPERATIONS_UNKNOWN {
-        findings.warning(
+        findings.unknown(
             Permission,
             "the source does not report permissions; verify Read on these topics",
             name,
@@ -131,13 +134,9 @@ fn check_topic(
             "the mirror's user lacks a permission; grant Read on these topics",
             name,
         );
-    }
-    if let Err(error) = cluster::check(topic.error_code, None) {
-        findings.blocker(
-            Source,
-            &format!("the source reports an error ({error}) for these topics"),
-            name,
-        );
+    } else if topic.topic_authorized_operations & FENCE_BITS != FENCE_BITS {
+        let advice = "to use promote --fence, grant the mirror's user AlterConfigs and Write on these topics";
+        findings.note(Permission, advice, name);
     }
     if topic.partitions.iter().any(|partition| partition.leader_id < 0) {
         findings.blocker(
@@ -146,15 +145,64 @@ fn check_topic(
             name,
         );
     }
-    let conflicts = match image.topics.by_name(name) {
-        Some(local) => image.mirrors.topic(&local.id).is_none_or(|state| *state.mirror != *mirror),
-        None => image.topics.colliding(name).is_some(),
-    };
-    if conflicts {
-        let advice = "a topic with the same name already exists in this cluster; \
-                      delete, exclude or fail back these topics";
-        findings.blocker(Conflict, advice, name);
+}
+
+/// Plans the first sync of the mirror, and lets the controller decide it without applying it.
+async fn validate(
+    context: &Context,
+    mirror: Mirror,
+    source: &Cluster,
+    listed: &[MetadataResponseTopic],
+    findings: &mut Findings,
+) -> Result<(), ApiError> {
+    let (planned, mut report) = topics::plan(context, &mirror, source).await?;
+    for (key, reason) in &report.skipped_configs {
+        findings.warning(Config, &format!("the topic config {key} is not copied: {reason}"), "");
     }
+    let expected = context.node.image().mirrors.get(&mirror.name).cloned();
+    if expected.is_some() {
+        let advice = "the mirror already exists; change its settings with barnabas mirror alter";
+        findings.note(Conflict, advice, "");
+    }
+    let mut names = vec![String::new()];
+    let mut changes = vec![MirrorChange::SetMirror { expected, mirror: Arc::new(mirror) }];
+    for (name, change) in planned {
+        if let MirrorChange::CreateTopic(new) = &change
+            && let Ok(index) = listed.binary_search_by(|topic| name_of(topic).cmp(name.as_str()))
+            && let Some(topic) = listed.get(index)
+        {
+            let factor = usize::from(new.replication_factor.unsigned_abs());
+            if topic.partitions.iter().all(|it| it.replica_nodes.len() > factor) {
+                let advice = format!(
+                    "the copies get only {factor} replica(s), fewer than on the source; add brokers or \
+                     raise --replicas for these topics"
+                );
+                findings.warning(Config, &advice, &name);
+            }
+        }
+        names.push(name);
+        changes.push(change);
+    }
+    // The limits apply to the sum of all topics, so one command has them all.
+    let results = context.node.controller.submit(ValidateMirrors(changes)).await;
+    let results = results.map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
+    for (name, result) in names.into_iter().zip(results) {
+        report.errors.extend(result.err().map(|error| (name, message(error))));
+    }
+    let mut reasons = BTreeSet::new();
+    for (topic, reason) in &report.errors {
+        if reasons.len() < REASONS_MAX {
+            reasons.insert(reason);
+        }
+        let text = if reasons.contains(reason) {
+            format!("{}; fix that, or exclude these topics", reason.trim_end_matches('.'))
+        } else {
+            "more topics cannot be mirrored; fix the listed problems, and repeat the check for these"
+                .to_owned()
+        };
+        findings.blocker(Conflict, &text, topic);
+    }
+    Ok(())
 }
 
 /// The source omits the topics that the user may not describe, but denies a request that names one.
@@ -175,7 +223,7 @@ async fn check_hidden_topics(
             PROBE_TOPIC if is_denied => {
                 let advice = "the mirror's user may not see all topics; verify that the list of topics is \
                               complete, or grant Describe on all topics";
-                findings.warning(Permission, advice, "");
+                findings.unknown(Permission, advice, "");
             }
             name if is_denied => {
                 let advice = "the mirror's user lacks a permission; grant Read and DescribeConfigs on these topics";
@@ -190,44 +238,17 @@ async fn check_hidden_topics(
     Ok(())
 }
 
-async fn check_configs(
+async fn check_tiering(
     source: &Cluster,
     topics: &[MetadataResponseTopic],
-    overrides: &ConfigMap,
-    broker: &BrokerConfig,
     findings: &mut Findings,
 ) -> Result<(), ClusterError> {
     let names: Vec<&str> = topics.iter().map(name_of).collect();
-    let described = configs::describe(source, &names).await?;
-    for (topic, result) in &described {
-        match result {
-            Ok(values) => {
-                if values.iter().any(|it| it.name == "remote.storage.enable" && it.value == "true")
-                {
-                    let text =
-                        "the size and the duration exclude the remote data of these tiered topics";
-                    findings.warning(Feature, text, topic);
-                }
-                for (key, reason) in configs::translate(values, overrides, broker).skipped {
-                    findings.warning(
-                        Config,
-                        &format!("{key} is not copied ({reason}) for these topics"),
-                        topic,
-                    );
-                }
-            }
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-                let advice =
-                    "the mirror's user lacks a permission; grant DescribeConfigs on these topics";
-                findings.blocker(Permission, advice, topic);
-            }
-            Err(error) => {
-                findings.blocker(
-                    Config,
-                    &format!("cannot read the configs ({error}) of these topics"),
-                    topic,
-                );
-            }
+    for (topic, result) in &configs::describe(source, &names).await? {
+        let mut values = result.iter().flatten();
+        if values.any(|it| it.name == "remote.storage.enable" && it.value == "true") {
+            let text = "the size and the duration exclude the remote data of these tiered topics";
+            findings.warning(Feature, text, topic);
         }
     }
     Ok(())
@@ -239,9 +260,12 @@ mod tests {
 
     #[test]
     fn reports_a_missing_read_permission_and_an_offline_partition() {
-        for (operations, leader_id, expected) in
-            [(READ_BIT, 1, None), (1 << 8, 1, Some(Permission)), (READ_BIT, -1, Some(Source))]
-        {
+        for (operations, leader_id, expected) in [
+            (READ_BIT | FENCE_BITS, 1, None),
+            (READ_BIT, 1, Some(Permission)),
+            (FENCE_BITS, 1, Some(Permission)),
+            (READ_BIT | FENCE_BITS, -1, Some(Source)),
+        ] {
             let topic = MetadataResponseTopic {
                 name: Some("orders".into()),
                 topic_authorized_operations: operations,
@@ -252,7 +276,7 @@ mod tests {
                 ..Default::default()
             };
             let mut findings = Findings::default();
-            check_topic(&MetadataImage::default(), "old", &topic, &mut findings);
+            check_topic(&topic, &mut findings);
             assert_eq!(findings.finish().pop().map(|finding| finding.kind), expected);
         }
     }

@@ -18,16 +18,25 @@ use protocol_codec::messages::describe_configs::{
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
 /// Applications rely on these configs, so the source's default is copied if it differs from this cluster's.
-const INHERITED_KEYS: [&str; 6] = [
+const INHERITED_KEYS: [&str; 9] = [
     "delete.retention.ms",
     "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
     "max.message.bytes",
+    TIMESTAMP_LIMITS[0],
+    TIMESTAMP_LIMITS[1],
     "message.timestamp.type",
     "min.compaction.lag.ms",
     MIN_ISR,
 ];
 
 const MIN_ISR: &str = "min.insync.replicas";
+
+/// These configs replace [`TIMESTAMP_DIFFERENCE`] since Kafka 3.6 (KIP-937).
+pub(crate) const TIMESTAMP_LIMITS: [&str; 2] =
+    ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
+
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
 /// Limits a response to about 500 KB.
 const TOPICS_PER_REQUEST: usize = 200;
@@ -69,6 +78,17 @@ pub(crate) async fn describe(source: &Cluster, topics: &[&str]) -> Result<Descri
     Ok(described)
 }
 
+/// Returns the effective value of one of the [`TIMESTAMP_LIMITS`]. As in Kafka 3, the old config applies unless the new
+/// one sets a limit.
+pub(crate) fn timestamp_limit(
+    name: &str,
+    value_of: &dyn Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let own = value_of(name);
+    let limit = own.clone().filter(|it| it.parse::<i64>() != Ok(i64::MAX));
+    limit.or_else(|| value_of(TIMESTAMP_DIFFERENCE)).or(own)
+}
+
 fn read(result: &DescribeConfigsResult) -> Result<Vec<SourceConfig>, ClusterError> {
     check(result.error_code, result.error_message.as_deref())?;
     let mut configs = Vec::new();
@@ -76,10 +96,22 @@ fn read(result: &DescribeConfigsResult) -> Result<Vec<SourceConfig>, ClusterErro
         let name: &str = &config.name;
         let is_explicit = config.config_source == ConfigSource::Topic.wire_id();
         if let Some(value) = &config.value
+            && name != TIMESTAMP_DIFFERENCE
             && (is_explicit || RETENTION_KEYS.contains(&name) || INHERITED_KEYS.contains(&name))
         {
             let (name, value) = (name.to_owned(), value.to_string());
             configs.push(SourceConfig { name, value, is_explicit });
+        }
+    }
+    let value_of = |name: &str| {
+        let config = result.configs.iter().find(|config| *config.name == *name)?;
+        config.value.as_deref().map(str::to_owned)
+    };
+    for name in TIMESTAMP_LIMITS {
+        let Some(value) = timestamp_limit(name, &value_of) else { continue };
+        match configs.iter_mut().find(|config| config.name == name) {
+            Some(config) => config.value = value,
+            None => configs.push(SourceConfig { name: name.to_owned(), value, is_explicit: false }),
         }
     }
     if configs.iter().all(|config| config.name != "retention.ms") {

@@ -4,7 +4,7 @@
 //! them to the group coordinators. A coordinator writes only what has changed, and never replaces the progress of a group in
 //! this cluster. A round therefore does not depend on the writes of earlier ones, and any broker can take over.
 
-mod configs;
+pub(crate) mod configs;
 mod read;
 mod round;
 pub(crate) mod share;
@@ -105,7 +105,7 @@ impl OffsetSync {
         let round = Round::run(context, &mirror, source, scope, &mut self.known).await;
         if is_final || self.configs_due.is_none_or(|due| due <= Instant::now()) {
             let groups = groups_with_configs(&round);
-            let result = configs::sync(context, &mirror.name, source, &groups, false).await;
+            let result = configs::sync(context, &mirror.name, source, &groups, &[], false).await;
             self.status.config_error = result.err();
             let count = u32::try_from(groups.len()).unwrap_or(u32::MAX);
             let interval = CONFIGS_INTERVAL + CONFIGS_INTERVAL_PER_GROUP * count;
@@ -240,7 +240,7 @@ async fn compare(context: &Context, mirror: &Mirror, group: &str) -> Option<Grou
         return Some(unknown(error));
     }
     let groups = groups_with_configs(&round);
-    let configs = configs::sync(context, &mirror.name, &source, &groups, true).await;
+    let configs = configs::sync(context, &mirror.name, &source, &groups, &[], true).await;
     let mut report = round.reports.remove(group)?;
     match configs {
         Ok(true) => {

@@ -173,6 +173,9 @@ impl Mirroring {
                 let sync = self.tasks.lock().running.get(mirror.as_str()).map(|it| it.0.clone());
                 encode_body(&sync.map(|sync| sync.status()))
             }
+            PeerRequest::CheckSource { mirror, cluster_id } => {
+                encode_body(&check::check_this_broker(&self.context, &mirror, &cluster_id).await?)
+            }
             PeerRequest::Writes { mirror } => {
                 encode_body(&writes::read::samples(&self.context, &mirror))
             }

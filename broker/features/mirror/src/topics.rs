@@ -101,12 +101,12 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// Syncs the topics of a mirror once. It submits nothing if nothing has changed.
-pub(crate) async fn sync(
+/// Returns the changes that a sync would submit, each with the name of its topic.
+pub(crate) async fn plan(
     context: &Context,
     mirror: &Mirror,
     source: &Cluster,
-) -> Result<Report, ApiError> {
+) -> Result<(Vec<(String, MirrorChange)>, Report), ApiError> {
     let listed = SourceTopics::read(source, None).await?;
     let image = context.node.image();
     let mut report = Report::default();
@@ -126,7 +126,7 @@ pub(crate) async fn sync(
         }
     }
     if planned.is_empty() {
-        return Ok(report);
+        return Ok((Vec::new(), report));
     }
     // Configs are read by name. The retention of a topic that was just recreated must not delete the old records.
     let current = SourceTopics::read(source, None).await?;
@@ -146,24 +146,35 @@ pub(crate) async fn sync(
             is_valid
         });
     }
-    if planned.iter().any(|(_, topic, _)| topic.local.is_none())
+    // A schedule topic needs the partitions of its target.
+    planned.order_by_key(|(is_schedule, ..)| *is_schedule);
+    let named = planned.into_iter().map(|(_, topic, change)| (topic.name.to_owned(), change));
+    Ok((named.collect(), report))
+}
+
+/// Syncs the topics of a mirror once. It submits nothing if nothing has changed.
+pub(crate) async fn sync(
+    context: &Context,
+    mirror: &Mirror,
+    source: &Cluster,
+) -> Result<Report, ApiError> {
+    let (mut planned, mut report) = plan(context, mirror, source).await?;
+    let is_new = |change: &MirrorChange| matches!(change, MirrorChange::CreateTopic(_));
+    if planned.iter().any(|(_, change)| is_new(change))
         && let Some(reason) = protect_new_topics(context, mirror, source).await
     {
-        for (_, topic, _) in planned.extract_if(.., |(_, topic, _)| topic.local.is_none()) {
-            report.errors.insert(topic.name.to_owned(), reason.clone());
+        for (name, _) in planned.extract_if(.., |(_, change)| is_new(change)) {
+            report.errors.insert(name, reason.clone());
         }
     }
     if context.node.image().mirrors.get(&mirror.name).is_none_or(|it| **it != *mirror) {
         return Ok(report);
     }
-    // A schedule topic needs the partitions of its target.
-    planned.order_by_key(|(is_schedule, ..)| *is_schedule);
-    let (names, changes): (Vec<&str>, Vec<MirrorChange>) =
-        planned.into_iter().map(|(_, topic, change)| (topic.name, change)).unzip();
+    let (names, changes): (Vec<String>, Vec<MirrorChange>) = planned.into_iter().unzip();
     let results = context.submit(changes).await?;
     for (name, result) in names.into_iter().zip(results) {
         if let Err(error) = result {
-            report.errors.insert(name.to_owned(), message(error));
+            report.errors.insert(name, message(error));
         }
     }
     Ok(report)

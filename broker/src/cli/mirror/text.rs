@@ -228,13 +228,16 @@ impl Printable for CheckReport {
         let mut out = format!("{}\n{}\n", rendered(&rows), rendered(&totals));
         out.extend(self.findings.iter().map(|finding| match finding.severity {
             Severity::Blocker => labelled(Style::Bad, "problem", &finding.message),
+            Severity::Unknown => labelled(Style::Warning, "unknown", &finding.message),
             Severity::Warning => labelled(Style::Warning, "warning", &finding.message),
             Severity::Note => labelled(Style::Heading, "note", &finding.message),
         }));
-        if !self.has_blockers() {
-            out += &Style::Good.paint("Nothing blocks the migration.");
-            out.push('\n');
-        }
-        out
+        let conclusion = match self.severity() {
+            Some(Severity::Blocker | Severity::Unknown) => return out,
+            Some(Severity::Warning) => Style::Warning
+                .paint("The topics can be copied. Review the warnings before clients move."),
+            Some(Severity::Note) | None => Style::Good.paint("Nothing blocks the migration."),
+        };
+        format!("{out}{conclusion}\n")
     }
 }

@@ -15,6 +15,10 @@ use crate::features::mirror::image::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChangeMirrors(pub Vec<MirrorChange>);
 
+/// Returns the results that [`ChangeMirrors`] would have, and changes nothing.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ValidateMirrors(pub Vec<MirrorChange>);
+
 /// A change to the metadata of cluster mirroring. The changes of one command are decided in order and fail
 /// independently. Repeating a change has no effect and succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,6 +29,7 @@ pub(super) fn outcome(outcome: &AnyOutcome) -> String {
         | AnyOutcome::DescribeQuorum(_)
         | AnyOutcome::ForgetDeletedTopic(())
         | AnyOutcome::Restore(_)
+        | AnyOutcome::ValidateMirrors(_)
         | AnyOutcome::SetBucketOwner(_) => {}
         AnyOutcome::Balance(results) => {
             results.iter().for_each(|result| line(&mut out, "balancer", result, |()| ok()));

@@ -56,7 +56,12 @@ fn a_read_only_user_suffices_and_its_password_rotates_without_leaking() {
     assert_contains(&report, "Read");
     assert_contains(&report, "DescribeConfigs");
     grant(&pair, "--operation Read --operation DescribeConfigs --topic *");
-    seen.extend([report, pair.mirror.run("create"), copy_record(&pair, 1)]);
+    let incomplete = pair.mirror.try_run("check").failed();
+    assert_contains(
+        &incomplete,
+        "unknown: the check is incomplete; grant Describe and DescribeConfigs",
+    );
+    seen.extend([report, incomplete, pair.mirror.run("create"), copy_record(&pair, 1)]);
 
     run_as(&admin, &pair.source, "user password copier", "hunter2-second\n");
     pair.source.restart();

@@ -1,37 +1,50 @@
-//! Checks the state on which the source's clients depend: groups, users, ACLs, quotas and broker configs.
+//! Checks the state on which the source's clients depend: groups, users, ACLs and quotas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use broker_client::json_api::mirror::check::FindingKind::{Config, Feature, Permission, User};
 use broker_config::BrokerConfig;
-use broker_config::describe::ConfigSource;
-use broker_config::settings::broker_key;
-use broker_config::table::Support;
 use controller::MetadataImage;
-use controller::image::configs::ConfigResourceType;
+use controller::image::client_quotas::{QuotaEntity, Quotas};
+use node_common::sort::OrderBy as _;
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{
-    describe_client_quotas, describe_configs, describe_groups, list_groups,
-};
+use protocol_codec::messages::{describe_client_quotas, describe_groups, list_groups};
 
 use super::findings::Findings;
-use crate::acls;
+use crate::context::Context;
 use crate::selection::Matcher;
+use crate::{acls, offsets};
 
 /// Limits the size of a DescribeGroups response, which lists all members.
 const GROUPS_PER_REQUEST: usize = 200;
 
-/// Returns the number of groups whose offsets the mirror would copy.
+/// Returns the number of groups whose offsets the mirror would copy. `topics` are the selected ones.
 pub(super) async fn check_groups(
+    context: &Context,
+    mirror: &str,
     source: &Cluster,
     matcher: &Matcher,
+    topics: &[&str],
     findings: &mut Findings,
 ) -> usize {
-    let mut count = 0;
+    let mut groups = Vec::new();
     for broker in source.brokers() {
         let result = check_groups_of(source, broker, matcher, findings).await;
-        count += findings.or_incomplete::<usize>("the groups", result);
+        groups.append(&mut findings.or_incomplete("the groups", result));
     }
-    count
+    // Classic groups have no configs.
+    let names: Vec<&str> = groups
+        .iter()
+        .filter(|group| !["", "classic"].contains(&group.group_type.to_lowercase().as_str()))
+        .map(|group| &*group.group_id)
+        .collect();
+    if let Err(reason) = offsets::configs::sync(context, mirror, source, &names, topics, true).await
+    {
+        findings.blocker(Config, &reason, "");
+    }
+    groups.len()
 }
 
 async fn check_groups_of(
@@ -39,20 +52,11 @@ async fn check_groups_of(
     broker: i32,
     matcher: &Matcher,
     findings: &mut Findings,
-) -> Result<usize, ClusterError> {
+) -> Result<Vec<list_groups::ListedGroup>, ClusterError> {
     let mut listed = source.send(SendTo::Broker(broker), &list_groups::Request::default()).await?;
     check(listed.error_code, None)?;
     listed.groups.retain(|group| matcher.matches(&group.group_id));
-    let mut groups = Vec::new();
-    for group in listed.groups {
-        if &*group.protocol_type == "share" {
-            let advice = "the state of share groups is not copied; \
-                          set the start offsets of these groups after the cutover";
-            findings.warning(Feature, advice, &group.group_id);
-        } else {
-            groups.push(group.group_id);
-        }
-    }
+    let groups: Vec<_> = listed.groups.iter().map(|group| group.group_id.clone()).collect();
     for chunk in groups.chunks(GROUPS_PER_REQUEST) {
         let request = describe_groups::Request { groups: chunk.to_vec(), ..Default::default() };
         for group in source.send(SendTo::Broker(broker), &request).await?.groups {
@@ -62,10 +66,10 @@ async fn check_groups_of(
             }
         }
     }
-    Ok(groups.len())
+    Ok(listed.groups)
 }
 
-/// Reports the users, ACLs, quotas and broker configs that this cluster would lack.
+/// Reports the users, ACLs and quotas that this cluster would lack.
 pub(super) async fn check_access(
     source: &Cluster,
     image: &MetadataImage,
@@ -88,16 +92,25 @@ pub(super) async fn check_access(
             "",
         );
     }
-    check_acls(source, syncs_acls, findings).await;
-    let result = check_quotas(source, findings).await;
+    check_acls(source, image, config.authorizer.is_some(), syncs_acls, findings).await;
+    let result = check_quotas(source, image, findings).await;
     findings.or_incomplete("the quotas", result);
-    let result = check_broker_configs(source, findings).await;
-    findings.or_incomplete("the broker configs", result);
 }
 
-async fn check_acls(source: &Cluster, syncs_acls: bool, findings: &mut Findings) {
+async fn check_acls(
+    source: &Cluster,
+    image: &MetadataImage,
+    enforces_acls: bool,
+    syncs_acls: bool,
+    findings: &mut Findings,
+) {
     let result = acls::source_acls(source).await;
     match (result.as_ref().err().and_then(ClusterError::code), syncs_acls) {
+        (Some(ErrorCode::SecurityDisabled), false) if enforces_acls => {
+            let advice = "only this cluster enforces ACLs; grant the applications their permissions \
+                          with barnabas acl add";
+            findings.warning(Feature, advice, "");
+        }
         (Some(ErrorCode::SecurityDisabled), false) => {}
         (Some(ErrorCode::SecurityDisabled), true) => {
             findings.blocker(Feature, "the source has no authorizer; omit --acls", "");
@@ -112,10 +125,19 @@ async fn check_acls(source: &Cluster, syncs_acls: bool, findings: &mut Findings)
         (Some(ErrorCode::ClusterAuthorizationFailed), false) => {
             // Without this permission, ListGroups silently omits the groups that the user may not describe.
             let advice = "the mirror's user sees no ACLs and may not see all groups; grant Describe on the cluster";
-            findings.warning(Permission, advice, "");
+            findings.unknown(Permission, advice, "");
         }
         _ => {
-            if !findings.or_incomplete("the ACLs", result).is_empty() && !syncs_acls {
+            let acls = findings.or_incomplete("the ACLs", result);
+            for acl in acls.iter().filter(|_| syncs_acls) {
+                if let Err(error) = acl.validate(image) {
+                    let advice = format!(
+                        "an ACL cannot be copied ({error}); correct or remove it on the source for these principals"
+                    );
+                    findings.blocker(Feature, &advice, &acl.principal);
+                }
+            }
+            if !acls.is_empty() && !syncs_acls {
                 findings.warning(
                     Feature,
                     "the source's ACLs are not copied; add --acls to copy them",
@@ -126,51 +148,41 @@ async fn check_acls(source: &Cluster, syncs_acls: bool, findings: &mut Findings)
     }
 }
 
-async fn check_quotas(source: &Cluster, findings: &mut Findings) -> Result<(), ClusterError> {
+/// Reports the entities whose quotas differ between the clusters.
+async fn check_quotas(
+    source: &Cluster,
+    image: &MetadataImage,
+    findings: &mut Findings,
+) -> Result<(), ClusterError> {
     let response = source.send(SendTo::Any, &describe_client_quotas::Request::default()).await?;
     check(response.error_code, response.error_message.as_deref())?;
-    if response.entries.is_some_and(|entries| !entries.is_empty()) {
-        findings.warning(
-            Feature,
-            "the source's client quotas are not copied; set them with barnabas quota set",
-            "",
-        );
+    let mut ours: BTreeMap<&QuotaEntity, &Quotas> = image.client_quotas.iter().collect();
+    for entry in response.entries.unwrap_or_default() {
+        let mut entity = QuotaEntity::new();
+        for part in &entry.entity {
+            entity
+                .push((Arc::from(&*part.entity_type), part.entity_name.as_deref().map(Arc::from)));
+        }
+        entity.order_by(Ord::cmp);
+        let theirs: Quotas =
+            entry.values.iter().map(|it| (Arc::<str>::from(&*it.key), it.value)).collect();
+        if ours.remove(&entity) != Some(&theirs) {
+            let advice = "quotas are not copied; use barnabas quota list on the source and barnabas \
+                          quota set here for these clients";
+            findings.warning(Feature, advice, &entity_name(&entity));
+        }
+    }
+    for entity in ours.into_keys() {
+        let advice = "only this cluster has quotas for some clients; raise them, or run barnabas \
+                      quota remove for these clients";
+        findings.warning(Feature, advice, &entity_name(entity));
     }
     Ok(())
 }
 
-/// Reports the explicit configs of one broker that have no effect in Barnabas. It never reports a value.
-async fn check_broker_configs(
-    source: &Cluster,
-    findings: &mut Findings,
-) -> Result<(), ClusterError> {
-    let Some(broker) = source.brokers().pop() else { return Ok(()) };
-    let resources = vec![describe_configs::DescribeConfigsResource {
-        resource_type: ConfigResourceType::Broker.code(),
-        resource_name: broker.to_string().as_str().into(),
-        configuration_keys: None,
-    }];
-    let request = describe_configs::Request { resources, ..Default::default() };
-    for mut result in source.send(SendTo::Broker(broker), &request).await?.results {
-        check(result.error_code, result.error_message.as_deref())?;
-        result.configs.retain(|config| config.config_source != ConfigSource::Default.wire_id());
-        for config in result.configs {
-            match broker_key(&config.name).map(|key| key.support) {
-                Some(Support::Implemented) => {}
-                Some(Support::Rejected) => {
-                    let advice = "Barnabas cannot load Java plugins; \
-                                  run barnabas config check on a file with these broker configs";
-                    findings.warning(Config, advice, &config.name);
-                }
-                Some(Support::NotApplicable) | None => {
-                    findings.note(
-                        Config,
-                        "these broker configs have no effect in Barnabas",
-                        &config.name,
-                    );
-                }
-            }
-        }
-    }
-    Ok(())
+fn entity_name(entity: &QuotaEntity) -> String {
+    let parts = entity.iter();
+    let parts =
+        parts.map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("<default>")));
+    parts.collect::<Vec<_>>().join(" ")
 }

@@ -18,6 +18,10 @@ impl Findings {
         self.add(Severity::Blocker, kind, text, name);
     }
 
+    pub(super) fn unknown(&mut self, kind: FindingKind, text: &str, name: &str) {
+        self.add(Severity::Unknown, kind, text, name);
+    }
+
     pub(super) fn warning(&mut self, kind: FindingKind, text: &str, name: &str) {
         self.add(Severity::Warning, kind, text, name);
     }
@@ -42,9 +46,10 @@ impl Findings {
     fn incomplete(&mut self, subject: &str, error: &ClusterError) {
         if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) {
             let advice = "the check is incomplete; grant Describe and DescribeConfigs on the cluster to include";
-            self.warning(FindingKind::Permission, advice, subject);
+            self.unknown(FindingKind::Permission, advice, subject);
         } else {
-            self.warning(FindingKind::Source, &format!("cannot check {subject}: {error}"), "");
+            let text = format!("cannot check {subject}: {error}; fix that, and repeat the check");
+            self.unknown(FindingKind::Source, &text, "");
         }
     }
 

@@ -19,14 +19,16 @@ const GROUPS_PER_REQUEST: usize = 200;
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// Copies the configs of `groups`, and returns whether any differed. With `validate_only`, it changes nothing.
+/// `planned` lists the topics that a dry run assumes to be part of the mirror.
 ///
 /// # Errors
 /// The first reason why the configs of a group are not copied. Those of the other groups may have been.
-pub(super) async fn sync(
+pub(crate) async fn sync(
     context: &Context,
     mirror: &str,
     source: &Cluster,
     groups: &[&str],
+    planned: &[&str],
     validate_only: bool,
 ) -> Result<bool, String> {
     let mut errors = Vec::new();
@@ -43,7 +45,7 @@ pub(super) async fn sync(
             response.map_err(|error| format!("cannot read the source's group configs: {error}"))?;
         let mut changes = Vec::new();
         for result in response.results.iter().filter(|it| chunk.contains(&&*it.resource_name)) {
-            match change(&context.node.image(), mirror, result) {
+            match change(&context.node.image(), mirror, planned, result) {
                 Ok(change) => changes.extend(change),
                 Err(cause) => errors.push((result.resource_name.to_string(), cause)),
             }
@@ -71,6 +73,7 @@ pub(super) async fn sync(
 fn change(
     image: &MetadataImage,
     mirror: &str,
+    planned: &[&str],
     result: &DescribeConfigsResult,
 ) -> Result<Option<ConfigChange>, String> {
     check(result.error_code, result.error_message.as_deref()).map_err(|error| {
@@ -87,7 +90,7 @@ fn change(
             continue;
         }
         // Otherwise the source could make this cluster write to any topic.
-        if name == DEAD_LETTER_TOPIC && !value.is_empty() {
+        if name == DEAD_LETTER_TOPIC && !value.is_empty() && !planned.contains(&value) {
             let topic = image.topics.by_name(value).and_then(|it| image.mirrors.topic(&it.id));
             if topic.is_none_or(|topic| &*topic.mirror != mirror) {
                 return Err(format!(

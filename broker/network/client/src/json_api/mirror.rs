@@ -82,6 +82,8 @@ pub enum PeerRequest {
     Progress { mirror: String },
     /// Returns the [`SyncStatus`], or `null` if the broker does not sync the mirror.
     SyncStatus { mirror: String },
+    /// Fails unless the broker reaches all brokers of the source. Returns its configs that clients can observe, by name.
+    CheckSource { mirror: String, cluster_id: String },
     /// Returns a [`writes::PartitionSample`] for each partition of a writable topic that the broker leads.
     Writes { mirror: String },
     /// Returns the producer ID and the transactional ID of each of these producers that the broker coordinates.

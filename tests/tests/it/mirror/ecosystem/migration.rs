@@ -122,7 +122,7 @@ fn prepare_source(old: &Clients<'_>) {
         // These are the permissions that the guide lists.
         (COPIER, "--operation Read --operation DescribeConfigs --topic *"),
         (COPIER, "--operation AlterConfigs --operation Write --topic *"),
-        (COPIER, "--operation Describe --group * --cluster"),
+        (COPIER, "--operation Describe --operation DescribeConfigs --group * --cluster"),
     ] {
         old.run(&format!("acl add --user {user} {acl}"));
     }

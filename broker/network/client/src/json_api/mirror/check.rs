@@ -23,9 +23,9 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
-    /// Returns whether a finding must be fixed before the migration.
-    pub fn has_blockers(&self) -> bool {
-        self.findings.iter().any(|finding| finding.severity == Severity::Blocker)
+    /// Returns the severity of the most severe finding.
+    pub fn severity(&self) -> Option<Severity> {
+        self.findings.iter().map(|finding| finding.severity).min()
     }
 }
 
@@ -53,9 +53,11 @@ pub struct CheckFinding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// The mirror cannot copy something that it selects.
+    /// The mirror cannot copy something that it selects, or this cluster rejects requests that the source accepts.
     Blocker,
-    /// Clients may behave differently after the cutover, or the check is incomplete.
+    /// Something could not be read, and may hide a blocker.
+    Unknown,
+    /// Clients may behave differently after the cutover.
     Warning,
     Note,
 }
@@ -68,7 +70,7 @@ pub enum FindingKind {
     Permission,
     /// A user does not exist on the destination.
     User,
-    /// A config is not copied.
+    /// A config is not copied, or differs between the clusters.
     Config,
     /// The source uses a feature whose state is converted or not copied.
     Feature,

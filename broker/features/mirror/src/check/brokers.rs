@@ -1,0 +1,192 @@
+//! Compares the configs, features and request versions of the brokers of both clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::json_api::mirror::PeerRequest;
+use broker_client::json_api::mirror::check::FindingKind::{Config, Feature, Source};
+use broker_config::describe::{self, ConfigSource};
+use broker_config::settings::broker_key;
+use broker_config::table::Support;
+use controller::image::configs::ConfigResourceType;
+use controller::image::features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
+use controller::{ApiError, MetadataImage};
+use futures_util::future::join_all;
+use protocol_codec::ApiKey;
+use protocol_codec::messages::{api_versions, describe_configs, metadata};
+
+use super::defaults::{self, Defaults, MECHANISMS};
+use super::findings::Findings;
+use crate::context::{Context, message};
+
+/// It is below the timeout of a request between brokers, so that the reason arrives.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The first ApiVersions version with features (KIP-584).
+const FEATURES_VERSION: i16 = 3;
+
+/// The feature of each group protocol, and the prefix of its broker configs.
+const PROTOCOLS: [(&str, &str); 3] = [
+    (GROUP_VERSION, "group.consumer."),
+    (SHARE_VERSION, "group.share."),
+    (STREAMS_VERSION, "group.streams."),
+];
+
+/// Verifies that this broker reaches every broker of the source, and returns its own defaults.
+pub(crate) async fn check_this_broker(
+    context: &Context,
+    mirror: &str,
+    cluster_id: &str,
+) -> Result<Defaults, ApiError> {
+    let source = context.sources.open(mirror, Some(cluster_id)).cluster().await;
+    let source = source.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let request = metadata::Request {
+        topics: Some(Vec::new()),
+        allow_auto_topic_creation: false,
+        ..Default::default()
+    };
+    let requests = source.brokers().into_iter().map(|id| (id, request.clone())).collect();
+    for (id, response) in source.send_to_each_within(requests, TIMEOUT).await {
+        response.map_err(|error| {
+            ApiError::invalid(format!(
+                "the source's broker {id} does not respond ({error}); make its advertised address reachable"
+            ))
+        })?;
+    }
+    let entries = describe::broker(&context.node.config()).into_iter();
+    Ok(defaults::select(entries.filter_map(|it| Some((it.name, it.value?))).collect()))
+}
+
+/// Compares every broker of this cluster with every broker of the source, because their configs can differ.
+pub(super) async fn compare(
+    context: &Context,
+    mirror: &str,
+    source: &Cluster,
+    findings: &mut Findings,
+) {
+    let image = context.node.image();
+    let protocols = check_features(source, &image, findings).await;
+    let prefixes: Vec<&str> = findings.or_incomplete("the features", protocols);
+    let theirs = source_defaults(source, findings).await;
+    let cluster_id = source.id().unwrap_or_default();
+    let request = PeerRequest::CheckSource { mirror: mirror.to_owned(), cluster_id };
+    let (mut ids, mut calls) = (Vec::new(), Vec::new());
+    for broker in image.brokers.iter() {
+        if image.brokers.unfenced().any(|it| it.id == broker.id) {
+            ids.push(broker.id);
+            calls.push(context.call::<Defaults>(broker.id, request.clone()));
+        } else {
+            let advice = "offline brokers of this cluster were not checked; start these brokers";
+            findings.unknown(Source, advice, &broker.id.to_string());
+        }
+    }
+    let mut ours = BTreeSet::new();
+    for (id, result) in ids.into_iter().zip(join_all(calls).await) {
+        match result {
+            Ok(values) => drop(ours.insert(values)),
+            Err(error) => {
+                let text = format!(
+                    "{}; these brokers of this cluster could not read the source",
+                    message(error)
+                );
+                findings.blocker(Source, &text, &id.to_string());
+            }
+        }
+    }
+    for theirs in &theirs {
+        for ours in &ours {
+            defaults::compare(theirs, ours, &prefixes, findings);
+        }
+    }
+}
+
+/// Returns the config prefixes of the group protocols that the source has enabled.
+async fn check_features(
+    source: &Cluster,
+    image: &MetadataImage,
+    findings: &mut Findings,
+) -> Result<Vec<&'static str>, ClusterError> {
+    let request = api_versions::Request {
+        client_software_name: "barnabas".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    };
+    let response = source.send_up_to(FEATURES_VERSION, SendTo::Any, &request).await?;
+    check(response.error_code, None)?;
+    let fetch = response.api_keys.iter().find(|it| it.api_key == ApiKey::Fetch.code());
+    if fetch.is_some_and(|it| it.min_version < *ApiKey::Fetch.versions().start()) {
+        let advice = "the source accepts old request versions that Barnabas and Kafka 4 reject \
+                      (KIP-896); upgrade the clients that are older than Kafka 2.1";
+        findings.warning(Feature, advice, "");
+    }
+    let mut prefixes = Vec::new();
+    for (name, prefix) in PROTOCOLS {
+        let finalized = response.finalized_features.iter().find(|it| *it.name == *name);
+        let theirs = finalized.map_or(0, |it| it.max_version_level);
+        let ours = image.features.level(name);
+        prefixes.extend((theirs > 0).then_some(prefix));
+        if ours < theirs {
+            let advice = format!(
+                "{name} is {theirs} on the source but {ours} here, so groups that use it would \
+                 fail; run barnabas feature upgrade {name}={theirs}"
+            );
+            findings.blocker(Feature, &advice, "");
+        }
+    }
+    Ok(prefixes)
+}
+
+/// Returns the distinct defaults of the source's brokers, and reports their explicit configs that Barnabas lacks.
+async fn source_defaults(source: &Cluster, findings: &mut Findings) -> BTreeSet<Defaults> {
+    let request = |id: i32| {
+        let resources = vec![describe_configs::DescribeConfigsResource {
+            resource_type: ConfigResourceType::Broker.code(),
+            resource_name: id.to_string().as_str().into(),
+            configuration_keys: None,
+        }];
+        (id, describe_configs::Request { resources, ..Default::default() })
+    };
+    let requests = source.brokers().into_iter().map(request).collect();
+    let mut distinct = BTreeSet::new();
+    for (_, response) in source.send_to_each_within(requests, TIMEOUT).await {
+        let values = response.and_then(|response| read_defaults(&response, findings).map(Some));
+        distinct.extend(findings.or_incomplete("the broker configs", values));
+    }
+    distinct
+}
+
+fn read_defaults(
+    response: &describe_configs::Response,
+    findings: &mut Findings,
+) -> Result<Defaults, ClusterError> {
+    let mut values = BTreeMap::new();
+    for result in &response.results {
+        check(result.error_code, result.error_message.as_deref())?;
+        for config in &result.configs {
+            let name: &str = &config.name;
+            let is_explicit = config.config_source != ConfigSource::Default.wire_id();
+            if is_explicit {
+                check_support(name, findings);
+            }
+            let value = config.value.as_deref().filter(|_| is_explicit || name != MECHANISMS);
+            values.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        }
+    }
+    Ok(defaults::select(values))
+}
+
+/// It never reports a value, which could be a secret.
+fn check_support(name: &str, findings: &mut Findings) {
+    match broker_key(name).map(|key| key.support) {
+        Some(Support::Implemented) => {}
+        Some(Support::Rejected) => {
+            let advice = "Barnabas cannot load Java plugins; \
+                          run barnabas config check on a file with these broker configs";
+            findings.warning(Config, advice, name);
+        }
+        Some(Support::NotApplicable) | None => {
+            findings.note(Config, "these broker configs have no effect in Barnabas", name);
+        }
+    }
+}
