@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use broker_admin::mirror::Summary;
 use broker_client::cluster::Cluster;
-use broker_client::json_api::mirror::{MirrorStatus, TopicState};
+use broker_client::json_api::mirror::MirrorStatus;
 use clap::Args;
+use node_common::{shell, terminal};
+use tokio::time::Instant;
 
+use super::observed::{Fresh, Observed};
 use super::{Target, parse_limit, text, wait_group};
 use crate::cli::failure::Failure;
+use crate::cli::output::print_stderr;
 use crate::cli::style::print_done;
 
 #[derive(Debug, Args)]
@@ -26,32 +30,15 @@ pub(in crate::cli) struct WaitArgs {
     pub(super) target: Target,
 }
 
-/// Detects a sync of the offsets that began after the command, without comparing the clocks of two machines.
-#[derive(Debug, Default)]
-struct Syncs {
-    latest_ms: Option<i64>,
-    seen: u8,
-}
-
-impl Syncs {
-    /// Records the start time of the latest completed sync, and returns whether that sync is new enough.
-    fn observe(&mut self, synced_at_ms: Option<i64>) -> bool {
-        if synced_at_ms.is_some() && synced_at_ms != self.latest_ms {
-            (self.latest_ms, self.seen) = (synced_at_ms, self.seen.saturating_add(1));
-        }
-        // When the command began, the first sync may have completed and the second may have been running.
-        synced_at_ms.is_some() && self.seen >= 3
-    }
-}
-
 impl WaitArgs {
     pub(super) async fn wait(&self, cluster: &Cluster) -> Result<(), Failure> {
         if let Some(group) = &self.group {
             return wait_group::wait(cluster, &self.target.name, group, self.limit).await;
         }
-        let (mut syncs, mut outcome) = (Syncs::default(), Ok(false));
+        let mut observed = Observed::since(Instant::now());
+        let mut outcome = Ok(false);
         let mut is_settled = |status: &MirrorStatus| {
-            outcome = self.evaluate(status, &mut syncs);
+            outcome = self.evaluate(status, observed.next(status.sync.as_ref(), Instant::now()));
             outcome != Ok(false)
         };
         let limit = self.limit.unwrap_or(Duration::MAX);
@@ -62,38 +49,38 @@ impl WaitArgs {
                 text::progress(&Summary::of(&status))
             )));
         }
+        for problem in Summary::of(&status).problems {
+            print_stderr(&format!("problem: {}", terminal::escape(&problem)));
+        }
         print_done(&format!("Mirror {} has caught up.", self.target.name));
         Ok(())
     }
 
     /// Returns whether the wait is over, or an error if it cannot succeed.
-    fn evaluate(&self, status: &MirrorStatus, syncs: &mut Syncs) -> Result<bool, Failure> {
+    fn evaluate(&self, status: &MirrorStatus, fresh: Fresh) -> Result<bool, Failure> {
         let topics = &status.topics;
         if let Some((name, reason)) =
             topics.iter().find_map(|entry| Some((&entry.topic, entry.failure.as_ref()?)))
         {
             return Err(Failure::new(format!("mirroring of topic {name} has failed: {reason}")));
         }
+        let name = shell::operand(&status.mirror);
+        if !topics.is_empty() && topics.iter().all(|entry| entry.state.is_cut_over()) {
+            return Err(Failure::new(format!(
+                "all topics have had their cutover, so the mirror no longer copies records; run barnabas mirror \
+                 readiness {name} to verify that the source is unused"
+            )));
+        }
+        if status.is_paused {
+            return Err(Failure::new(format!(
+                "the mirror is paused, so it cannot catch up; run barnabas mirror resume {name}"
+            )));
+        }
         let Some(offsets) = status.sync.as_ref().map(|sync| &sync.offsets) else {
             return Ok(false);
         };
-        let is_fresh = syncs.observe(offsets.synced_at_ms);
-        let is_finished =
-            !topics.is_empty() && topics.iter().all(|entry| entry.state == TopicState::Stopped);
-        let is_synced = is_fresh && (self.max_lag > 0 || offsets.behind == 0);
-        Ok(is_finished || (is_synced && Summary::of(status).has_caught_up(self.max_lag)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ignores_syncs_that_may_have_begun_before_the_command() {
-        let mut syncs = Syncs::default();
-        let results =
-            [Some(1), Some(1), None, Some(2), Some(2), Some(3)].map(|ms| syncs.observe(ms));
-        assert_eq!(results, [false, false, false, false, false, true]);
+        let is_fresh = fresh.topics && fresh.writes && fresh.offsets;
+        let is_synced = offsets.error.is_none() && (self.max_lag > 0 || offsets.behind == 0);
+        Ok(is_fresh && is_synced && Summary::of(status).has_caught_up(self.max_lag))
     }
 }
