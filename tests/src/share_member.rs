@@ -26,6 +26,7 @@ const RECORDS_MAX: i32 = 500;
 pub struct ShareMember {
     client: Client,
     request: Request,
+    heartbeat: share_group_heartbeat::Request,
 }
 
 /// Makes a group that has no members yet start at the earliest offsets.
@@ -36,7 +37,7 @@ pub fn start_from_earliest(client: &mut Client, group: &str) {
 
 impl ShareMember {
     /// Joins the group that is named after the topic, through `coordinator`. The member then fetches its first
-    /// assignment through `client`, and sends no more heartbeats.
+    /// assignment through `client`, and sends heartbeats only on request.
     ///
     /// # Panics
     /// If it never gets partitions.
@@ -69,7 +70,32 @@ impl ShareMember {
             topics: vec![FetchTopic { topic_id: assigned.topic_id, partitions }],
             ..Default::default()
         };
-        Self { client, request }
+        Self { client, request, heartbeat }
+    }
+
+    /// Keeps the member in its group. It ignores a new assignment.
+    ///
+    /// # Panics
+    /// If the response has an error.
+    pub fn heartbeat(&mut self, coordinator: &mut Client) {
+        let response = coordinator.call(1, &self.heartbeat);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        self.heartbeat.member_epoch = response.member_epoch;
+    }
+
+    /// Sends the pending acknowledgements, closes the share session and leaves the group.
+    ///
+    /// # Panics
+    /// If a response has an error.
+    pub fn leave(mut self, coordinator: &mut Client) {
+        self.request.share_session_epoch = -1;
+        // The last request of a session must not add partitions.
+        for topic in &mut self.request.topics {
+            topic.partitions.retain(|partition| !partition.acknowledgement_batches.is_empty());
+        }
+        let _ = self.fetch(Acknowledge::Release);
+        self.heartbeat.member_epoch = -1;
+        self.heartbeat(coordinator);
     }
 
     /// Sends one fetch. The next fetch acknowledges all acquired records with `then`.

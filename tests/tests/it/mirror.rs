@@ -1,5 +1,6 @@
 //! Cluster mirroring between two Barnabas clusters. `tiered/mirror.rs` has the tests with tiered storage.
 
+mod applications;
 mod bad_input;
 mod check;
 mod copying;

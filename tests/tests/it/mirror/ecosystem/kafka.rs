@@ -14,7 +14,7 @@ use tests::transactions::Producer;
 use crate::commands::{run_cli, run_cli_until};
 use crate::mirror::promotion::try_write;
 use crate::mirror::transfer::write_and_return;
-use crate::mirror::{MIRROR, Site, assert_contains, lines};
+use crate::mirror::{MIRROR, Site, applications, assert_contains, lines};
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
@@ -48,6 +48,17 @@ fn mirrors_kafka_4_4() {
     ]);
     migrate(&kafka.bootstrap());
     fence(&kafka.bootstrap(), ErrorCode::MessageTooLarge);
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn twenty_running_applications_move_from_kafka_in_groups() {
+    let kafka = Kafka::start_with_all_features(&[
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+        ("share.coordinator.state.topic.num.partitions", "1"),
+    ]);
+    applications::migrate(&kafka.bootstrap());
 }
 
 fn start_destination(sources: &Sources, source: &str) -> (Site, Mirror) {
