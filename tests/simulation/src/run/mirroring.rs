@@ -9,6 +9,7 @@ mod divergence;
 pub(super) mod injector;
 mod mirror;
 mod replicas;
+mod stragglers;
 
 use std::rc::Rc;
 

@@ -14,6 +14,7 @@ const MIRRORING: &[Defect] = &[
     "MirrorsWithoutComparing",
     "FailoverKeepsTransactions",
     "MirrorsUncappedOffsets",
+    "PromotesWithoutFence",
     "SharesProducerIds",
 ];
 
@@ -107,7 +108,7 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
         }
         "MirrorsWithoutComparing" => (true, &[DataLoss]),
         "FailoverKeepsTransactions" => (true, &[Transactions]),
-        "MirrorsUncappedOffsets" | "SharesProducerIds" => (true, &[]),
+        "MirrorsUncappedOffsets" | "PromotesWithoutFence" | "SharesProducerIds" => (true, &[]),
         _ if RESTORES.contains(&defect) => (true, &[]),
         "ExpiresBySystemClock" => (true, &[ClockJump]),
         "ReassignsBeforeFsync" => (is_cluster && replicas == 1, &[Reassign, PowerFailure]),

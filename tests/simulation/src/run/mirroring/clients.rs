@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use protocol_codec::ErrorCode;
-use protocol_codec::messages::{offset_commit, offset_fetch};
+use protocol_codec::messages::{delete_groups, offset_commit, offset_fetch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -133,7 +134,10 @@ async fn commit_offsets(
     eventually(async || group.commit(world, end()).await).await;
 }
 
-/// The group that commits offsets for `plain-0`. It moves between the clusters with the producers.
+/// The number of group IDs that have been used.
+static GROUP_IDS: AtomicU32 = AtomicU32::new(0);
+
+/// A group without members that commits offsets for `plain-0`.
 #[derive(Default)]
 pub(in crate::run) struct Group {
     /// The distance by which its commits exceed the log end. To the mirror, this is the same as a large lag.
@@ -141,7 +145,6 @@ pub(in crate::run) struct Group {
     /// It is `None` while the outcome of a commit is unknown. That commit could replace a later one, so a new group
     /// takes over.
     current: Cell<Option<u32>>,
-    created: Cell<u32>,
     last_commit: Cell<Option<Commit>>,
 }
 
@@ -162,15 +165,34 @@ impl Group {
         self.current.take();
     }
 
-    async fn commit(&self, world: &World, offset: i64) -> Result<(), String> {
-        let create = || self.created.replace(self.created.get() + 1);
+    pub(super) async fn commit(&self, world: &World, offset: i64) -> Result<Commit, String> {
+        let create = || GROUP_IDS.fetch_add(1, Ordering::Relaxed);
         let commit = Commit { group: self.current.take().unwrap_or_else(create), offset };
+        commit.send(world).await?;
+        self.current.set(Some(commit.group));
+        self.last_commit.set(Some(commit));
+        Ok(commit)
+    }
+}
+
+impl Commit {
+    /// Returns an ID that is not a prefix of another one, so it can be found in a message.
+    pub(super) fn group_id(self) -> String {
+        format!("group-{:04}", self.group)
+    }
+
+    /// Returns another commit of the same group.
+    pub(super) fn at(self, offset: i64) -> Self {
+        Self { offset, ..self }
+    }
+
+    pub(super) async fn send(self, world: &World) -> Result<(), String> {
         let partition = offset_commit::OffsetCommitRequestPartition {
-            committed_offset: offset,
+            committed_offset: self.offset,
             ..Default::default()
         };
         let request = offset_commit::Request {
-            group_id: commit.group_id().into(),
+            group_id: self.group_id().into(),
             generation_id_or_member_epoch: -1,
             topics: vec![offset_commit::OffsetCommitRequestTopic {
                 name: Topic::Plain.name().into(),
@@ -180,19 +202,19 @@ impl Group {
             ..Default::default()
         };
         let mut client = Client::new(3_000);
-        let broker = client.find_coordinator(world, GROUP, &commit.group_id()).await?;
+        let broker = client.find_coordinator(world, GROUP, &self.group_id()).await?;
         let response = client.call(broker, 8, &request).await?;
         succeeded("OffsetCommit", response.topics[0].partitions[0].error_code)?;
-        tracing::debug!(broker, "Committed the offset {offset} of {}", commit.group_id());
-        self.current.set(Some(commit.group));
-        self.last_commit.set(Some(commit));
+        tracing::debug!(broker, "Committed the offset {} of {}", self.offset, self.group_id());
         Ok(())
     }
-}
 
-impl Commit {
-    fn group_id(self) -> String {
-        format!("group-{}", self.group)
+    pub(super) async fn delete_group(self, world: &World) -> Result<(), String> {
+        let request = delete_groups::Request { groups_names: vec![self.group_id().into()] };
+        let mut client = Client::new(3_000);
+        let broker = client.find_coordinator(world, GROUP, &self.group_id()).await?;
+        tracing::info!("Operator deletes {} on broker {broker}", self.group_id());
+        succeeded("DeleteGroups", client.call(broker, 2, &request).await?.results[0].error_code)
     }
 
     /// Returns the offset that the same group has in a cluster, or -1.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_client::json_api::mirror::{MirrorStatus, PartitionCutover};
+use broker_client::json_api::mirror::{MirrorStatus, PartitionCutover, Safeguard};
 use tokio::time::sleep;
 
 use super::Scenario;
 use super::clients::{Commit, Writers};
 use super::mirror::Mirror;
+use super::stragglers::Stragglers;
 use crate::kernel;
 use crate::run::ledger::{Entry, Ledger, Outcome, RecordId};
 use crate::run::plan::Feature;
@@ -17,12 +18,17 @@ use crate::run::report::{count, fail};
 use crate::run::topics::PartitionId;
 use crate::run::world::{World, eventually};
 
+const SAFEGUARDS: [Safeguard; 3] =
+    [Safeguard::Fence, Safeguard::FenceWhenIdle, Safeguard::SourceStopped];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// The writers finish first, so nothing may be lost.
     Promotion,
-    /// The writers finish after the request. A fault can delay them until the source seems quiet.
+    /// The operator wrongly confirms that the writers have stopped, and they finish after the request.
     EarlyPromotion,
+    /// Clients write to the source until after the promotion. Because of the source fence, nothing may be lost.
+    FencedPromotion,
     /// The clients continue to write to the source.
     Failover,
     FailoverWithoutSource,
@@ -42,16 +48,21 @@ pub(super) async fn run(scenario: &Scenario, number: usize) -> String {
     let kind = if source.plan.has(Feature::Tiering) {
         Promotion
     } else {
-        pick(&[Promotion, EarlyPromotion, Failover, Failover, FailoverWithoutSource])
+        let promotion = pick(&[Promotion, EarlyPromotion, FencedPromotion, FencedPromotion]);
+        pick(&[promotion, pick(&[Failover, Failover, FailoverWithoutSource])])
     };
     let name = format!("cutover {number} ({kind:?})");
     scenario.announce(&name);
     let (is_forced, faults_before) =
         (matches!(kind, Failover | FailoverWithoutSource), injector.injected.get());
+    let stragglers =
+        if is_forced { None } else { Some(Stragglers::start(source, destination).await) };
     injector.arm();
     injector.move_partitions();
-    let (required, status) =
-        if is_forced { fail_over(scenario, kind).await } else { promote(scenario, kind).await };
+    let (required, status) = match stragglers {
+        Some(stragglers) => promote(scenario, kind, stragglers).await,
+        None => fail_over(scenario, kind).await,
+    };
 
     let points = check_points(&required, &status, is_forced);
     let (_, first) = points.first_key_value().expect("plain-0 exists");
@@ -68,7 +79,12 @@ pub(super) async fn run(scenario: &Scenario, number: usize) -> String {
     })
     .await;
     if kind != Promotion {
-        discard_unmirrored(&mut source.ledger.borrow_mut(), &points, scenario.first_unaudited);
+        discard_unmirrored(&mut source.ledger.borrow_mut(), &points);
+    }
+    if kind == FencedPromotion {
+        count("cutovers by promotion with clients that write to the fenced source");
+    } else if kind != Promotion {
+        doubt_outcomes(&mut source.ledger.borrow_mut(), &points, scenario.first_unaudited);
     }
     count("cutovers");
     count(if is_forced { "cutovers by failover" } else { "cutovers by promotion" });
@@ -83,28 +99,50 @@ fn end_offsets(world: &World) -> BTreeMap<PartitionId, i64> {
     ledger.partitions.keys().map(|id| (*id, ledger.end_offset(*id))).collect()
 }
 
-async fn promote(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) {
+async fn promote(
+    scenario: &Scenario,
+    kind: Kind,
+    mut stragglers: Stragglers,
+) -> (Required, MirrorStatus) {
+    let source = scenario.source;
+    let safeguard = match kind {
+        Kind::EarlyPromotion => Safeguard::SourceStopped,
+        Kind::FencedPromotion => pick(&[Safeguard::Fence, Safeguard::FenceWhenIdle]),
+        _ => pick(&SAFEGUARDS),
+    };
     let mut mirror = Mirror::new(scenario.destination);
-    let mut writers = Writers::start(scenario.source, &scenario.group).await;
+    mirror.rehearsed = stragglers.rehearsed;
+    let mut writers = Writers::start(source, &scenario.group).await;
+    if kind == Kind::FencedPromotion {
+        stragglers.start_slow_producer().await;
+    }
     if one_in(3) {
         _ = mirror.set_paused(true).await;
     }
     sleep(millis(0..=2_500)).await;
-    if kind == Kind::Promotion {
+    if kind == Kind::Promotion || safeguard == Safeguard::FenceWhenIdle {
         writers.finish().await;
     }
-    let required = Required {
-        end_offsets: end_offsets(scenario.source),
-        commit: scenario.group.last_commit(),
-    };
-    if kind == Kind::EarlyPromotion {
-        _ = mirror.begin_promotion().await;
+    let mut required =
+        Required { end_offsets: end_offsets(source), commit: scenario.group.last_commit() };
+    if kind != Kind::Promotion {
+        _ = mirror.begin_promotion(safeguard).await;
         sleep(millis(0..=2_000)).await;
         if one_in(2) {
             _ = mirror.cancel_promotion().await;
         }
     }
-    let (status, ()) = tokio::join!(mirror.stop(false), writers.finish());
+    let status = if kind == Kind::FencedPromotion {
+        let status = mirror.stop(Some(safeguard)).await;
+        sleep(millis(0..=10_000)).await;
+        status
+    } else {
+        tokio::join!(mirror.stop(Some(safeguard)), writers.finish()).0
+    };
+    stragglers.finish().await;
+    if kind == Kind::FencedPromotion {
+        required.end_offsets = end_offsets(source);
+    }
     (required, status)
 }
 
@@ -126,7 +164,7 @@ async fn fail_over(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) 
     }
     match fastrand::u8(..4) {
         0 => _ = mirror.set_paused(true).await,
-        1 => _ = mirror.begin_promotion().await,
+        1 => _ = mirror.begin_promotion(pick(&SAFEGUARDS)).await,
         _ => {}
     }
     if source.plan.has(Feature::Schemas) {
@@ -142,7 +180,7 @@ async fn fail_over(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) 
             node.kill();
         }
     }
-    let status = mirror.stop(true).await;
+    let status = mirror.stop(None).await;
     for node in source.nodes.iter().filter(|node| node.down_until.get() == Duration::MAX) {
         node.down_until.set(kernel::now() + millis(0..=2_000));
     }
@@ -178,11 +216,7 @@ fn check_points(
 }
 
 /// Reduces the ledger to the prefix that the destination has.
-fn discard_unmirrored(
-    ledger: &mut Ledger,
-    points: &BTreeMap<PartitionId, PartitionCutover>,
-    first_unaudited: RecordId,
-) {
+fn discard_unmirrored(ledger: &mut Ledger, points: &BTreeMap<PartitionId, PartitionCutover>) {
     for (id, point) in points {
         let partition = ledger.partition(*id);
         partition.sequences.clear();
@@ -197,6 +231,14 @@ fn discard_unmirrored(
             *before = point.offset.min(*before);
         }
     }
+}
+
+/// Allows the destination to lack the records that depend on the discarded part of the source's logs.
+fn doubt_outcomes(
+    ledger: &mut Ledger,
+    points: &BTreeMap<PartitionId, PartitionCutover>,
+    first_unaudited: RecordId,
+) {
     for index in first_unaudited..ledger.records.len() {
         let record = &ledger.records[index];
         // A failover can abort a committed transaction in the partitions that list it. The source can also have compacted a

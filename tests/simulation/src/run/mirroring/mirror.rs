@@ -8,6 +8,7 @@ use broker_client::json_api::mirror::{
 };
 use broker_client::json_api::{JsonResponse as _, decode_response, encode_request};
 
+use super::clients::Commit;
 use crate::run::client::Client;
 use crate::run::node::MIRROR;
 use crate::run::operator::Operator;
@@ -18,25 +19,18 @@ use crate::run::world::{LIVENESS_TIMEOUT, World, poll};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
-fn stop_request(topics: Selection, force: bool) -> MirrorRequest {
-    let mirror = MIRROR.into();
-    if force {
-        MirrorRequest::Failover { mirror, topics }
-    } else {
-        MirrorRequest::Promote { mirror, topics, safeguard: Safeguard::SourceStopped }
-    }
-}
-
 pub(super) struct Mirror {
     /// The only topic that has a reason to fail.
     pub(super) diverged: Option<Topic>,
+    /// A commit of the only group that the operator deletes on the destination if a refused promotion names it.
+    pub(super) rehearsed: Option<Commit>,
     destination: &'static World,
     client: Client,
 }
 
 impl Mirror {
     pub(super) fn new(destination: &'static World) -> Self {
-        Self { diverged: None, destination, client: Client::new(8_000) }
+        Self { diverged: None, rehearsed: None, destination, client: Client::new(8_000) }
     }
 
     async fn send(&mut self, request: MirrorRequest) -> Result<(), String> {
@@ -80,9 +74,27 @@ impl Mirror {
         self.send(MirrorRequest::SetPaused { mirror: MIRROR.into(), is_paused }).await
     }
 
-    pub(super) async fn begin_promotion(&mut self) -> Result<(), String> {
-        let topics = Selection::default();
-        self.send(stop_request(topics, false)).await
+    pub(super) async fn begin_promotion(&mut self, safeguard: Safeguard) -> Result<(), String> {
+        self.begin_stop(Selection::default(), Some(safeguard)).await
+    }
+
+    async fn begin_stop(
+        &mut self,
+        topics: Selection,
+        safeguard: Option<Safeguard>,
+    ) -> Result<(), String> {
+        let mirror = MIRROR.to_owned();
+        let request = match safeguard {
+            Some(safeguard) => MirrorRequest::Promote { mirror, topics, safeguard },
+            None => MirrorRequest::Failover { mirror, topics },
+        };
+        let result = self.send(request).await;
+        if let Err(error) = &result
+            && let Some(commit) = self.rehearsed.filter(|it| error.contains(&it.group_id()))
+        {
+            commit.delete_group(self.destination).await?;
+        }
+        result
     }
 
     pub(super) async fn cancel_promotion(&mut self) -> Result<(), String> {
@@ -129,12 +141,13 @@ impl Mirror {
         self.check_state(&status, TopicState::Mirroring)
     }
 
-    /// Promotes or fails over, and returns the status once all topics are writable.
-    pub(super) async fn stop(&mut self, force: bool) -> MirrorStatus {
-        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(force).await).await
+    /// Promotes with a safeguard or fails over without one, and returns the status once all topics are writable.
+    pub(super) async fn stop(&mut self, safeguard: Option<Safeguard>) -> MirrorStatus {
+        poll(LIVENESS_TIMEOUT, POLL_INTERVAL, async || self.try_stop(safeguard).await).await
     }
 
-    async fn try_stop(&mut self, force: bool) -> Result<MirrorStatus, String> {
+    async fn try_stop(&mut self, safeguard: Option<Safeguard>) -> Result<MirrorStatus, String> {
+        let force = safeguard.is_none();
         let status = self.describe().await?;
         if status.is_paused && !force {
             self.set_paused(false).await?;
@@ -143,7 +156,7 @@ impl Mirror {
         begun.extend((!force).then_some(TopicState::Draining));
         let topics = self.topics_outside(&status, &begun);
         if !topics.include.is_empty() {
-            self.send(stop_request(topics, force)).await?;
+            self.begin_stop(topics, safeguard).await?;
         }
         self.check_state(&status, TopicState::Stopped).map(|()| status)
     }
