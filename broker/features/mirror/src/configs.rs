@@ -38,6 +38,10 @@ pub(crate) const TIMESTAMP_LIMITS: [&str; 2] =
 
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
+/// The limit of a source fence on Kafka, which is the size of a transaction marker. If Kafka rejected a marker, its
+/// transaction would hang even after the fence.
+pub(crate) const FENCE_SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "78");
+
 /// Limits a response to about 500 KB.
 const TOPICS_PER_REQUEST: usize = 200;
 
@@ -121,6 +125,16 @@ fn read(result: &DescribeConfigsResult) -> Result<Vec<SourceConfig>, ClusterErro
     Ok(configs)
 }
 
+/// Returns the names of the configs whose values in `source` may come from a fence. It needs no metadata, because
+/// another cluster may have set the fence.
+pub(crate) fn replaced_by_fence(source: &[SourceConfig]) -> &'static [&'static str] {
+    if source.iter().any(|it| (it.name.as_str(), it.value.as_str()) == FENCE_SIZE_LIMIT) {
+        &[FENCE_SIZE_LIMIT.0, "compression.type", MIN_ISR]
+    } else {
+        &[]
+    }
+}
+
 /// Combines the configs of a source topic with the `overrides` of its mirror.
 pub(crate) fn translate(
     source: &[SourceConfig],
@@ -129,7 +143,7 @@ pub(crate) fn translate(
 ) -> Translated {
     let defaults = topic_subset(broker, &Overrides::new(), &|name| INHERITED_KEYS.contains(&name));
     let mut translated = Translated::default();
-    let fenced = crate::fence::replaced_configs(source);
+    let fenced = replaced_by_fence(source);
     for config in source.iter().filter(|config| !overrides.contains_key(config.name.as_str())) {
         // Deleting the source topic must not remove the default protection of its copy.
         if config.name == DELETION_PROTECTION && config.value == "false" {

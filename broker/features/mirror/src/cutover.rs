@@ -12,13 +12,12 @@ use broker_client::json_api::mirror::{
 };
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
 use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState, Promotion};
-use controller::image::configs::{ConfigResource, DELIVER_TO};
 use controller::image::topics::TopicImage;
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::context::{Context, LocalTopic, source_error};
-use crate::selection::Matcher;
+use crate::selection::{Matcher, check_schedules, select};
 use crate::source::client_config;
 use crate::sync::{has_cutover, is_cut_over};
 use crate::topics::SourceTopics;
@@ -163,45 +162,6 @@ pub(crate) async fn cancel(
     context.submit_all(changes).await?;
     fence::wait_until_lifted(context, mirror, selection).await?;
     Ok(selected.iter().map(|local| local.name().to_owned()).collect())
-}
-
-/// Returns the selected topics of a mirror. `is_affected` accepts the states that the operation changes.
-pub(crate) fn select<'a>(
-    image: &'a MetadataImage,
-    mirror: &'a str,
-    selection: &Selection,
-    is_affected: fn(&MirrorState) -> bool,
-) -> Result<Vec<LocalTopic<'a>>, ApiError> {
-    let matcher = Matcher::new(&selection.include, &selection.exclude)?;
-    let mut topics = LocalTopic::all(image, mirror);
-    let affected = topics.iter().filter(|local| is_affected(&local.mirrored.state));
-    check_schedules(image, &affected.map(|local| local.name()).collect(), &matcher)?;
-    topics.retain(|local| matcher.matches(local.name()));
-    if topics.is_empty() {
-        return Err(ApiError::invalid(format!(
-            "no topic of mirror {mirror} matches; `barnabas mirror describe {mirror}` lists its topics"
-        )));
-    }
-    Ok(topics)
-}
-
-/// Rejects a selection from `topics` that separates a schedule topic from its target, which would lose deliveries.
-fn check_schedules(
-    image: &MetadataImage,
-    topics: &BTreeSet<&str>,
-    matcher: &Matcher,
-) -> Result<(), ApiError> {
-    for topic in topics {
-        if let Some(target) = image.configs.value(&ConfigResource::topic(*topic), DELIVER_TO)
-            && topics.contains(&**target)
-            && matcher.matches(topic) != matcher.matches(target)
-        {
-            return Err(ApiError::invalid(format!(
-                "the schedule topic {topic} and its target {target} must move together; select both"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the recorded cutover points of a topic, in index order.

@@ -18,14 +18,11 @@ use protocol_codec::{ApiKey, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use self::requests::{Change, explicit};
-use crate::configs::SourceConfig;
+use crate::configs::FENCE_SIZE_LIMIT;
 use crate::context::{Context, LocalTopic, message};
-use crate::cutover;
+use crate::selection::select;
 use crate::source::Source;
 use crate::topics::SourceTopics;
-
-/// The size of a transaction marker. If Kafka rejected a marker, its transaction would hang even after the fence.
-const SIZE_LIMIT: (&str, &str) = ("max.message.bytes", "78");
 
 /// Kafka compresses every batch except a marker, and then checks the size again. The batch header and the gzip framing
 /// alone take 79 bytes.
@@ -41,7 +38,7 @@ const CAPS_MIN_ISR_FROM: i16 = 10;
 const BARNABAS: (&str, &str) = (READ_ONLY, "true");
 
 /// All configs that a fence can set.
-const CONFIGS: [(&str, &str); 4] = [SIZE_LIMIT, COMPRESSION, MIN_ISR, BARNABAS];
+const CONFIGS: [(&str, &str); 4] = [FENCE_SIZE_LIMIT, COMPRESSION, MIN_ISR, BARNABAS];
 
 /// Compressed messages in these formats can be smaller than a transaction marker.
 const OLD_FORMATS: (&str, [&str; 3]) = ("message.format.version", ["0.8", "0.9", "0.10"]);
@@ -49,16 +46,6 @@ const OLD_FORMATS: (&str, [&str; 3]) = ("message.format.version", ["0.8", "0.9",
 /// How long a request waits for the sync task to lift a fence.
 const LIFT_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Returns the names of the configs whose values in `source` may come from a fence. It needs no metadata, because
-/// another cluster may have set the fence.
-pub(crate) fn replaced_configs(source: &[SourceConfig]) -> &'static [&'static str] {
-    if source.iter().any(|it| (it.name.as_str(), it.value.as_str()) == SIZE_LIMIT) {
-        &[SIZE_LIMIT.0, COMPRESSION.0, MIN_ISR.0]
-    } else {
-        &[]
-    }
-}
 
 /// Returns the fence of each topic, in the same order. It changes nothing.
 ///
@@ -71,7 +58,8 @@ pub(crate) async fn plan(
     let listed = list(source, topics).await?;
     let is_barnabas = requests::version(source, ApiKey::Mirror).await?.is_some();
     let caps_min_isr = requests::version(source, ApiKey::Produce).await? >= Some(CAPS_MIN_ISR_FROM);
-    let mut keys = if is_barnabas { vec![READ_ONLY] } else { vec![SIZE_LIMIT.0, COMPRESSION.0] };
+    let mut keys =
+        if is_barnabas { vec![READ_ONLY] } else { vec![FENCE_SIZE_LIMIT.0, COMPRESSION.0] };
     // A raised minimum ISR would also block the markers of open transactions.
     if !is_barnabas && !caps_min_isr && !requests::has_transactions(source, &listed, topics).await {
         keys.push(MIN_ISR.0);
@@ -83,7 +71,7 @@ pub(crate) async fn plan(
         let mut original_configs = FencedConfigs::new();
         for (_, configs) in described.remove(name).unwrap_or_else(|| Err(unreported(name)))? {
             if local.mirrored.source_fence.is_none()
-                && explicit(&configs, SIZE_LIMIT.0) == Some(SIZE_LIMIT.1)
+                && explicit(&configs, FENCE_SIZE_LIMIT.0) == Some(FENCE_SIZE_LIMIT.1)
             {
                 return Err(format!("topic {name} already has a fence from another mirror"));
             }
@@ -170,7 +158,7 @@ pub(crate) async fn lift(
     selection: &Selection,
 ) -> Result<Vec<String>, ApiError> {
     let image = context.latest_image().await?;
-    let mut topics = cutover::select(&image, &mirror.name, selection, |_| false)?;
+    let mut topics = select(&image, &mirror.name, selection, |_| false)?;
     topics.retain(|local| local.mirrored.source_fence.is_some());
     let is_needed = |local: &&LocalTopic<'_>| local.mirrored.state == MirrorState::Draining;
     if let Some(local) = topics.iter().find(is_needed) {
@@ -195,7 +183,7 @@ pub(crate) async fn wait_until_lifted(
     let deadline = Instant::now() + LIFT_TIMEOUT;
     loop {
         let image = context.node.image();
-        let topics = cutover::select(&image, &mirror.name, selection, |_| false)?;
+        let topics = select(&image, &mirror.name, selection, |_| false)?;
         let Some(local) = with_fence(&topics, true).pop() else { return Ok(()) };
         if Instant::now() >= deadline {
             return Err(ApiError::invalid(format!(

@@ -9,12 +9,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::{Context, LocalTopic, message};
 use crate::offsets::OffsetSync;
-use crate::promotion::SourceEnds;
+use crate::promotion::{CATCH_UP_TIMEOUT, SourceEnds};
 use crate::selection::Matcher;
 use crate::{acls, topics};
-
-/// The time in which the lag must be copied, and open transactions and elections must end.
-pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

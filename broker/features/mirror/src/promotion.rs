@@ -13,11 +13,13 @@ use protocol_codec::{TopicPartition, Uuid};
 use tokio::time::Instant;
 
 use crate::context::LocalTopic;
-use crate::preflight::CATCH_UP_TIMEOUT;
 use crate::topics::SourceTopics;
 
 /// How long the source's end offsets must be unchanged before a promotion that waits for an idle source.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
+
+/// The time in which the lag must be copied and open transactions must end before a promotion begins.
+pub(crate) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LIST_OFFSETS_TIMEOUT: Duration = Duration::from_secs(10);
 

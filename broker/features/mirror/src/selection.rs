@@ -1,7 +1,14 @@
 //! Selects topics and groups by name.
 
-use controller::ApiError;
+use std::collections::BTreeSet;
+
+use broker_client::json_api::mirror::Selection;
+use controller::features::mirror::image::MirrorState;
+use controller::image::configs::{ConfigResource, DELIVER_TO};
+use controller::{ApiError, MetadataImage};
 use node_common::pattern::Pattern;
+
+use crate::context::LocalTopic;
 
 /// The prefixes of topics that hold the state of the source's own brokers.
 const INTERNAL_PREFIXES: [&str; 11] = [
@@ -40,6 +47,45 @@ impl Matcher {
     pub(crate) fn matches_topic(&self, name: &str) -> bool {
         !INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && self.matches(name)
     }
+}
+
+/// Returns the selected topics of a mirror. `is_affected` accepts the states that the operation changes.
+pub(crate) fn select<'a>(
+    image: &'a MetadataImage,
+    mirror: &'a str,
+    selection: &Selection,
+    is_affected: fn(&MirrorState) -> bool,
+) -> Result<Vec<LocalTopic<'a>>, ApiError> {
+    let matcher = Matcher::new(&selection.include, &selection.exclude)?;
+    let mut topics = LocalTopic::all(image, mirror);
+    let affected = topics.iter().filter(|local| is_affected(&local.mirrored.state));
+    check_schedules(image, &affected.map(|local| local.name()).collect(), &matcher)?;
+    topics.retain(|local| matcher.matches(local.name()));
+    if topics.is_empty() {
+        return Err(ApiError::invalid(format!(
+            "no topic of mirror {mirror} matches; `barnabas mirror describe {mirror}` lists its topics"
+        )));
+    }
+    Ok(topics)
+}
+
+/// Rejects a selection from `topics` that separates a schedule topic from its target, which would lose deliveries.
+pub(crate) fn check_schedules(
+    image: &MetadataImage,
+    topics: &BTreeSet<&str>,
+    matcher: &Matcher,
+) -> Result<(), ApiError> {
+    for topic in topics {
+        if let Some(target) = image.configs.value(&ConfigResource::topic(*topic), DELIVER_TO)
+            && topics.contains(&**target)
+            && matcher.matches(topic) != matcher.matches(target)
+        {
+            return Err(ApiError::invalid(format!(
+                "the schedule topic {topic} and its target {target} must move together; select both"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn compile(patterns: &[String]) -> Result<Vec<Pattern>, ApiError> {

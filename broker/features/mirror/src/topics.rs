@@ -245,7 +245,7 @@ fn wanted_configs(
     let mut translated = configs::translate(source, &overrides, &context.node.config());
     // The mirror topic keeps the values that it had before a fence.
     let image = context.node.image();
-    for name in crate::fence::replaced_configs(source) {
+    for name in configs::replaced_by_fence(source) {
         if let Some(value) = image.configs.value(&ConfigResource::topic(topic), name) {
             translated.configs.entry((*name).into()).or_insert_with(|| value.clone());
         }

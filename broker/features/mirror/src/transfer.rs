@@ -15,6 +15,7 @@ use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, Offset};
 
 use crate::context::{Context, LocalTopic};
+use crate::selection::select;
 use crate::sync::has_cutover;
 use crate::{cutover, rewind};
 
@@ -34,7 +35,7 @@ pub(crate) async fn describe(
         Direction::Repair => |_| false,
         Direction::Return => |_| true,
     };
-    for local in cutover::select(&image, &mirror.name, selection, is_affected)? {
+    for local in select(&image, &mirror.name, selection, is_affected)? {
         topics.extend(state_for(&image, local, direction)?.map(|state| (local, state)));
     }
     let (mut points, mut unchanged) = (BTreeMap::new(), BTreeMap::new());

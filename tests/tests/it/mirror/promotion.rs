@@ -129,7 +129,7 @@ fn a_promotion_is_refused_while_the_mirror_is_paused_or_the_source_is_down() {
 }
 
 #[test]
-#[ignore = "run ./test full"]
+#[ignore = "needs ten seconds; run ./test full"]
 fn an_abandoned_transaction_or_a_large_lag_is_refused_before_anything_changes() {
     let pair = Pair::mirroring(&["orders", "large"]);
     let _abandoned = begin(&pair.source, ("orders", &[0]));
@@ -146,7 +146,7 @@ fn an_abandoned_transaction_or_a_large_lag_is_refused_before_anything_changes() 
 }
 
 #[test]
-#[ignore = "run ./test full"]
+#[ignore = "needs ten seconds; run ./test full"]
 fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
     let pair = Pair::mirroring(&["orders"]);
     pair.source.write("orders", 10..11);
@@ -161,7 +161,7 @@ fn a_fence_that_waits_for_an_idle_source_rejects_no_running_producer() {
 }
 
 #[test]
-#[ignore = "run ./test full"]
+#[ignore = "needs ten seconds; run ./test full"]
 fn a_fence_covers_a_replica_that_was_offline() {
     let (sources, mut source) = (Sources::default(), Cluster::start(&[]));
     source.wait_until_healthy();
