@@ -8,6 +8,7 @@ pub(crate) mod configs;
 mod read;
 mod round;
 pub(crate) mod share;
+mod share_state;
 mod target;
 mod write;
 

@@ -12,6 +12,8 @@ use protocol_codec::messages::{list_groups, offset_fetch};
 use protocol_codec::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::share_state::skip_completed;
+
 /// The last OffsetFetch version for a single group. Kafka 2.8 has no later one, so the requests are pipelined instead.
 const FETCH_VERSION: i16 = 7;
 
@@ -242,7 +244,8 @@ async fn start_offsets(
     let mut topics = Topics::new();
     for group in response.groups {
         check(group.error_code, group.error_message.as_deref())?;
-        for topic in group.topics {
+        for mut topic in group.topics {
+            skip_completed(source, &group.group_id, &mut topic).await?;
             let offsets = topic.partitions.iter().map(|entry| SourceOffset {
                 partition: entry.partition_index,
                 offset: entry.start_offset.max(-1),

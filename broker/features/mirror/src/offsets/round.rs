@@ -375,7 +375,8 @@ impl<'a> Round<'a> {
             {
                 let reason = format!(
                     "share group {name} has completed records after offset {} of {topic}-{}, which this cluster would \
-                     deliver again; let a consumer on the source complete the earlier records",
+                     deliver again; grant the mirror's user ClusterAction on a Kafka source, and let a consumer there \
+                     complete any earlier records",
                     entry.offset, entry.partition
                 );
                 report.raise(GroupState::Diverged, Some(reason));
