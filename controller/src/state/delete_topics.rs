@@ -91,16 +91,10 @@ impl Decide for DeleteTopics {
                         image.topics.by_id(&id).map_or(0, |topic| topic.partitions().len());
                     // Deleting a mirror topic is the way to copy it again.
                     let allowed = match image.mirrors.read_only(&id) {
-                        Some(topic) if topic.source_fence.is_some() => {
-                            Err(ApiError::invalid(format!(
-                                "Topic {name} stores the original configs of its fenced source. First run `barnabas \
-                             mirror unfence {}`, or fail over if the source is lost.",
-                                topic.mirror
-                            )))
-                        }
                         Some(topic) if !topic.state.is_transfer() => Ok(()),
                         _ => protect_records(image, &name, "deleted"),
                     };
+                    let allowed = allowed.and_then(|()| protect_source_fence(image, &name, &id));
                     let charged = allowed.and_then(|()| budget.charge(partitions));
                     if charged.is_ok() {
                         out.push(MetadataRecord::RemoveTopic { topic_id: id });
@@ -154,4 +148,15 @@ fn resolve(
 
 fn invalid(message: &str) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
+}
+
+/// Rejects the deletion of a topic whose mirror state is needed to lift its source fence.
+fn protect_source_fence(image: &MetadataImage, name: &str, id: &Uuid) -> Result<(), ApiError> {
+    let fenced = image.mirrors.topic(id).filter(|topic| topic.source_fence.is_some());
+    let Some(topic) = fenced else { return Ok(()) };
+    Err(ApiError::invalid(format!(
+        "Topic {name} stores the original configs of its fenced source. First run `barnabas mirror unfence {} \
+         --topics {name}`. If the source is gone, make all topics writable and delete the mirror.",
+        topic.mirror
+    )))
 }

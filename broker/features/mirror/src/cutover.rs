@@ -103,6 +103,9 @@ async fn plan_promotion(
     let image = context.node.image();
     let mut topics = select(&image, name, selection, MirrorState::is_copying)?;
     let names = topics.iter().map(|local| local.name().to_owned()).collect();
+    if matches!(safeguard, Safeguard::Fence | Safeguard::FenceWhenIdle) {
+        reject_unfenced(&topics)?;
+    }
     topics.retain(|it| !matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
     let Some(first) = topics.first() else { return Ok((names, Vec::new())) };
     if let Some(local) = topics.iter().find(|local| !local.mirrored.state.is_fetching()) {
@@ -147,6 +150,23 @@ async fn plan_promotion(
         changes.push(local.change(MirrorTopicChange::Drain(promotion, fences.next())));
     }
     Ok((names, changes))
+}
+
+/// Fails for a topic whose cutover has happened without a verified fence, because only a promotion sets one.
+fn reject_unfenced(topics: &[LocalTopic<'_>]) -> Result<(), ApiError> {
+    for local in topics {
+        let topic = local.mirrored;
+        let is_fenced =
+            !topic.is_forced && topic.source_fence.as_ref().is_some_and(|it| !it.is_lifting);
+        if matches!(topic.state, MirrorState::Stopping | MirrorState::Stopped) && !is_fenced {
+            return Err(refusal(format!(
+                "topic {} has had its cutover, and its source is not fenced; stop its producers there, and omit it \
+                 with --exclude",
+                local.name()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Cancels the promotion of the selected topics that are still draining, and returns them.

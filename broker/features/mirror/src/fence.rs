@@ -70,10 +70,13 @@ pub(crate) async fn plan(
         let name = local.name();
         let mut original_configs = FencedConfigs::new();
         for (_, configs) in described.remove(name).unwrap_or_else(|| Err(unreported(name)))? {
+            let is_set = |(key, value): (&str, &str)| explicit(&configs, key) == Some(value);
             if local.mirrored.source_fence.is_none()
-                && explicit(&configs, FENCE_SIZE_LIMIT.0) == Some(FENCE_SIZE_LIMIT.1)
+                && (is_set(FENCE_SIZE_LIMIT) || is_set(BARNABAS))
             {
-                return Err(format!("topic {name} already has a fence from another mirror"));
+                return Err(format!(
+                    "topic {name} already has a fence, whose original configs this mirror does not know"
+                ));
             }
             let format = configs.iter().find(|it| it.name == OLD_FORMATS.0);
             if format.is_some_and(|it| OLD_FORMATS.1.iter().any(|old| it.value.starts_with(old))) {

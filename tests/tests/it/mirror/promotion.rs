@@ -187,3 +187,20 @@ fn a_fence_covers_a_replica_that_was_offline() {
     });
     assert_eq!(destination.log("orders"), read_log(&from, ("orders", 0), 0));
 }
+
+#[test]
+fn a_fence_is_neither_lost_with_its_topic_nor_reported_without_being_set() {
+    let pair = Pair::mirroring(&["orders", "foreign"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    source.run("config set --topic foreign barnabas.read.only=true");
+    assert_contains(mirror.try_run("promote --fence").failed(), "foreign already has a fence");
+
+    let promote = "promote --fence --topics orders";
+    mirror.run(promote);
+    mirror.run(promote);
+    let delete = "topic delete orders --yes";
+    assert_contains(run_cli(&destination.address, delete).failed(), "mirror unfence");
+    mirror.run("unfence");
+    assert_contains(mirror.try_run(promote).failed(), "its source is not fenced");
+    destination.run(delete);
+}
