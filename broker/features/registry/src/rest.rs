@@ -160,6 +160,11 @@ fn follow_alias(store: &Store, caller: &Caller<'_>, route: &mut Route<'_>) -> Re
         if matches!(route.action, Action::DeleteSubject | Action::DeleteVersion) {
             return Ok(());
         }
+        // A repeated copy imports the subject's own versions after its alias.
+        let mode = store.setting(KeyType::Mode, &route.subject);
+        if route.action == Action::Register && mode.is_some_and(|it| it["mode"] == "IMPORT") {
+            return Ok(());
+        }
         route.subject = subject::qualify(route.context(), alias);
         caller.authorize(route)?;
     }

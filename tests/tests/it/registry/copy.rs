@@ -98,3 +98,30 @@ fn a_copy_that_cannot_succeed_changes_nothing() {
     registry.delete("/subjects/b").ok();
     assert_fails("version 1 of b is soft-deleted only in this cluster");
 }
+
+#[test]
+fn a_subject_with_an_alias_keeps_its_own_versions() {
+    let (_source_node, _source_broker, source) = start();
+    let (_node, broker, registry) = start();
+    for (subject, name) in [("a", "int"), ("a", "long"), ("ab", "string")] {
+        source.register(subject, &schema("AVRO", &json!(name).to_string()));
+    }
+    source.delete("/subjects/a/versions/1").ok();
+    source.put("/config/a", &json!({"alias": "ab"})).ok();
+    let all = "/schemas?deleted=true";
+    for _ in 0..2 {
+        let _ = run(&broker, &format!("schema copy --from {}", source.url()), "").ok();
+        assert_eq!(registry.get(all).ok(), source.get(all).ok());
+        assert_eq!(registry.get("/subjects/a/versions/latest").id(), 3);
+    }
+
+    let mut redirected = avro_record("item");
+    redirected["subject"] = json!("other");
+    let url = foreign_registry(vec![("b", redirected)], json!({}));
+    let output = run(&broker, &format!("schema copy --from {url}"), "");
+    assert!(
+        !output.success && output.stderr.contains("belongs to the subject"),
+        "{}",
+        output.stderr
+    );
+}

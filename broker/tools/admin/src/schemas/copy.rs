@@ -18,6 +18,9 @@ const FIELDS: [&str; 8] =
 /// The number of versions that one request lists, unless they exceed the size limit of a response.
 const PAGE_VERSIONS: usize = 1024;
 
+/// The number of versions that one request lists from a source, whose responses have a small size limit.
+const SOURCE_PAGE_VERSIONS: usize = 8;
+
 /// The request body of each config by its path.
 type Configs = BTreeMap<String, Map<String, Value>>;
 
@@ -60,29 +63,6 @@ impl Export {
         for path in ["subjects?deleted=true", "subjects?deleted=true&subjectPrefix=:*:"] {
             export.subjects.extend(all_subjects(source, path)?);
         }
-        let mut versions = Vec::new();
-        for subject in &export.subjects {
-            let path = format!("subjects/{}/versions", escape(subject));
-            let all: Vec<i64> = get_existing(source, &format!("{path}?deleted=true"))?;
-            let live: Vec<i64> = get_json(source, &path)?.unwrap_or_default();
-            let mode: Option<Value> = get_json(source, &format!("mode/{}", escape(subject)))?;
-            if mode.is_some_and(|mode| mode["mode"] == "READONLY") {
-                export.read_only.insert(subject.clone());
-            }
-            for number in all {
-                let mut body: Map<String, Value> =
-                    get_existing(source, &format!("{path}/{number}?deleted=true"))?;
-                body.retain(|name, _| FIELDS.contains(&name.as_str()));
-                let is_deleted = !live.contains(&number);
-                versions.push(Version {
-                    subject: subject.clone(),
-                    number,
-                    is_deleted,
-                    body: body.into(),
-                });
-            }
-        }
-        export.versions = in_dependency_order(versions);
         let subjects = export.subjects.iter().map(String::as_str);
         let contexts: HashSet<&str> = subjects.clone().filter_map(context_prefix).collect();
         for scope in subjects.chain(contexts).map(Some).chain([None]) {
@@ -94,6 +74,21 @@ impl Export {
                 export.configs.insert(path, config);
             }
         }
+        let mut versions = Vec::new();
+        for subject in &export.subjects {
+            let mode: Option<Value> = get_json(source, &format!("mode/{}", escape(subject)))?;
+            if mode.is_some_and(|mode| mode["mode"] == "READONLY") {
+                export.read_only.insert(subject.clone());
+            }
+            let config = export.configs.get(&config_path(Some(subject.as_str())));
+            let alias = config.and_then(|config| config.get("alias")?.as_str());
+            versions.extend(if alias.is_some_and(|alias| !alias.is_empty()) {
+                versions_behind_alias(source, subject)?
+            } else {
+                versions_of(source, subject)?
+            });
+        }
+        export.versions = in_dependency_order(versions);
         Ok(export)
     }
 
@@ -208,7 +203,7 @@ impl Export {
                 Some(copy) if copy["deleted"] == version.is_deleted => continue,
                 Some(_) if version.is_deleted => "is soft-deleted only in the source",
                 Some(_) => "is soft-deleted only in this cluster; delete it permanently to copy it",
-                None => "is missing in this cluster; check whether the subject has an alias",
+                None => "is missing in this cluster",
             };
             differences.push(format!("{} {difference}", version.name()));
         }
@@ -283,6 +278,63 @@ fn all_subjects(source: &dyn Source, path: &str) -> Result<BTreeSet<String>, Fet
     }
 }
 
+fn versions_of(source: &dyn Source, subject: &str) -> Result<Vec<Version>, FetchError> {
+    let path = format!("subjects/{}/versions", escape(subject));
+    let all: Vec<i64> = get_existing(source, &format!("{path}?deleted=true"))?;
+    let live: Vec<i64> = get_json(source, &path)?.unwrap_or_default();
+    let mut versions = Vec::new();
+    for number in all {
+        let body: Map<String, Value> =
+            get_existing(source, &format!("{path}/{number}?deleted=true"))?;
+        if let Some(other) = body.get("subject").filter(|other| **other != subject) {
+            return Err(FetchError::Request {
+                url: source.name().to_owned(),
+                reason: format!(
+                    "version {number} of {subject} belongs to the subject {other}; remove the alias in the source"
+                ),
+            });
+        }
+        versions.push(Version::new(subject, number, !live.contains(&number), body));
+    }
+    Ok(versions)
+}
+
+/// Reads the own versions of a subject whose routes lead to another subject. Only the list of schemas shows them.
+fn versions_behind_alias(source: &dyn Source, subject: &str) -> Result<Vec<Version>, FetchError> {
+    let list = |deleted: bool| -> Result<BTreeMap<i64, Map<String, Value>>, FetchError> {
+        let prefix = escape(subject);
+        let mut seen = HashSet::new();
+        let mut own = BTreeMap::new();
+        loop {
+            let offset = seen.len();
+            let path = format!(
+                "schemas?subjectPrefix={prefix}&deleted={deleted}&offset={offset}&limit={SOURCE_PAGE_VERSIONS}"
+            );
+            for body in get_existing::<Vec<Map<String, Value>>>(source, &path)? {
+                let name = body.get("subject").and_then(Value::as_str);
+                let number = body.get("version").and_then(Value::as_i64);
+                seen.insert((name.map(str::to_owned), number));
+                if let Some(number) = number.filter(|_| name == Some(subject)) {
+                    own.insert(number, body);
+                }
+            }
+            if seen.len() == offset {
+                return Ok(own);
+            }
+        }
+    };
+    let all = list(true)?;
+    let live = list(false)?;
+    if all.is_empty() {
+        return Err(FetchError::Request {
+            url: source.name().to_owned(),
+            reason: format!("the alias of {subject} hides its versions; remove it in the source"),
+        });
+    }
+    let version = |(number, body)| Version::new(subject, number, !live.contains_key(&number), body);
+    Ok(all.into_iter().map(version).collect())
+}
+
 /// Moves each version behind its references. Versions in a cycle come last.
 fn in_dependency_order(mut pending: Vec<Version>) -> Vec<Version> {
     let mut ordered = Vec::new();
@@ -308,6 +360,11 @@ fn context_prefix(subject: &str) -> Option<&str> {
 }
 
 impl Version {
+    fn new(subject: &str, number: i64, is_deleted: bool, mut body: Map<String, Value>) -> Self {
+        body.retain(|name, _| FIELDS.contains(&name.as_str()));
+        Self { subject: subject.to_owned(), number, is_deleted, body: body.into() }
+    }
+
     fn name(&self) -> String {
         format!("version {} of {}", self.number, self.subject)
     }
