@@ -48,7 +48,7 @@ pub(crate) struct ProtoFile {
     imports: BTreeSet<(String, Arc<str>)>,
     descriptor: Vec<u8>,
     /// Whether the indexes of records count map entries.
-    has_explicit_maps: bool,
+    pub(crate) has_explicit_maps: bool,
 }
 
 impl ProtoFile {

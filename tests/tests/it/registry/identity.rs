@@ -29,6 +29,11 @@ fn an_index_denotes_the_message_that_its_serializer_meant() {
     let java = schema("PROTOBUF", &text(python));
     assert_eq!(registry.register("t-value", &java), python);
 
+    // The config of the registry does not change the indexes that a serializer writes.
+    registry.put("/config", &json!({"normalize": true})).ok();
+    assert_found(&registry, "t-value", &schema("PROTOBUF", OUTER_DESCRIPTOR), python);
+    assert_found(&registry, "t-value", &java, python);
+
     // With `normalize.schemas`, Java sends the same text, but does not count the entry type.
     assert_eq!(registry.post("/subjects/t-value?normalize=true", &java).error_code(), 40403);
     let normalized = registry.post("/subjects/t-value/versions?normalize=true", &java).id();

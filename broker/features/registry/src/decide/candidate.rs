@@ -69,13 +69,13 @@ impl<'a> Candidate<'a> {
         store: &'a Store,
         subject: &'a str,
         request: &'a SchemaRequest,
-        normalize: bool,
+        requests_normalization: bool,
     ) -> Result<Self> {
         let limit = CpuLimit::start();
         let config = store.effective(KeyType::Config, subject);
         // An import keeps the text, unless it is a descriptor in base64, and inherits nothing.
         let is_import = request.id.is_some_and(|id| id > 0);
-        let normalize = !is_import && (normalize || config["normalize"] == true);
+        let mut normalize = !is_import && (requests_normalization || config["normalize"] == true);
         let context = subject::split(subject).0;
         let latest = store.latest(subject).map(|latest| &*latest.content);
         let mut content = submitted(request, latest)?;
@@ -88,6 +88,9 @@ impl<'a> Candidate<'a> {
             content.references = BTreeSet::from_iter(content.references).into_iter().collect();
         }
         let mut parsed = store.parse(context, &content);
+        // A serializer does not know the config, so its indexes still count the map entries.
+        normalize &=
+            requests_normalization || !parsed.as_ref().is_ok_and(ParsedSchema::has_explicit_maps);
         if let Ok(schema) = &parsed
             && (!is_import || request.is_descriptor())
         {

@@ -58,6 +58,11 @@ impl ParsedSchema {
         matches!(&*self.definition, Definition::Protobuf(file) if file.has_maps())
     }
 
+    /// Returns whether this is a Protobuf schema in which normalization would change the index of a message.
+    pub fn has_explicit_maps(&self) -> bool {
+        matches!(&*self.definition, Definition::Protobuf(file) if file.has_explicit_maps)
+    }
+
     /// Returns the names of the top-level fields or properties.
     pub fn field_names(&self) -> Vec<String> {
         let (texts, is_avro) = match &*self.definition {
