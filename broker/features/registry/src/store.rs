@@ -3,6 +3,7 @@
 //! Replay parses no schema, so an invalid one cannot delay or prevent startup. A clone is a cheap snapshot, so a slow
 //! request holds no lock.
 
+mod annotations;
 mod parse;
 mod validator;
 mod version;
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+pub(crate) use self::annotations::{Annotations, VERSION_PROPERTY};
 pub(crate) use self::validator::unchecked_warning;
 pub use self::version::Version;
 pub(crate) use self::version::{Comparison, Content, Object, digest};

@@ -218,3 +218,19 @@ fn thousands_of_serializers_start_at_once() {
         assert_eq!(responses.matches("HTTP/1.1 200").count(), 2, "{responses}");
     }
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux for /proc")]
+fn large_metadata_is_not_parsed_for_each_version() {
+    let (_node, mut broker, registry) = start();
+    let pid = broker.process().pid();
+    let with =
+        |properties: Value| json!({"schema": "\"int\"", "metadata": {"properties": properties}});
+    for number in 0..100 {
+        registry.register("a", &with(json!({"number": number.to_string()})));
+    }
+    let large = with((0..5000).map(|number| (format!("k{number}"), "v")).collect());
+    let before = cpu_seconds(pid);
+    assert_eq!(registry.register("a", &large), 101);
+    assert!(cpu_seconds(pid) - before < 2.0, "the registration took too much CPU time");
+}

@@ -15,11 +15,8 @@ use super::settings::parse_object;
 use crate::cpu_limit::{CPU_TIME_MAX, CpuLimit};
 use crate::error::{Result, fail};
 use crate::records::{KeyType, Reference};
-use crate::store::{Content, Object, Store, digest};
+use crate::store::{Annotations, Content, Object, Store, VERSION_PROPERTY, digest};
 use crate::subject;
-
-/// The metadata property that holds the number of its version. The registry updates it if it is present.
-const VERSION_PROPERTY: &str = "confluent:version";
 
 /// The body of a registration, lookup or compatibility check.
 #[derive(Debug, Deserialize)]
@@ -59,6 +56,8 @@ pub(crate) struct Candidate<'a> {
     /// Another registry may have stored a schema that Barnabas cannot parse, so only a new version fails with this error.
     pub parsed: Result<ParsedSchema>,
     fingerprint: [u8; 16],
+    annotations: Annotations,
+    references: BTreeSet<Reference>,
     normalize: bool,
     config: Value,
     limit: CpuLimit,
@@ -114,7 +113,21 @@ impl<'a> Candidate<'a> {
             content.rule_set =
                 merged([&config["defaultRuleSet"], &rules, &config["overrideRuleSet"]]);
         }
-        Ok(Self { store, subject, request, content, parsed, fingerprint, normalize, config, limit })
+        let annotations = Annotations::of(&content);
+        let references = content.references.iter().cloned().collect();
+        Ok(Self {
+            store,
+            subject,
+            request,
+            content,
+            parsed,
+            fingerprint,
+            annotations,
+            references,
+            normalize,
+            config,
+            limit,
+        })
     }
 
     /// Disables the comparison with earlier versions.

@@ -8,6 +8,7 @@ use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
+use super::Annotations;
 use crate::error::RegistryError;
 use crate::records::{OWNER, Record, Reference, SchemaValue, parse_guid};
 use crate::subject;
@@ -78,6 +79,7 @@ pub(super) struct Derived {
     pub failure: OnceLock<Box<RegistryError>>,
     /// The hash for each [`Comparison`].
     pub fingerprints: [OnceLock<[u8; 16]>; 2],
+    pub annotations: OnceLock<Annotations>,
 }
 
 /// The property by which two schemas are compared.
@@ -141,6 +143,10 @@ impl Version {
     pub(crate) fn has_fingerprint(&self, kind: Comparison) -> bool {
         self.derived.fingerprints[kind as usize].get().is_some()
             || (kind == Comparison::Structure && self.derived.failure.get().is_some())
+    }
+
+    pub(crate) fn annotations(&self) -> &Annotations {
+        self.derived.annotations.get_or_init(|| Annotations::of(&self.content))
     }
 
     pub(crate) fn context(&self) -> &str {

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_schema::definition::ParsedSchema;
-use serde_json::Value;
 
-use super::{Candidate, VERSION_PROPERTY};
+use super::Candidate;
 use crate::error::{Result, fail};
-use crate::store::{Comparison, Content, Object, Version, digest};
+use crate::store::{Annotations, Comparison, Content, Version, digest};
 use crate::subject;
 
 type Found<'a> = Result<Option<&'a Arc<Version>>>;
@@ -28,8 +27,7 @@ impl<'a> Candidate<'a> {
     /// A registration can point a reference at another version with the same schema, and can add Protobuf options. A map
     /// that Karapace has stored without its option still matches, because a new version would be incompatible with it.
     pub(crate) fn existing(&self, accepts: &dyn Fn(&Version) -> bool) -> Found<'a> {
-        let mut ours = Vec::from_iter(&self.content.references);
-        ours.sort_unstable();
+        let ours = Vec::from_iter(&self.references);
         let keeps_targets = |version: &Version| {
             version.content.references.iter().all(|theirs| {
                 ours.binary_search(&theirs).is_ok()
@@ -104,44 +102,17 @@ impl<'a> Candidate<'a> {
     }
 
     fn has_references_of(&self, version: &Version) -> bool {
-        BTreeSet::from_iter(&self.content.references)
-            == BTreeSet::from_iter(&version.content.references)
+        self.references.iter().eq(BTreeSet::from_iter(&version.content.references))
     }
 
     /// Serializers know only the schema, so absent metadata and rules match any.
     fn has_annotations_of(&self, version: &Version) -> bool {
-        let (ours, theirs) = (&self.content, &*version.content);
+        let (ours, theirs) = (&self.annotations, version.annotations());
+        let their_number = || theirs.number.unwrap_or_else(|| Annotations::number(version.version));
         let has_metadata = || {
-            let (our_number, our_rest) = split_version(&ours.metadata);
-            let (their_number, their_rest) = split_version(&theirs.metadata);
-            let their_number = their_number.unwrap_or_else(|| version.version.to_string().into());
-            our_rest == their_rest && our_number.is_none_or(|number| number == their_number)
+            ours.metadata == theirs.metadata && ours.number.is_none_or(|it| it == their_number())
         };
         (self.request.metadata.is_none() || has_metadata())
-            && (self.request.rule_set.is_none()
-                || pruned(ours.rule_set.value()) == pruned(theirs.rule_set.value()))
-    }
-}
-
-/// Returns the property that the registry maintains, and the rest of the metadata.
-fn split_version(metadata: &Object) -> (Option<Value>, Value) {
-    let mut metadata = metadata.value();
-    let properties = metadata.get_mut("properties").and_then(Value::as_object_mut);
-    let number = properties.and_then(|properties| properties.remove(VERSION_PROPERTY));
-    (number, pruned(metadata))
-}
-
-/// Removes the fields with a default value, which only some clients send. Returns null for such a value.
-fn pruned(value: Value) -> Value {
-    match value {
-        Value::Object(fields) => {
-            let fields = fields.into_iter().map(|(name, field)| (name, pruned(field)));
-            let fields: serde_json::Map<_, _> = fields.filter(|(_, it)| !it.is_null()).collect();
-            if fields.is_empty() { Value::Null } else { Value::Object(fields) }
-        }
-        Value::Array(items) if items.is_empty() => Value::Null,
-        Value::Array(items) => items.into_iter().map(pruned).collect(),
-        Value::Bool(false) => Value::Null,
-        other => other,
+            && (self.request.rule_set.is_none() || ours.rule_set == theirs.rule_set)
     }
 }
