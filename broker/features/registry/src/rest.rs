@@ -252,6 +252,7 @@ fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest
     // Clients cache this response under the ID, and one that sends descriptors cannot parse text.
     let rendering = request.is_descriptor().then_some(Rendering::Serialized).or(route.rendering());
     if let Some(rendering) = rendering.filter(|it| it.applies_to(&candidate.content)) {
+        reader.authorize(rendering, subject::split(&route.subject).0, &candidate.content)?;
         version["schema"] =
             rendering.apply(candidate.parsed.as_ref().map_err(Clone::clone)?)?.into();
     }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::access::Caller;
-use super::route::{Action, Route};
+use super::route::{Action, Rendering, Route};
 use crate::decide;
 use crate::error::{Result, fail};
 use crate::records::{KeyType, parse_guid};
-use crate::store::{Store, Version};
+use crate::store::{Content, Store, Version};
 use crate::subject::{self, DEFAULT_CONTEXT};
 
 const LIST_BYTES_MAX: usize = 32 << 20;
@@ -184,9 +184,36 @@ impl<'a> Reader<'a> {
     /// Returns the schema in the requested format.
     pub(super) fn text(self, version: &Version) -> Result<String> {
         match self.route.rendering().filter(|it| it.applies_to(&version.content)) {
-            Some(rendering) => rendering.apply(self.store.parsed(version)?.as_ref()),
+            Some(rendering) => {
+                self.authorize(rendering, version.context(), &version.content)?;
+                rendering.apply(self.store.parsed(version)?.as_ref())
+            }
             None => Ok(version.content.text.clone()),
         }
+    }
+
+    /// Requires the permission to read each direct or indirect reference that `rendering` includes.
+    pub(super) fn authorize(
+        self,
+        rendering: Rendering,
+        context: &str,
+        content: &Content,
+    ) -> Result<()> {
+        if !matches!(rendering, Rendering::Resolved) {
+            return Ok(());
+        }
+        let mut seen = BTreeSet::new();
+        let mut pending = vec![(context, content)];
+        while let Some((context, content)) = pending.pop() {
+            for reference in &content.references {
+                self.caller.require_read(&subject::qualify(context, &reference.subject))?;
+                let target = self.store.referenced(context, reference)?;
+                if seen.insert((&*target.subject, target.version)) {
+                    pending.push((target.context(), &*target.content));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn show(self, version: &Version) -> Result<Value> {

@@ -218,3 +218,27 @@ fn metadata_is_merged_inherited_and_selects_the_compatibility_group() {
     assert_eq!(registry.send("POST /subjects/a", avro("string"))["version"], 1);
     assert_eq!(registry.call("GET /subjects/a/metadata?key=major&value=1")["version"], 1);
 }
+
+#[test]
+fn a_resolved_schema_needs_the_permission_for_indirect_references() {
+    let mut registry = Fixture::default();
+    let referrer = |name: &str, target: &str, subject: &str| {
+        let fields = json!([{ "name": "a", "type": target }]);
+        let schema = json!({ "type": "record", "name": name, "fields": fields }).to_string();
+        json!({ "schema": schema, "references": [{ "name": target, "subject": subject, "version": 1 }] })
+    };
+    registry.register("secret", json!({ "schema": r#"{"type":"fixed","name":"S","size":1}"# }));
+    registry.register("own-key", referrer("K", "S", "secret"));
+    let body = referrer("V", "K", "own-key");
+    assert_eq!(registry.register("own-value", body.clone())["id"], 3);
+    for line in
+        ["GET /schemas/ids/3", "POST /subjects/own-value", "POST /subjects/own-value/versions"]
+    {
+        let resolved = format!("{line}?format=resolved");
+        registry.tenant = None;
+        assert_eq!(registry.send(&resolved, body.clone())["id"], 3);
+        registry.tenant = Some("own");
+        assert_eq!(registry.send(line, body.clone())["id"], 3);
+        assert_eq!(registry.send(&resolved, body.clone())["error_code"], 40301);
+    }
+}
