@@ -30,6 +30,10 @@ const SPACE: &str =
 const JAVA_CLASSES: [(&str, &str); 2] =
     [("p{Punct}", "[[:punct:]]"), ("p{XDigit}", "[[:xdigit:]]")];
 
+/// The properties with a value that ECMAScript defines. The parser has more, and needs milliseconds for each `age`.
+const VALUED_PROPERTIES: [&str; 6] =
+    ["gc", "general_category", "sc", "script", "scx", "script_extensions"];
+
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
     pub(super) source: Arc<str>,
@@ -123,6 +127,13 @@ fn term(expression: &Expr) -> Option<Term> {
 fn ranges(class: &str) -> Option<Vec<(char, char)>> {
     if class.len().saturating_mul(class.matches('[').count()) > CLASS_BYTES_MAX {
         return None;
+    }
+    for rest in class.split(r"\p{").skip(1).chain(class.split(r"\P{").skip(1)) {
+        if let Some((name, _)) = rest.split('}').next()?.split_once(['=', ':'])
+            && !VALUED_PROPERTIES.iter().any(|known| known.eq_ignore_ascii_case(name))
+        {
+            return None;
+        }
     }
     match regex_syntax::parse(class).ok()?.kind() {
         HirKind::Class(hir::Class::Unicode(class)) => {

@@ -120,6 +120,7 @@ fn each_pattern_accepts_and_rejects() {
         ^[\w-.]+[+--]$ a-.b, a/b,
         ^[\ud83d\ude00-\ud83d\ude4f]\u00e9$ 😀é aé
         \A\p{Punct}\p{XDigit}\p{Alpha}\Z $fx $gx
+        ^\p{Script=Greek}[\p{gc=Lu}=]$ αA aA
         ^(a+)+$ aaa aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!";
     for [pattern, valid, invalid] in rows(table) {
         let schema = parse(&json!({"pattern": pattern}));
@@ -194,6 +195,8 @@ fn a_schema_that_cannot_decide_names_the_reason() {
     for (schema, reason) in [
         (json!({"pattern": r"(a)\1"}), "backreferences"),
         (json!({"patternProperties": {"(": true}}), "invalid"),
+        (json!({"pattern": r"\p{age=15.0}"}), "invalid"),
+        (json!({"pattern": r"[a\P{Is_Age:15.0}]"}), "invalid"),
         (json!({"pattern": format!("[{}]", r"\d".repeat(1000))}), "too large"),
         (json!({"anyOf": [{"$ref": "#"}]}), "cycle"),
         (chain(5000, |next| next, json!(true)), "levels"),
