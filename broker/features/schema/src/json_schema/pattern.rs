@@ -20,6 +20,10 @@ const BYTES_PER_BYTE: usize = 128;
 /// The limit for the length of a class times the number of its brackets, because each nested class is merged separately.
 const CLASS_BYTES_MAX: usize = 32 << 10;
 
+const EMPTY_CLASS: &str = "[^\0-\u{10ffff}]";
+
+const SURROGATE_BYTES: usize = "ud83d".len();
+
 const SURROGATE_PAIR_BYTES: usize = r"ud83d\ude00".len();
 
 /// The characters that `\s` matches.
@@ -152,10 +156,19 @@ fn ranges(class: &str) -> Option<Vec<(char, char)>> {
 fn translate(source: &str) -> Option<String> {
     let (mut out, mut characters, mut is_in_class) = (String::new(), source.chars(), false);
     while let Some(character) = characters.next() {
+        let rest = characters.as_str();
         match character {
+            '\\' if is_in_class && is_surrogate(rest) && surrogate_pair(rest).is_none() => {
+                characters = lone_surrogate(rest, &mut out)?.chars();
+            }
             '\\' => escape(&mut characters, &mut out)?,
             '[' | '&' | '~' if is_in_class => out.extend(['\\', character]),
-            '-' if is_in_class && out.ends_with('-') && !out.ends_with(r"\-") => {
+            // Java reads `[^]]` as one class.
+            '[' if rest.starts_with("^]") && !rest.starts_with("^]]") => {
+                out.push_str("(?s:.)");
+                characters.nth(1);
+            }
+            '-' if is_in_class && (ends_with_hyphen(&out) || starts_with_class(rest)) => {
                 out.push_str(r"\-")
             }
             _ => {
@@ -165,6 +178,39 @@ fn translate(source: &str) -> Option<String> {
         }
     }
     Some(out)
+}
+
+fn ends_with_hyphen(text: &str) -> bool {
+    text.ends_with('-') && !text.ends_with(r"\-")
+}
+
+/// Returns whether `text` starts with an escape for several characters, which cannot end a range.
+fn starts_with_class(text: &str) -> bool {
+    text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(['d', 'D', 'w', 'W', 's', 'S']))
+}
+
+/// Returns whether `text` starts with an escaped UTF-16 surrogate without its backslash.
+fn is_surrogate(text: &str) -> bool {
+    let digits = text.get(..SURROGATE_BYTES).and_then(|escape| escape.strip_prefix('u'));
+    let unit = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok());
+    unit.is_some_and(|unit| char::from_u32(unit).is_none())
+}
+
+/// Converts a surrogate in a class, and returns the rest of `text`. No string contains one, so ranges omit them.
+fn lone_surrogate<'a>(text: &'a str, out: &mut String) -> Option<&'a str> {
+    let rest = text.get(SURROGATE_BYTES..)?;
+    if let Some(end) = rest.strip_prefix(r"-\").filter(|end| is_surrogate(end)) {
+        out.push_str(EMPTY_CLASS);
+        return end.get(SURROGATE_BYTES..);
+    }
+    if ends_with_hyphen(out) {
+        out.push('\u{d7ff}');
+    } else if rest.starts_with('-') && !rest.starts_with("-]") {
+        out.push('\u{e000}');
+    } else {
+        out.push_str(EMPTY_CLASS);
+    }
+    Some(rest)
 }
 
 /// Converts the escape that follows a backslash.

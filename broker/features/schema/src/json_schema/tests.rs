@@ -121,6 +121,10 @@ fn each_pattern_accepts_and_rejects() {
         ^[\ud83d\ude00-\ud83d\ude4f]\u00e9$ 😀é aé
         \A\p{Punct}\p{XDigit}\p{Alpha}\Z $fx $gx
         ^\p{Script=Greek}[\p{gc=Lu}=]$ αA aA
+        ^[+-\d][\d-x][\s-\w]$ --- ,--
+        ^[^][^]]$ ]a a]
+        ^[^\uD800-\uDFFF]+[\uD800-\uDBFF\uDC00-\uDFFFa]$ é😀a éb
+        ^[b-\uD800][\uDFFF-\uFFFF]$ éＡ aＡ
         ^(a+)+$ aaa aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!";
     for [pattern, valid, invalid] in rows(table) {
         let schema = parse(&json!({"pattern": pattern}));
