@@ -196,8 +196,15 @@ impl<'a> Comparison<'a> {
                 (writers[short], readers[long])
             }
         };
+        let shorter = writers.len().min(readers.len());
         let mut owners = vec![None; writers.len().max(readers.len())];
-        for short in 0..writers.len().min(readers.len()) {
+        // A trial names no rule, so branches without a choice can be queued. This keeps long chains of them off the stack.
+        if self.is_trial
+            && let Some(pairs) = self.only_pairs(shorter, owners.len(), &pair)?
+        {
+            return pairs.into_iter().try_for_each(|pair| self.require(None, pair));
+        }
+        for short in 0..shorter {
             if self.assign(short, &pair, &mut owners, &mut BTreeSet::new())? {
                 continue;
             }
@@ -209,6 +216,29 @@ impl<'a> Comparison<'a> {
             return likely.map_or(Ok(()), |pair| self.require(None, pair));
         }
         Ok(())
+    }
+
+    /// Returns the pairs if the kinds of the branches leave only one way to assign them.
+    fn only_pairs(
+        &mut self,
+        shorter: usize,
+        longer: usize,
+        pair: &dyn Fn(usize, usize) -> Pair<'a>,
+    ) -> Result<Option<Vec<Pair<'a>>>, Undecided> {
+        let mut taken = BTreeSet::new();
+        let mut pairs = Vec::new();
+        for short in 0..shorter {
+            self.report.work.spend(longer)?;
+            let mut possible = (0..longer).filter(|long| {
+                let (writer, reader) = pair(short, *long);
+                writer.kind() == reader.kind() || !writer.is_plain() || !reader.is_plain()
+            });
+            match (possible.next(), possible.next()) {
+                (Some(long), None) if taken.insert(long) => pairs.push(pair(short, long)),
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(pairs))
     }
 
     /// Finds a counterpart for the branch `short`, and moves other branches if necessary (Kuhn's algorithm).

@@ -305,3 +305,12 @@ fn large_schemas_can_be_compared() {
         assert!(rules != "ok" && !rules.contains("TOO_COMPLEX"), "{rules}");
     }
 }
+
+#[test]
+fn a_long_chain_of_optional_references_can_be_compared() {
+    let link = |next: Value| json!({"type": "object", "properties": {"a": {"oneOf": [{"type": "null"}, next]}}});
+    let schema = |max: u8| chain(250, link, json!({"maximum": max}));
+    assert_eq!(broken_rules(&schema(1), &schema(2), Policy::Strict), "ok");
+    // Locating a change at the end of the chain takes quadratic work, so the reason may be `TOO_COMPLEX`.
+    assert_ne!(broken_rules(&schema(2), &schema(1), Policy::Strict), "ok");
+}

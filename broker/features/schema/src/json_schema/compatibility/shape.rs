@@ -111,6 +111,11 @@ impl<'a> Shape<'a> {
         }
     }
 
+    /// Returns whether this is a single type. Two such shapes are compatible only if they have the same kind.
+    pub(super) fn is_plain(self) -> bool {
+        matches!(self.form, Form::Type(_)) && !self.node().is_connect_bytes
+    }
+
     pub(super) fn combination(self, work: &mut Work) -> Result<Option<Combination<'a>>, Undecided> {
         let (keyword, forms) = match (self.form, self.keyword()) {
             (Form::Parts, _) => ("allOf", parts(self.node(), work)?),
