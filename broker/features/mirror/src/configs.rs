@@ -183,7 +183,7 @@ fn skip_reason(name: &str, text: &str, broker: &BrokerConfig) -> Option<String> 
         _ if RETENTION_KEYS.contains(&name) => return None,
         None => "Barnabas has no such config",
         Some(_) if is_tiering(name) => {
-            "each cluster has its own tiered storage; set it with the mirror's --config option"
+            "each cluster has its own tiered storage; set it with the mirror's --set option"
         }
         // The topic would reject all producers after its promotion.
         Some(_) if VALIDATION_KEYS.contains(&name) && broker.registry.listeners.is_empty() => {
