@@ -394,3 +394,23 @@ fn the_dry_run_of_a_return_names_missing_permissions() {
     mirror.run(&format!("{back} --yes"));
     assert_eq!(run(&pair.source, "consume orders"), "record\n");
 }
+
+#[test]
+fn a_return_is_refused_if_compaction_has_removed_records_that_were_returned_before_a_repair() {
+    let pair = Pair::promoted("--set cleanup.policy=compact");
+    let destination = &pair.destination;
+    put(destination, "a=1 b=1");
+    let _ = pair.transfer("return --yes").ok();
+    pair.mirror.run("failover --yes");
+    let _ = pair.transfer("repair --yes").ok();
+    let _ = pair.transfer("return --dry-run").ok();
+
+    destination
+        .run("topic alter orders --set segment.ms=1 --set min.cleanable.dirty.ratio=0 --yes");
+    put(destination, "a=2 b=2");
+    wait_until("compaction", || {
+        put(destination, "filler=1");
+        (!tail(destination).contains("a=1")).then_some(())
+    });
+    assert_contains(pair.transfer("return --yes").failed(), "offset 10 of the source no longer");
+}

@@ -82,6 +82,13 @@ impl Sides<'_> {
         let (topic, partition) = (&self.topic.topic, self.offsets.partition);
         TransferError::Refused(format!("partition {topic}-{partition} {reason}"))
     }
+
+    fn mismatch(&self, offset: i64) -> TransferError {
+        self.refuse(&format!(
+            "has removed records since an earlier return, so offset {offset} of the source no longer matches; omit \
+             the topic with --exclude"
+        ))
+    }
 }
 
 impl Transfer<'_> {
@@ -248,13 +255,24 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// Returns the number of records that were copied before the last repair.
+    /// Returns the number of records that were copied before the last repair, and fails if their ranks have changed.
     async fn copied_before_repair(&self, sides: &Sides<'_>) -> Result<i64, TransferError> {
         let TransferPartition { cutover, repaired_to, .. } = sides.offsets;
         let (mut earlier, mut count) = (self.read_source(sides, cutover..repaired_to), 0);
-        while let Some(record) = earlier.next().await? {
-            if record.producer_id == sides.topic.return_producer_id {
-                count = i64::from(record.sequence) + 1;
+        let mut originals = self.read_local(sides, cutover..sides.offsets.end);
+        while let Some(copy) = earlier.next().await? {
+            while copy.producer_id == sides.topic.return_producer_id
+                && count <= i64::from(copy.sequence)
+            {
+                let original =
+                    originals.next().await?.ok_or_else(|| sides.mismatch(copy.offset))?;
+                if original.producer_id == sides.topic.repair_producer.0 {
+                    continue;
+                }
+                if count == i64::from(copy.sequence) && !copy.is_copy_of(&original) {
+                    return Err(sides.mismatch(copy.offset));
+                }
+                count += 1;
             }
         }
         Ok(count)
@@ -295,11 +313,7 @@ impl Transfer<'_> {
                     return Err(self.foreign_records(sides, found.offset));
                 }
                 if !found.is_copy_of(&original) {
-                    return Err(sides.refuse(&format!(
-                        "has removed records since an earlier return, so offset {} of the source no longer matches; \
-                         omit the topic with --exclude",
-                        found.offset
-                    )));
+                    return Err(sides.mismatch(found.offset));
                 }
                 (copy, verified_to) = (copies.next().await?, found.offset + 1);
             }
