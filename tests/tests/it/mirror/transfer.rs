@@ -414,3 +414,23 @@ fn a_return_is_refused_if_compaction_has_removed_records_that_were_returned_befo
     });
     assert_contains(pair.transfer("return --yes").failed(), "offset 10 of the source no longer");
 }
+
+#[test]
+fn a_return_replaces_the_offset_of_a_group_only_if_it_has_moved() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, .. } = &pair;
+    for group in ["moved", "rehearsed"] {
+        source.commit(group, 2);
+        wait_for_commit(&destination.address, group, ORDERS, 2);
+        destination.commit(group, 10);
+    }
+    source.commit("rehearsed", 5);
+    let refused = pair.transfer("return --yes");
+    assert_contains(&refused.stderr, "used in both clusters");
+    assert_contains(refused.failed(), "group rehearsed could skip records");
+
+    destination.run("group delete rehearsed --yes");
+    let _ = pair.transfer("return --yes").ok();
+    assert_eq!(committed_offset(&source.address, "rehearsed", ORDERS), Some(5));
+    assert_eq!(committed_offset(&source.address, "moved", ORDERS), Some(10));
+}

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::json_api::mirror::groups::{GroupState, GroupStatus};
+use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, TopicState};
 use protocol_codec::messages::describe_groups;
 use protocol_codec::messages::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -14,6 +16,7 @@ use serde::Serialize;
 use super::{READ, Transfer, TransferError, allows};
 use crate::grouping::by_topic;
 use crate::groups::{self, GroupDescription, GroupKind};
+use crate::mirror;
 
 /// The last versions that take one group, and that identify topics by name.
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -214,6 +217,46 @@ impl Transfer<'_> {
         }
         group.commits = ahead;
         Ok(())
+    }
+
+    /// Fails if `group` would replace an offset on the source that this cluster does not own. A rehearsal would otherwise
+    /// make the group skip records. After a failover, this cluster owns all offsets.
+    pub(super) async fn check_owner(
+        &self,
+        group: &Positions,
+        status: &MirrorStatus,
+    ) -> Result<(), TransferError> {
+        let synced = status.topics.iter().filter(|it| {
+            it.state == TopicState::Mirroring || (it.state == TopicState::Stopped && !it.is_forced)
+        });
+        let synced: BTreeSet<&str> = synced.map(|it| it.topic.as_str()).collect();
+        let remote = group.read(self.source, &[]).await.map_err(TransferError::Source)?;
+        if !group.commits.keys().any(|id| remote.contains_key(id) && synced.contains(&*id.topic)) {
+            return Ok(());
+        }
+        let name = &group.group;
+        let request =
+            MirrorRequest::CompareGroup { mirror: self.mirror.to_owned(), group: name.clone() };
+        let compared =
+            self.local.retry(|| mirror::call::<Option<GroupStatus>>(self.local, &request)).await;
+        let cause = match compared {
+            Ok(Some(GroupStatus { state: GroupState::Moved, .. })) => return Ok(()),
+            Ok(Some(GroupStatus { state: GroupState::Diverged, .. })) => {
+                "it has been used in both clusters".to_owned()
+            }
+            Ok(Some(GroupStatus { reason: Some(reason), .. })) => {
+                format!("it may not have moved ({reason})")
+            }
+            Ok(_) => "it has not moved".to_owned(),
+            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
+                "the mirror does not sync its offsets".to_owned()
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Err(TransferError::Refused(format!(
+            "group {name} could skip records on the source, because it is further in this cluster and {cause}; run \
+             barnabas group delete in the cluster whose position is wrong, which is this one after a rehearsal"
+        )))
     }
 
     async fn may_commit(&self, group: &Positions) -> Result<bool, ClusterError> {

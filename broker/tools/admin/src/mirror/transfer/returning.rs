@@ -101,6 +101,25 @@ impl Transfer<'_> {
         selection: &Selection,
         skips_deleted: bool,
     ) -> Result<ReturnPlan, TransferError> {
+        let plan = self.survey_all(selection, skips_deleted).await?;
+        self.check_owners(&plan).await?;
+        Ok(plan)
+    }
+
+    /// The brokers compare a group only until the return of its topics begins.
+    async fn check_owners(&self, plan: &ReturnPlan) -> Result<(), TransferError> {
+        let status = mirror::describe(self.local, self.mirror).await?;
+        for group in &plan.positions {
+            self.check_owner(group, &status).await?;
+        }
+        Ok(())
+    }
+
+    async fn survey_all(
+        &self,
+        selection: &Selection,
+        skips_deleted: bool,
+    ) -> Result<ReturnPlan, TransferError> {
         let topics = self.topics(selection, Direction::Return).await?;
         let mut plan = ReturnPlan::default();
         if topics.is_empty() {
@@ -130,6 +149,8 @@ impl Transfer<'_> {
         (selection, skips_deleted): (&Selection, bool),
         report: &dyn Fn(&PartitionReturn),
     ) -> Result<ReturnPlan, TransferError> {
+        // A group may have committed on the source while the operator read the plan.
+        self.check_owners(planned).await?;
         let writable = planned.topics.iter().filter(|topic| topic.state == TopicState::Stopped);
         let mut steps: Vec<_> =
             writable.map(|topic| step(topic, TransferStep::Begin(Direction::Return))).collect();
@@ -174,7 +195,7 @@ impl Transfer<'_> {
         selection: &Selection,
         skips_deleted: bool,
     ) -> Result<ReturnPlan, TransferError> {
-        let plan = self.plan_return(selection, skips_deleted).await?;
+        let plan = self.survey_all(selection, skips_deleted).await?;
         if let Some(topic) = plan.topics.iter().find(|topic| topic.state == TopicState::Stopped) {
             let name = &topic.topic;
             return Err(TransferError::Refused(format!(
