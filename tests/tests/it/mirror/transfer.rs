@@ -434,3 +434,14 @@ fn a_return_replaces_the_offset_of_a_group_only_if_it_has_moved() {
     assert_eq!(committed_offset(&source.address, "rehearsed", ORDERS), Some(5));
     assert_eq!(committed_offset(&source.address, "moved", ORDERS), Some(10));
 }
+
+#[test]
+fn a_repair_fails_while_an_open_transaction_hides_late_records() {
+    let pair = Pair::promoted("");
+    let open = begin(&pair.source, "aborted");
+    put(&pair.source, "late=1");
+    assert_contains(pair.transfer("repair --yes").failed(), "open transaction at offset 10");
+    end(&pair.source, open, false);
+    let _ = pair.transfer("repair --yes").ok();
+    assert_eq!(tail(&pair.destination), "late=1,");
+}

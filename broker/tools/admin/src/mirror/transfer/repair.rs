@@ -14,7 +14,8 @@ use broker_client::topic::Topic;
 use serde::Serialize;
 
 use super::reader::{Reader, Record};
-use super::{Transfer, TransferError, only, step};
+use super::{SourceTopic, Transfer, TransferError, find_all, only, step};
+use crate::offsets::OffsetSpec;
 use crate::producer::Producer;
 
 const SOURCE_OFFSET_HEADER: &[u8] = b"barnabas-source-offset";
@@ -90,17 +91,18 @@ impl Transfer<'_> {
     /// Compares both clusters, and changes nothing.
     ///
     /// # Errors
-    /// A request fails, or the source's topic is not the one that was mirrored.
+    /// A request fails, the source's topic is not the one that was mirrored, or an open transaction hides late records.
     pub async fn plan_repair(&self, selection: &Selection) -> Result<RepairPlan, TransferError> {
         let mut plan = Vec::new();
         for topic in self.topics(selection, Direction::Repair).await? {
             let source = self.source_topic(&topic).await?;
+            self.check_stable(&topic, &source).await?;
             let scan = |offsets: &TransferPartition| Scan {
                 late: PartitionRepair {
                     topic: topic.topic.clone(),
                     partition: offsets.partition,
                     from: offsets.repaired_to,
-                    until: source.ends(offsets.partition).0.max(offsets.repaired_to),
+                    until: source.ends(offsets.partition).1,
                     ..Default::default()
                 },
                 local_offset: offsets.cutover,
@@ -120,6 +122,28 @@ impl Transfer<'_> {
             plan.push(repair);
         }
         Ok(RepairPlan(plan))
+    }
+
+    /// Fails if an open transaction hides late records. The last stable offsets are read again, because a producer
+    /// without transactions may have written since `source` was read.
+    async fn check_stable(
+        &self,
+        topic: &TransferTopic,
+        source: &SourceTopic,
+    ) -> Result<(), TransferError> {
+        let stable = find_all(self.source, &source.topic, OffsetSpec::CommittedEnd).await;
+        for ((id, offset), offsets) in
+            stable.map_err(TransferError::Source)?.iter().zip(&topic.partitions)
+        {
+            let (_, end) = source.ends(offsets.partition);
+            if offsets.repaired_to.max(*offset) < end {
+                return Err(TransferError::Refused(format!(
+                    "partition {id} has an open transaction at offset {offset} of the source, which hides the records \
+                     up to offset {end}; stop its producer, and repeat the command when the transaction has ended"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Repairs one topic at a time, and updates `plan` with the result.
