@@ -445,3 +445,21 @@ fn a_repair_fails_while_an_open_transaction_hides_late_records() {
     let _ = pair.transfer("repair --yes").ok();
     assert_eq!(tail(&pair.destination), "late=1,");
 }
+
+#[test]
+fn a_repair_skips_the_remainder_of_a_transaction_that_the_failover_has_aborted() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    let mut open = begin(source, "debit");
+    wait_until("the record is copied", || {
+        (destination.log("orders").high_watermark == 11).then_some(())
+    });
+    mirror.run("failover --yes");
+    let credit = [(now_ms(), b"credit".to_vec())];
+    assert_eq!(open.append_to(&mut source.client(), 9, ("orders", &[0]), &credit), 0);
+    end(source, open, true);
+    put(source, "late=1");
+    assert_contains(pair.transfer("repair --dry-run").ok(), "aborted a transaction of producer");
+    assert_contains(pair.transfer("repair --yes").stderr, "Copied 1 record(s), and skipped 1");
+    assert_eq!(tail(destination), "late=1,");
+}

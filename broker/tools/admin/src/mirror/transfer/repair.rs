@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::reader::{Reader, Record};
 use super::{SourceTopic, Transfer, TransferError, find_all, only, step};
+use crate::mirror;
 use crate::offsets::OffsetSpec;
 use crate::producer::Producer;
 
@@ -30,6 +31,8 @@ struct TopicRepair {
     local: Topic,
     source: Topic,
     scans: Vec<Scan>,
+    /// The producers of which a failover has aborted a transaction in any topic. Their late records may be its remainder.
+    aborted: HashSet<i64>,
 }
 
 /// The late records of one partition.
@@ -42,10 +45,13 @@ pub struct PartitionRepair {
     pub until: i64,
     /// The number of records to copy.
     pub records: u64,
-    /// The source's offsets of the records whose key may have a newer value or a tombstone in this cluster.
+    /// The source's offsets of the records whose key may have a newer value or a tombstone in this cluster, or that
+    /// may belong to a transaction that a failover has aborted.
     pub skipped: Vec<i64>,
     /// The number of offsets that the source has already deleted.
     pub deleted: u64,
+    /// The producers whose transactions a failover has aborted in this partition. The source may have committed them.
+    pub aborted_producer_ids: Vec<i64>,
 }
 
 /// The comparison of one partition's late records with the records of this cluster.
@@ -94,15 +100,25 @@ impl Transfer<'_> {
     /// A request fails, the source's topic is not the one that was mirrored, or an open transaction hides late records.
     pub async fn plan_repair(&self, selection: &Selection) -> Result<RepairPlan, TransferError> {
         let mut plan = Vec::new();
+        let status = mirror::describe(self.local, self.mirror).await?;
+        let cutovers = status.topics.iter().flat_map(|topic| &topic.cutover);
+        let aborted: HashSet<i64> =
+            cutovers.flat_map(|it| &it.aborted_producer_ids).copied().collect();
         for topic in self.topics(selection, Direction::Repair).await? {
             let source = self.source_topic(&topic).await?;
             self.check_stable(&topic, &source).await?;
+            let described = status.topics.iter().find(|it| it.topic == topic.topic);
+            let aborted_in = |partition: i32| {
+                let cutover = described?.cutover.iter().find(|it| it.partition == partition)?;
+                Some(cutover.aborted_producer_ids.clone())
+            };
             let scan = |offsets: &TransferPartition| Scan {
                 late: PartitionRepair {
                     topic: topic.topic.clone(),
                     partition: offsets.partition,
                     from: offsets.repaired_to,
                     until: source.ends(offsets.partition).1,
+                    aborted_producer_ids: aborted_in(offsets.partition).unwrap_or_default(),
                     ..Default::default()
                 },
                 local_offset: offsets.cutover,
@@ -115,7 +131,8 @@ impl Transfer<'_> {
                 continue;
             }
             let local = self.local_topic(&topic.topic).await?;
-            let mut repair = TopicRepair { topic, local, source: source.topic, scans };
+            let mut repair =
+                TopicRepair { topic, local, source: source.topic, scans, aborted: aborted.clone() };
             self.collect_keys(&mut repair).await?;
             self.compare(&mut repair).await?;
             self.copy_late(&mut repair, None).await?;
@@ -253,7 +270,7 @@ impl Transfer<'_> {
                 if record.producer_id == repair.topic.return_producer_id {
                     continue;
                 }
-                if !scan.may_copy(&record) {
+                if !scan.may_copy(&record) || repair.aborted.contains(&record.producer_id) {
                     scan.late.skipped.push(record.offset);
                     continue;
                 }
