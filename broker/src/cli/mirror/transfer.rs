@@ -165,6 +165,13 @@ impl Printable for ReturnPlan {
             [it.topic.clone()].into_iter().chain(numbers.map(|it: i64| it.to_string())).collect()
         }));
         table(&mut out, &rows);
+        if self.partitions.iter().any(|it| it.max_message_bytes.is_none() && it.copied < it.records)
+        {
+            out.push_str(
+                "Some record sizes were not checked, because this user cannot read max.message.bytes on the source. \
+                 Grant it DescribeConfigs on the topics and the cluster.\n",
+            );
+        }
         if !self.groups.is_empty() {
             let mut rows = vec![heading(&["GROUP", "TOPIC", "PARTITION", "NEW SOURCE OFFSET"])];
             rows.extend(self.groups.iter().map(|it| {

@@ -191,10 +191,13 @@ fn a_return_before_the_promotion_moves_only_the_groups() {
 #[test]
 fn an_interrupted_return_continues_without_duplicates() {
     let mut pair = Pair::promoted("");
-    // The source accepts the records before the large one.
-    pair.source.run("topic alter orders --set max.message.bytes=500 --yes");
+    // The source gets the first two records, and rejects the others.
+    put(&pair.destination, "a=1 a=1");
+    let _ = pair.transfer("return --yes").ok();
+    pair.mirror.run("failover --yes");
+    pair.source.run("topic alter orders --set message.timestamp.before.max.ms=0 --yes");
     let large = large_value();
-    put(&pair.destination, &format!("a=1 a=1 b={large} a=1"));
+    put(&pair.destination, &format!("b={large} a=1"));
     pair.destination.commit("billing", 13);
     assert_contains(pair.transfer("return --yes").failed(), "incomplete");
     assert_eq!(tail(&pair.source), "a=1,a=1,");
@@ -202,8 +205,8 @@ fn an_interrupted_return_continues_without_duplicates() {
     assert_contains(pair.mirror.run("describe"), "an incomplete return");
 
     // A producer that moves back too early.
+    pair.source.run("topic alter orders --unset message.timestamp.before.max.ms --yes");
     put(&pair.source, "early=1");
-    pair.source.run("topic alter orders --unset max.message.bytes --yes");
     pair.destination.restart();
     assert_contains(
         pair.transfer("return --yes").failed(),
@@ -222,7 +225,7 @@ fn an_interrupted_return_continues_without_duplicates() {
 fn retention_is_suspended_until_a_return_is_complete() {
     let pair = Pair::promoted("");
     let Pair { source, destination, .. } = &pair;
-    source.run("topic alter orders --set max.message.bytes=500 --yes");
+    source.run("topic alter orders --set message.timestamp.before.max.ms=0 --yes");
     put(destination, &format!("a=1 b={}", large_value()));
     let _ = pair.transfer("return --yes").failed();
     destination.run("topic alter orders --set retention.ms=1 --yes");
@@ -235,7 +238,7 @@ fn retention_is_suspended_until_a_return_is_complete() {
         destination.write("ordinary", offset..offset + 1);
         wait_until_empty("ordinary");
     }
-    source.run("topic alter orders --unset max.message.bytes --yes");
+    source.run("topic alter orders --unset message.timestamp.before.max.ms --yes");
     let _ = pair.transfer("return --yes").ok();
     assert_eq!(tail(source), format!("a=1,b={},", large_value()));
     wait_until_empty("orders");
@@ -462,4 +465,22 @@ fn a_repair_skips_the_remainder_of_a_transaction_that_the_failover_has_aborted()
     assert_contains(pair.transfer("repair --dry-run").ok(), "aborted a transaction of producer");
     assert_contains(pair.transfer("repair --yes").stderr, "Copied 1 record(s), and skipped 1");
     assert_eq!(tail(destination), "late=1,");
+}
+
+#[test]
+fn the_plan_of_a_return_refuses_a_record_that_is_too_large_for_the_source() {
+    let pair = Pair::promoted("");
+    let Pair { source, destination, .. } = &pair;
+    source.run("topic alter orders --set max.message.bytes=500 --yes");
+    put(destination, &format!("compressible={}", "x".repeat(2000)));
+    let _ = pair.transfer("return --dry-run").ok();
+    put(destination, &format!("b={}", large_value()));
+    for args in ["return --dry-run", "return --yes"] {
+        assert_contains(
+            pair.transfer(args).failed(),
+            "at offset 11, but the source accepts only 500",
+        );
+    }
+    assert_eq!(tail(source), "");
+    put(destination, "writable=1");
 }

@@ -7,6 +7,7 @@ mod positions;
 mod reader;
 mod repair;
 mod returning;
+mod size_limit;
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use protocol_codec::TopicPartition;
 use protocol_codec::records::header::increment_sequence;
-use protocol_codec::records::{Header, TimestampType};
+use protocol_codec::records::{BatchBuilder, BuildError, Compression, Header, TimestampType};
 
 use crate::consumer::{ConsumeError, Consumer, FetchRange, Fetched, UnreadableRecords};
 use crate::producer::{ProduceError, Producer, ProducerRecord};
@@ -34,16 +34,28 @@ impl Record {
             && (self.has_log_append_time || self.timestamp_ms == original.timestamp_ms)
     }
 
+    fn borrowed_headers(&self) -> Vec<Header<'_>> {
+        self.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect()
+    }
+
+    /// Returns the size in bytes of a batch that has only this record.
+    pub(super) fn batch_size(&self, compression: Compression) -> Result<usize, BuildError> {
+        let mut batch = BatchBuilder::new().compression(compression, None);
+        batch.append(
+            self.timestamp_ms,
+            self.key.as_deref(),
+            self.value.as_deref(),
+            &self.borrowed_headers(),
+        )?;
+        Ok(batch.build()?.len())
+    }
+
     pub(super) async fn send(
         &self,
         producer: &mut Producer,
         partition: i32,
     ) -> Result<(), ProduceError> {
-        let headers: Vec<Header<'_>> = self
-            .headers
-            .iter()
-            .map(|(key, value)| Header { key, value: value.as_deref() })
-            .collect();
+        let headers = self.borrowed_headers();
         let record = ProducerRecord {
             partition: Some(partition),
             timestamp_ms: self.timestamp_ms,

@@ -10,7 +10,7 @@ use std::ops::Range;
 use broker_client::json_api::mirror::transfer::{
     Direction, TransferPartition, TransferStep, TransferTopic,
 };
-use broker_client::json_api::mirror::{MirrorRequest, Selection, TopicState};
+use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, Selection, TopicState};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use node_common::shell;
@@ -18,10 +18,11 @@ use protocol_codec::TopicPartition;
 use serde::Serialize;
 
 use super::positions::{GroupMove, Positions};
-use super::reader::Reader;
+use super::reader::{Reader, Record};
+use super::size_limit::SizeLimit;
 use super::{SourceTopic, Transfer, TransferError, find_all, not_yet, only, step};
 use crate::offsets::OffsetSpec;
-use crate::producer::Producer;
+use crate::producer::{ProduceError, Producer};
 use crate::{mirror, topics};
 
 /// The work that remains for a return.
@@ -46,6 +47,8 @@ pub struct PartitionReturn {
     pub records: i64,
     /// The number of these records that the source has.
     pub copied: i64,
+    /// The source's `max.message.bytes`. If it is `None`, the sizes of the records have not been checked.
+    pub max_message_bytes: Option<usize>,
     /// The offset in this cluster at which the copy continues.
     #[serde(skip)]
     next_offset: i64,
@@ -57,6 +60,7 @@ struct Sides<'a> {
     offsets: TransferPartition,
     local: &'a Topic,
     source: &'a SourceTopic,
+    limit: Option<SizeLimit>,
 }
 
 /// Maps offsets of this cluster to those of the source. `None` stands for an offset that has no equivalent.
@@ -81,6 +85,18 @@ impl Sides<'_> {
     fn refuse(&self, reason: &str) -> TransferError {
         let (topic, partition) = (&self.topic.topic, self.offsets.partition);
         TransferError::Refused(format!("partition {topic}-{partition} {reason}"))
+    }
+
+    fn check_size(&self, record: &Record) -> Result<(), TransferError> {
+        let Some(limit) = self.limit else { return Ok(()) };
+        let failed =
+            |error| TransferError::Produce(self.topic.topic.clone(), ProduceError::Build(error));
+        let Some(size) = limit.excess(record).map_err(failed)? else { return Ok(()) };
+        Err(self.refuse(&format!(
+            "has a record of {size} bytes at offset {}, but the source accepts only {}; lift any fence with barnabas \
+             mirror unfence, and raise max.message.bytes on the source",
+            record.offset, limit.bytes
+        )))
     }
 
     fn mismatch(&self, offset: i64) -> TransferError {
@@ -127,8 +143,10 @@ impl Transfer<'_> {
         }
         let names: Vec<&str> = topics.iter().map(|topic| topic.topic.as_str()).collect();
         let mut groups = self.positions(&topics::partitions(self.local, &names).await?).await?;
+        let status = mirror::describe(self.local, self.mirror).await?;
         for topic in &topics {
-            plan.partitions.extend(self.survey_topic(topic, &mut groups, skips_deleted).await?);
+            plan.partitions
+                .extend(self.survey_topic(topic, &status, &mut groups, skips_deleted).await?);
         }
         for mut group in groups {
             self.retain_ahead(&mut group).await?;
@@ -209,6 +227,7 @@ impl Transfer<'_> {
     async fn survey_topic(
         &self,
         topic: &TransferTopic,
+        status: &MirrorStatus,
         groups: &mut [Positions],
         skips_deleted: bool,
     ) -> Result<Vec<PartitionReturn>, TransferError> {
@@ -217,8 +236,9 @@ impl Transfer<'_> {
         let local = self.local_topic(name).await?;
         self.wait_until_stable(topic, &local).await?;
         self.add_partitions(topic, &source, true).await?;
+        let limit = SizeLimit::read(self.source, &source.topic, status).await;
         for &offsets in &topic.partitions {
-            let sides = Sides { topic, offsets, local: &local, source: &source };
+            let sides = Sides { topic, offsets, local: &local, source: &source, limit };
             let id = TopicPartition::new(name.as_str(), offsets.partition);
             let positions = groups.iter().filter_map(|group| Some(group.commits.get(&id)?.0));
             let mut translation: Translation = positions.map(|offset| (offset, None)).collect();
@@ -340,6 +360,8 @@ impl Transfer<'_> {
             }
             if rank < copied {
                 next_offset = original.offset + 1;
+            } else if !is_repaired {
+                sides.check_size(&original)?;
             }
             rank += i64::from(!is_repaired);
         }
@@ -350,16 +372,18 @@ impl Transfer<'_> {
         if !skips_deleted {
             check_complete(sides, &originals)?;
         }
-        for (position, target) in translation {
-            let is_common = *position <= cutover;
-            *target = if is_common {
-                Some(*position)
-            } else {
-                target.filter(|_| *position >= reordered_to)
-            };
-        }
+        restrict(translation, cutover, reordered_to);
         let topic = sides.topic.topic.clone();
-        Ok(PartitionReturn { topic, partition, cutover, records: rank, copied, next_offset })
+        let max_message_bytes = sides.limit.map(|limit| limit.bytes);
+        Ok(PartitionReturn {
+            topic,
+            partition,
+            cutover,
+            records: rank,
+            copied,
+            max_message_bytes,
+            next_offset,
+        })
     }
 
     fn foreign_records(&self, sides: &Sides<'_>, offset: i64) -> TransferError {
@@ -423,6 +447,15 @@ impl Transfer<'_> {
             producer.finish().await.map_err(failed)?;
         }
         Ok(())
+    }
+}
+
+/// Keeps the offsets that both clusters have in common, and removes the equivalents of those before `reordered_to`.
+fn restrict(translation: &mut Translation, cutover: i64, reordered_to: i64) {
+    for (position, target) in translation {
+        let is_common = *position <= cutover;
+        *target =
+            if is_common { Some(*position) } else { target.filter(|_| *position >= reordered_to) };
     }
 }
 
