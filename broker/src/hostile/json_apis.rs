@@ -33,7 +33,11 @@ const SEEDS: [&[&str]; 6] = [
     &[
         r#"{"describe":{"mirror":null}}"#,
         r#"{"check":{"mirror":"m","settings":{"topics":{"include":["a.*"]},"configs":{"retention.ms":"1"}}}}"#,
-        r#"{"stop":{"mirror":"m","topics":{"exclude":["b"]},"force":true}}"#,
+        r#"{"failover":{"mirror":"m","topics":{"exclude":["b"]}}}"#,
+        r#"{"promote":{"mirror":"m","topics":{},"safeguard":"fence_when_idle"}}"#,
+        r#"{"unfence":{"mirror":"m","topics":{}}}"#,
+        r#"{"compare_group":{"mirror":"m","group":"g"}}"#,
+        r#"{"advance_transfer":{"mirror":"m","steps":[]}}"#,
         r#"{"cutovers":{"source_cluster_id":"c"}}"#,
         r#"{"peer":{"progress":{"mirror":"m"}}}"#,
     ],
