@@ -7,7 +7,7 @@ use broker_client::ClientConfig;
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::call;
 use broker_client::json_api::mirror::{
-    MirrorRequest, PartitionCutover, PeerRequest, Safeguard, Selection, StartedTopic, TopicCutover,
+    MirrorRequest, PartitionCutover, PeerRequest, Safeguard, Selection, StartedCutover, StartedTopic, TopicCutover,
     Truncation,
 };
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
@@ -29,19 +29,21 @@ const STOP_ATTEMPTS: usize = 3;
 /// The checks of a promotion end before the CLI's default timeout, so that it does not begin after a reported failure.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Begins a promotion, or a failover if there is no `safeguard`, and returns the selected topics.
+/// Begins a promotion, or a failover if there is no `safeguard`. The operator has confirmed that the `moved` groups have
+/// moved.
 pub(crate) async fn stop(
     context: &Context,
     mirror: &Mirror,
     selection: &Selection,
     safeguard: Option<Safeguard>,
-) -> Result<Vec<String>, ApiError> {
+    moved: &[String],
+) -> Result<StartedCutover, ApiError> {
     let mut attempts = 0;
     loop {
-        let (names, changes) = match safeguard {
+        let (started, changes) = match safeguard {
             None => plan_failover(context, mirror, selection)?,
             Some(safeguard) => {
-                let plan = Box::pin(plan_promotion(context, mirror, selection, safeguard));
+                let plan = Box::pin(plan_promotion(context, mirror, selection, safeguard, moved));
                 let plan = tokio::time::timeout(CHECK_TIMEOUT, plan).await;
                 plan.map_err(|_| refusal("the source does not respond in time".to_owned()))??
             }
@@ -49,7 +51,7 @@ pub(crate) async fn stop(
         attempts += 1;
         match context.submit_all(changes).await {
             Err(it) if it.code == ErrorCode::InvalidUpdateVersion && attempts < STOP_ATTEMPTS => {}
-            result => return result.map(|()| names),
+            result => return result.map(|()| started),
         }
     }
 }
@@ -72,7 +74,7 @@ fn plan_failover(
     context: &Context,
     mirror: &Mirror,
     selection: &Selection,
-) -> Result<(Vec<String>, Vec<MirrorChange>), ApiError> {
+) -> Result<(StartedCutover, Vec<MirrorChange>), ApiError> {
     let image = context.node.image();
     let selected = select(&image, &mirror.name, selection, MirrorState::is_copying)?;
     let changes = selected.iter().filter_map(|local| match local.mirrored.state {
@@ -83,7 +85,12 @@ fn plan_failover(
         }
         _ => Some(local.change(MirrorTopicChange::Failover)),
     });
-    Ok((selected.iter().map(|local| local.name().to_owned()).collect(), changes.collect()))
+    Ok((started_cutover(&selected), changes.collect()))
+}
+
+fn started_cutover(selected: &[LocalTopic<'_>]) -> StartedCutover {
+    let topics = selected.iter().map(|local| local.name().to_owned()).collect();
+    StartedCutover { topics, moved_groups: Vec::new() }
 }
 
 /// Returns the selected topics, and the changes that begin their promotion if it can complete.
@@ -92,7 +99,8 @@ async fn plan_promotion(
     mirror: &Mirror,
     selection: &Selection,
     safeguard: Safeguard,
-) -> Result<(Vec<String>, Vec<MirrorChange>), ApiError> {
+    moved: &[String],
+) -> Result<(StartedCutover, Vec<MirrorChange>), ApiError> {
     let name = &mirror.name;
     let mut source = None;
     if !mirror.is_paused && !is_cut_over(&context.node.image(), name) {
@@ -102,12 +110,12 @@ async fn plan_promotion(
     }
     let image = context.node.image();
     let mut topics = select(&image, name, selection, MirrorState::is_copying)?;
-    let names = topics.iter().map(|local| local.name().to_owned()).collect();
+    let mut started = started_cutover(&topics);
     if matches!(safeguard, Safeguard::Fence | Safeguard::FenceWhenIdle) {
         reject_unfenced(&topics)?;
     }
     topics.retain(|it| !matches!(it.mirrored.state, MirrorState::Stopping | MirrorState::Stopped));
-    let Some(first) = topics.first() else { return Ok((names, Vec::new())) };
+    let Some(first) = topics.first() else { return Ok((started, Vec::new())) };
     if let Some(local) = topics.iter().find(|local| !local.mirrored.state.is_fetching()) {
         return Err(refusal(format!(
             "topic {} has the state {}, but a promotion needs the state mirroring; see `barnabas mirror describe \
@@ -136,7 +144,8 @@ async fn plan_promotion(
     }
     if topics.iter().any(|local| local.mirrored.state == MirrorState::Mirroring) {
         members.extend(&topics);
-        preflight::check(context, mirror, &source, &members).await.map_err(refusal)?;
+        let checked = preflight::check(context, mirror, &source, &members, moved).await;
+        started.moved_groups = checked.map_err(refusal)?;
     }
     let mut fences = Vec::new().into_iter();
     if safeguard != Safeguard::SourceStopped {
@@ -149,7 +158,7 @@ async fn plan_promotion(
     for local in &topics {
         changes.push(local.change(MirrorTopicChange::Drain(promotion, fences.next())));
     }
-    Ok((names, changes))
+    Ok((started, changes))
 }
 
 /// Fails for a topic whose cutover has happened without a verified fence, because only a promotion sets one.

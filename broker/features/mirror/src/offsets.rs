@@ -5,6 +5,7 @@
 //! this cluster. A round therefore does not depend on the writes of earlier ones, and any broker can take over.
 
 pub(crate) mod configs;
+mod moved;
 mod read;
 mod round;
 pub(crate) mod share;
@@ -128,23 +129,31 @@ impl OffsetSync {
         self.status.clone()
     }
 
-    /// Returns the reasons for which a promotion of `topics` must be refused before any producer moves. It writes nothing,
-    /// so any broker can call it.
-    pub(crate) async fn blockers(
+    /// Returns the groups that count as moved for a promotion of `topics`. The operator has `confirmed` that some have. It
+    /// writes nothing, so any broker can call it.
+    ///
+    /// # Errors
+    /// The reasons for which the promotion must be refused before any producer moves.
+    pub(crate) async fn preflight(
         context: &Context,
         mirror: &str,
         source: &Cluster,
         topics: &[Uuid],
-    ) -> Vec<String> {
+        confirmed: &[String],
+    ) -> Result<Vec<String>, Vec<String>> {
         let mirror = context.node.image().mirrors.get(mirror).cloned();
-        let Some(mirror) = mirror.filter(|_| !topics.is_empty()) else { return Vec::new() };
+        let Some(mirror) = mirror.filter(|_| !topics.is_empty()) else { return Ok(Vec::new()) };
         let deadline = Instant::now() + PREFLIGHT_TIMEOUT;
         let mut known = Known::new();
         loop {
             let scope = Scope::Preflight(topics);
             let round = Round::run(context, &mirror, source, scope, &mut known).await;
             if round.first_error().is_none() || Instant::now() >= deadline {
-                return round.blockers();
+                let reports = round.reports.values().filter(|it| it.keeps_local_offsets);
+                let groups: Vec<_> = reports.map(|report| &report.status).collect();
+                let reasons = [round.blockers(), moved::doubts(&groups, confirmed)].concat();
+                let names = groups.iter().map(|status| status.group.clone());
+                return if reasons.is_empty() { Ok(names.collect()) } else { Err(reasons) };
             }
             sleep(PREFLIGHT_INTERVAL).await;
         }

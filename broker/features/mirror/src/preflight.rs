@@ -38,7 +38,7 @@ pub(crate) async fn sync(
 }
 
 /// Waits until all records that the source has now are copied, and until their transactions have ended. Then checks
-/// the groups.
+/// the groups, and returns those that count as moved. The operator has `confirmed` that some have.
 ///
 /// # Errors
 /// The reasons why that has not happened within [`CATCH_UP_TIMEOUT`].
@@ -47,7 +47,8 @@ pub(crate) async fn check(
     mirror: &Mirror,
     source: &Cluster,
     topics: &[LocalTopic<'_>],
-) -> Result<(), String> {
+    confirmed: &[String],
+) -> Result<Vec<String>, String> {
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let mut ends = SourceEnds::default();
     loop {
@@ -57,21 +58,22 @@ pub(crate) async fn check(
         let refusals = ends.refusals(topics, &context.progress(&mirror.name).await);
         if refusals.is_empty() {
             let ids: Vec<_> = topics.iter().map(|local| local.topic.id).collect();
-            return refuse(OffsetSync::blockers(context, &mirror.name, source, &ids).await);
+            let moved = OffsetSync::preflight(context, &mirror.name, source, &ids, confirmed).await;
+            return moved.map_err(summarize);
         }
         if Instant::now() >= deadline {
-            return refuse(refusals.into_values().collect());
+            return Err(summarize(refusals.into_values().collect()));
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Fails with the first few reasons, if there are any.
-fn refuse(mut reasons: Vec<String>) -> Result<(), String> {
+/// Returns the first few reasons, one per line.
+fn summarize(mut reasons: Vec<String>) -> String {
     const LISTED_MAX: usize = 5;
     if let Some(others @ 1..) = reasons.len().checked_sub(LISTED_MAX) {
         reasons.truncate(LISTED_MAX);
         reasons.push(format!("and {others} more"));
     }
-    if reasons.is_empty() { Ok(()) } else { Err(reasons.join("\n")) }
+    reasons.join("\n")
 }

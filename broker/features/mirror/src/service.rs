@@ -132,12 +132,13 @@ impl Mirroring {
             MirrorRequest::CompareGroup { mirror, group } => {
                 encode_body(&offsets::compare_group(context, &*self.find(&mirror)?, &group).await?)
             }
-            MirrorRequest::Promote { mirror, topics, safeguard } => {
-                let mirror = self.find(&mirror)?;
-                encode_body(&cutover::stop(context, &mirror, &topics, Some(safeguard)).await?)
+            MirrorRequest::Promote { mirror, topics, safeguard, moved } => {
+                let (mirror, safeguard) = (self.find(&mirror)?, Some(safeguard));
+                encode_body(&cutover::stop(context, &mirror, &topics, safeguard, &moved).await?)
             }
             MirrorRequest::Failover { mirror, topics } => {
-                encode_body(&cutover::stop(context, &*self.find(&mirror)?, &topics, None).await?)
+                let mirror = self.find(&mirror)?;
+                encode_body(&cutover::stop(context, &mirror, &topics, None, &[]).await?)
             }
             MirrorRequest::Unfence { mirror, topics } => {
                 encode_body(&fence::lift(context, &*self.find(&mirror)?, &topics).await?)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_admin::mirror::{self, Summary};
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::{
-    MirrorRequest, MirrorStatus, Safeguard, StartedTopic, TopicState,
+    MirrorRequest, MirrorStatus, Safeguard, StartedCutover, StartedTopic, TopicState,
 };
 use clap::Args;
 use node_common::shell;
@@ -33,6 +33,9 @@ pub(in crate::cli) struct PromoteArgs {
     /// Confirm that every producer of these topics has stopped. A later write to the source is not copied.
     #[arg(long, conflicts_with_all = ["fence", "when_idle"])]
     source_stopped: bool,
+    /// Confirm that this group has moved, although it has no members in this cluster now. May be repeated.
+    #[arg(long, value_name = "GROUP", conflicts_with = "cancel")]
+    moved: Vec<String>,
     /// Fail if the promotion has not completed after this time. The promotion continues.
     #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_limit)]
     limit: Duration,
@@ -77,8 +80,9 @@ impl PromoteArgs {
             print_done(&format!("Cancelled the promotion of {count}."));
             return Ok(());
         }
-        let safeguard = self.safeguard()?;
-        let names = submit(cluster, &MirrorRequest::Promote { mirror, topics, safeguard }).await?;
+        let (safeguard, moved) = (self.safeguard()?, self.moved.clone());
+        let request = MirrorRequest::Promote { mirror, topics, safeguard, moved };
+        let names = begin_cutover(cluster, &request).await?;
         let advice = if self.when_idle { " Move the producers to this cluster now." } else { "" };
         print_done(&format!("Promoting {}.{advice}", counted(names.len(), "topic")));
         if self.no_wait {
@@ -135,7 +139,7 @@ impl ChangeArgs {
                 return Ok(());
             }
         }
-        let names = submit(cluster, &MirrorRequest::Failover { mirror: name, topics }).await?;
+        let names = begin_cutover(cluster, &MirrorRequest::Failover { mirror: name, topics }).await?;
         let status =
             wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
         show_cutover(&status, &self.output)
@@ -178,6 +182,23 @@ pub(super) fn print_remaining_fences(status: &MirrorStatus) {
 /// Sends a request that can be repeated safely, and returns the names of the affected topics.
 async fn submit(cluster: &Cluster, request: &MirrorRequest) -> Result<BTreeSet<String>, Failure> {
     Ok(cluster.retry(|| mirror::call(cluster, request)).await?)
+}
+
+/// Begins a promotion or a failover, prints the groups that count as moved, and returns the names of the topics.
+async fn begin_cutover(
+    cluster: &Cluster,
+    request: &MirrorRequest,
+) -> Result<BTreeSet<String>, Failure> {
+    let started: StartedCutover = cluster.retry(|| mirror::call(cluster, request)).await?;
+    if !started.moved_groups.is_empty() {
+        let names: Vec<_> = started.moved_groups.iter().map(|it| shell::quote(it)).collect();
+        print_stderr(&format!(
+            "These groups count as moved, and keep their offsets in this cluster: {}. If one of them is a rehearsal, \
+             stop it and run `barnabas group delete` before its application moves.",
+            names.join(", ")
+        ));
+    }
+    Ok(started.topics)
 }
 
 fn is_stopping(status: &MirrorStatus, names: &BTreeSet<String>) -> bool {

@@ -136,7 +136,36 @@ fn a_rehearsed_group_blocks_the_promotion_until_it_is_deleted() {
     mirror.run("wait --group billing");
     assert_eq!(destination.run("consume orders --group billing -n 1"), lines(7..8));
     // A group that has really moved does not block the promotion.
-    mirror.run("promote --source-stopped --no-wait");
+    mirror.run("promote --source-stopped --no-wait --moved billing");
+}
+
+#[test]
+fn a_promotion_needs_evidence_that_a_group_has_moved() {
+    let pair = Pair::mirroring(&["orders", "logs"]);
+    let Pair { source, destination, mirror, .. } = &pair;
+    let groups = ["batch", "rehearsed", "running", "waiting"];
+    groups.iter().for_each(|group| source.commit(group, 2));
+    for group in groups {
+        wait_for_commit(&destination.address, group, ORDERS, 2);
+        destination.commit(group, 5);
+    }
+    for (group, site) in [("running", destination), ("waiting", source)] {
+        Member::new(group, "member", "orders").heartbeat(&mut site.client());
+    }
+    // None of the groups has read this topic.
+    mirror.run("promote --fence --topics logs --no-wait");
+
+    let refusal = mirror.try_run("promote --fence --moved waiting").failed();
+    assert_contains(&refusal, "members on the source: waiting;");
+    assert_contains(&refusal, "that have moved: --moved batch --moved rehearsed");
+    assert!(!refusal.contains("running"), "{refusal}");
+
+    destination.run("group delete rehearsed waiting --yes");
+    let output = mirror.try_run("promote --fence --moved batch");
+    assert!(output.success, "{output:?}");
+    assert_contains(output.stderr, "in this cluster: batch, running.");
+    let offsets = groups.map(|group| committed_offset(&destination.address, group, ORDERS));
+    assert_eq!(offsets, [5, 2, 5, 2].map(Some));
 }
 
 #[test]

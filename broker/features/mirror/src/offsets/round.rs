@@ -68,6 +68,8 @@ pub(super) struct Report {
     pub(super) status: GroupStatus,
     pub(super) has_configs: bool,
     pub(super) has_promoted_topic: bool,
+    /// Whether the group is in use here for a topic of the promotion, which therefore leaves those offsets alone.
+    pub(super) keeps_local_offsets: bool,
 }
 
 impl Report {
@@ -200,8 +202,10 @@ impl<'a> Round<'a> {
             }
             sleep(CATCH_UP_INTERVAL).await;
         };
-        for (group, outcome) in write::send(context, commits).await {
+        for ((group, topic), outcome) in write::send(context, commits).await {
             if let Some(report) = self.reports.get_mut(&group) {
+                report.keeps_local_offsets |= outcome.is_ok_and(|it| it.is_in_use)
+                    && self.targets.get(&topic).is_some_and(|it| scope.promoted().contains(&it.id));
                 // A preflight writes nothing, but the final round will.
                 report.add_outcome(outcome, !matches!(scope, Scope::Group(_)));
             }
@@ -397,7 +401,7 @@ fn new_report(name: &str, group: &SourceGroup) -> Report {
         source: GroupActivity { has_members: group.has_members, commit_age_ms: None },
         ..GroupStatus::default()
     };
-    Report { status, has_configs: group.has_configs, has_promoted_topic: false }
+    Report { status, has_configs: group.has_configs, ..Report::default() }
 }
 
 #[cfg(test)]

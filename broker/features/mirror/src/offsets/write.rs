@@ -18,8 +18,8 @@ use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 use super::{is_synced, share};
 use crate::context::Context;
 
-/// A group, and the result of one of its commits.
-type Outcome = (String, Result<CommitOutcome, ErrorCode>);
+/// The group and the topic of a commit, and its result.
+type Outcome = ((String, String), Result<CommitOutcome, ErrorCode>);
 
 /// The approximate size of a request to another broker.
 const REQUEST_BYTES: usize = 256 * 1024;
@@ -27,7 +27,7 @@ const REQUEST_BYTES: usize = 256 * 1024;
 /// The approximate size of a commit or an offset in JSON, without its strings.
 const ENTRY_BYTES: usize = 80;
 
-/// Sends each commit once, and returns its group and its result.
+/// Sends each commit once, and returns its outcome.
 pub(super) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome> {
     let image = context.node.image();
     let topic = image.topics.by_name(OFFSETS_TOPIC);
@@ -64,7 +64,7 @@ async fn send_to(
                 commit.partitions.iter().map(|it| ENTRY_BYTES + it.metadata.len()).sum::<usize>();
             chunk.push(commit);
         }
-        let groups: Vec<String> = chunk.iter().map(|commit| commit.group.clone()).collect();
+        let keys: Vec<_> = chunk.iter().map(|it| (it.group.clone(), it.topic.clone())).collect();
         let mut outcomes: Vec<Result<CommitOutcome, i16>> = Vec::new();
         if let Some(id) = coordinator {
             match context.call(id, PeerRequest::CommitOffsets(chunk)).await {
@@ -76,11 +76,11 @@ async fn send_to(
                 }
             }
         }
-        for (index, group) in groups.into_iter().enumerate() {
+        for (index, key) in keys.into_iter().enumerate() {
             let missing = ErrorCode::CoordinatorNotAvailable;
             let outcome = outcomes.get(index).copied().unwrap_or(Err(missing.code()));
             results
-                .push((group, outcome.map_err(|it| ErrorCode::from_code(it).unwrap_or(missing))));
+                .push((key, outcome.map_err(|it| ErrorCode::from_code(it).unwrap_or(missing))));
         }
     }
     results

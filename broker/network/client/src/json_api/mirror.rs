@@ -5,7 +5,7 @@ pub mod groups;
 pub mod transfer;
 pub mod writes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use protocol_codec::messages::mirror;
@@ -37,10 +37,17 @@ pub enum MirrorRequest {
     /// Reads a group in both clusters and returns its [`groups::GroupStatus`], or `null` if the source has no offsets of it
     /// for the mirror's topics. Unlike `Describe`, it finds pending transactional commits, but reports no past activity.
     CompareGroup { mirror: String, group: String },
-    /// Begins a promotion and returns the names of its topics, which complete together. They are writable once
+    /// Begins a promotion and returns a [`StartedCutover`]. Its topics complete together, and are writable once
     /// `Describe` reports [`TopicState::Stopped`]. It fails without a change if the promotion could not complete now.
-    Promote { mirror: String, topics: Selection, safeguard: Safeguard },
-    /// Begins a failover and returns the names of its topics.
+    Promote {
+        mirror: String,
+        topics: Selection,
+        safeguard: Safeguard,
+        /// The groups whose progress in this cluster is not that of a rehearsal. Only those without members need this.
+        #[serde(default)]
+        moved: Vec<String>,
+    },
+    /// Begins a failover and returns a [`StartedCutover`].
     Failover { mirror: String, topics: Selection },
     /// Cancels the promotion of the topics that are still draining, lifts their source fences, and returns their names.
     CancelStop { mirror: String, topics: Selection },
@@ -262,6 +269,15 @@ pub struct TopicCutover {
     /// The records after the cutover points were written after this time, in milliseconds since the Unix epoch.
     pub cutover_ms: i64,
     pub partitions: Vec<PartitionCutover>,
+}
+
+/// A promotion or a failover that has begun.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartedCutover {
+    pub topics: BTreeSet<String>,
+    /// The groups that count as moved, so that the promotion leaves their offsets alone. It is empty for a failover, and if
+    /// the promotion had already begun.
+    pub moved_groups: Vec<String>,
 }
 
 /// An existing topic that is mirrored again.
