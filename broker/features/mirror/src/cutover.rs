@@ -7,8 +7,8 @@ use broker_client::ClientConfig;
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api::call;
 use broker_client::json_api::mirror::{
-    MirrorRequest, PartitionCutover, PeerRequest, Safeguard, Selection, StartedCutover, StartedTopic, TopicCutover,
-    Truncation,
+    MirrorRequest, PartitionCutover, PeerRequest, Safeguard, Selection, StartedCutover,
+    StartedTopic, TopicCutover, Truncation,
 };
 use controller::command::{MirrorChange, MirrorTopicChange, TruncatePartition, TruncateTopic};
 use controller::features::mirror::image::{CutoverPoint, Mirror, MirrorState, Promotion};

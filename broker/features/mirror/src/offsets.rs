@@ -247,7 +247,10 @@ async fn compare(context: &Context, mirror: &Mirror, group: &str) -> Option<Grou
     let mut round = Round::run(context, mirror, &source, Scope::Group(group), &mut known).await;
     round.check_group(mirror, &source).await;
     if let Some(error) = round.error.take() {
-        return Some(unknown(error));
+        return Some(GroupStatus {
+            is_share_group: known.get(group) == Some(&true),
+            ..unknown(error)
+        });
     }
     let groups = groups_with_configs(&round);
     let configs = configs::sync(context, &mirror.name, &source, &groups, &[], true).await;

@@ -23,8 +23,8 @@ use crate::cli::zone::{ZoneArgs, now_ms};
 pub(in crate::cli) struct SeekArgs {
     /// The group, which does not have to exist yet.
     group: String,
-    /// Create a share group if the group does not exist [default: if it has share.* configs, or --to-group is a share
-    /// group].
+    /// Create a share group if the group does not exist [default: if it has share.* configs, is one on the source of a
+    /// mirror, or --to-group is a share group].
     #[arg(long)]
     share: bool,
     /// New position: start, end, an offset, a time such as 2026-12-17T10:00 (UTC) or -10m, or +N or -N records relative

@@ -139,7 +139,8 @@ impl ChangeArgs {
                 return Ok(());
             }
         }
-        let names = begin_cutover(cluster, &MirrorRequest::Failover { mirror: name, topics }).await?;
+        let names =
+            begin_cutover(cluster, &MirrorRequest::Failover { mirror: name, topics }).await?;
         let status =
             wait_for_stop(cluster, &self.target, &names, self.target.cluster.timeout()).await?;
         show_cutover(&status, &self.output)

@@ -278,3 +278,16 @@ fn a_share_group_keeps_its_backlog_and_its_configs() {
     assert_contains(pair.mirror.try_run("wait --group workers").failed(), "in both clusters");
     assert_eq!(pair.destination.run("consume orders --share-group workers -n 9"), lines(1..10));
 }
+
+#[test]
+fn a_seek_gives_a_group_that_is_not_synced_yet_its_type_on_the_source() {
+    let mut pair = Pair::mirroring(&["orders"]);
+    pair.pause();
+    pair.source.run("group seek workers --share --topic orders --to 2 --yes");
+    pair.source.commit("billing", 2);
+    for group in ["workers", "billing"] {
+        pair.destination.run(&format!("group seek {group} --topic orders --to 7 --yes"));
+    }
+    assert_eq!(pair.destination.run("consume orders --share-group workers -n 3"), lines(7..10));
+    assert_eq!(committed_offset(&pair.destination.address, "billing", ORDERS), Some(7));
+}

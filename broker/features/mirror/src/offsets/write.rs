@@ -79,8 +79,7 @@ async fn send_to(
         for (index, key) in keys.into_iter().enumerate() {
             let missing = ErrorCode::CoordinatorNotAvailable;
             let outcome = outcomes.get(index).copied().unwrap_or(Err(missing.code()));
-            results
-                .push((key, outcome.map_err(|it| ErrorCode::from_code(it).unwrap_or(missing))));
+            results.push((key, outcome.map_err(|it| ErrorCode::from_code(it).unwrap_or(missing))));
         }
     }
     results

@@ -1,6 +1,11 @@
 //! Commits offsets for inactive groups and deletes groups and their offsets.
 
+use std::time::Duration;
+
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
+use broker_client::json_api::call;
+use broker_client::json_api::mirror::groups::GroupStatus;
+use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus};
 use protocol_codec::messages::delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -12,14 +17,19 @@ use protocol_codec::messages::{
     delete_groups, delete_share_group_offsets, offset_commit, offset_delete,
 };
 use protocol_codec::{ErrorCode, StrBytes};
+use tokio::time::timeout;
 
 use super::{GroupDescription, GroupKind, committed, share, with_group_context};
 use crate::configs::{self, ConfigTarget, ConfigValueSource};
 use crate::grouping::by_topic;
 use crate::offsets::Offsets;
 
-/// Marks a group that does not exist yet as a share group if a `share.*` config is set for it. [`commit`] would otherwise
-/// create a classic group, which no share consumer can join. Configs that the user may not describe are ignored.
+/// Limits the wait for the source of a mirror, which may be gone after a cutover.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Marks a group that does not exist yet as a share group if a `share.*` config is set for it, or if a mirror's source has a
+/// share group of that name. [`commit`] would otherwise create a classic group, which no share consumer can join. Configs
+/// and mirrors that the user may not describe are ignored.
 pub async fn infer_kind(cluster: &Cluster, group: &mut GroupDescription) {
     if group.kind.is_some() {
         return;
@@ -29,9 +39,31 @@ pub async fn infer_kind(cluster: &Cluster, group: &mut GroupDescription) {
     if configs
         .iter()
         .any(|it| it.source == ConfigValueSource::Group && it.name.starts_with("share."))
+        || is_mirrored_share_group(cluster, &group.group).await
     {
         group.kind = Some(GroupKind::Share);
     }
+}
+
+/// Asks the source of each mirror that has not synced the group yet, for example because it is paused.
+async fn is_mirrored_share_group(cluster: &Cluster, group: &str) -> bool {
+    let request = MirrorRequest::Describe { mirror: None };
+    let mirrors: Vec<MirrorStatus> = call(cluster, SendTo::Any, &request).await.unwrap_or_default();
+    for MirrorStatus { mirror, sync, .. } in mirrors {
+        let listed = sync.map(|it| it.offsets.listed).unwrap_or_default();
+        let mut status = listed.into_iter().find(|it| it.group == group);
+        if status.is_none() {
+            let request = MirrorRequest::CompareGroup { mirror, group: group.to_owned() };
+            // An abandoned request would delay the later ones on its connection.
+            let cluster = cluster.with_new_connections();
+            let compared = call::<Option<GroupStatus>, _>(&cluster, SendTo::Any, &request);
+            status = timeout(SOURCE_TIMEOUT, compared).await.ok().and_then(Result::ok).flatten();
+        }
+        if status.is_some_and(|it| it.is_share_group) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Sets the offsets from which an inactive group resumes.

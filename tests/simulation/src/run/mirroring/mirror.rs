@@ -85,7 +85,9 @@ impl Mirror {
     ) -> Result<(), String> {
         let mirror = MIRROR.to_owned();
         let request = match safeguard {
-            Some(safeguard) => MirrorRequest::Promote { mirror, topics, safeguard, moved: Vec::new() },
+            Some(safeguard) => {
+                MirrorRequest::Promote { mirror, topics, safeguard, moved: Vec::new() }
+            }
             None => MirrorRequest::Failover { mirror, topics },
         };
         let result = self.send(request).await;
