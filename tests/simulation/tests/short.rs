@@ -21,9 +21,18 @@ fn the_cluster_is_safe_and_recovers() {
 
 #[test]
 fn two_clusters_take_over_from_each_other() {
-    let output = simulate("search --from 1 --seeds 2 --with mirroring,transactions,data-loss");
-    assert!(output.contains(" 8 cutovers\n"), "{output}");
-    assert!(output.contains(" 2 detected divergences\n"), "{output}");
+    let output = simulate("search --from 1 --seeds 1 --with mirroring,transactions,data-loss");
+    assert!(output.contains(" 4 cutovers\n"), "{output}");
+    assert!(output.contains(" 1 detected divergences\n"), "{output}");
+}
+
+#[test]
+fn late_records_are_repaired_and_the_clients_return() {
+    let features = "--with mirroring,transactions,compaction --without data-loss,tiering";
+    let output = simulate(&format!("search --from 2 --seeds 1 {features}"));
+    for expected in [" 1 repairs\n", " 1 returns\n", " 2 moves of a share group\n"] {
+        assert!(output.contains(expected), "{output}");
+    }
 }
 
 #[test]

@@ -44,7 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("tests", "bucket storage"),
     ("tests/bench", "tests"),
     ("tests/simulation/hooks", ""),
-    ("tests/simulation", "server simulation-hooks"),
+    ("tests/simulation", "admin server simulation-hooks"),
     ("tests/tidy", ""),
 ];
 

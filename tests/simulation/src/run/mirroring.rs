@@ -9,7 +9,9 @@ mod divergence;
 pub(super) mod injector;
 mod mirror;
 mod replicas;
+mod share;
 mod stragglers;
+mod transfers;
 
 use std::rc::Rc;
 
@@ -26,7 +28,7 @@ use super::workloads::schemas::{self, Schemas};
 use super::world::{Phase, World, eventually};
 use super::{audit, faults, health, node, report};
 
-/// It is even, so that a run ends in the cluster without a bucket.
+/// The cutovers that a failback follows. It is even, so that the last step starts in the cluster without a bucket.
 const CUTOVERS: usize = 4;
 
 struct Scenario {
@@ -71,7 +73,7 @@ pub(super) async fn run(plan: Plan) {
     scenario.start_mirroring().await;
     scenario.audit("the first copy").await;
     for number in 1..=CUTOVERS {
-        let name = cutover::run(&scenario, number).await;
+        let (name, _) = cutover::run(&scenario, number).await;
         std::mem::swap(&mut scenario.source, &mut scenario.destination);
         scenario.announce(&format!("the failback after {name}"));
         scenario.start_mirroring().await;
@@ -80,6 +82,8 @@ pub(super) async fn run(plan: Plan) {
     if plan.has(Feature::DataLoss) {
         scenario.announce("the unclean election");
         divergence::run(scenario.source, scenario.destination).await;
+    } else {
+        Box::pin(transfers::run(&scenario)).await;
     }
     report::pass();
 }

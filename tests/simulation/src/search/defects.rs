@@ -16,6 +16,10 @@ const MIRRORING: &[Defect] = &[
     "MirrorsUncappedOffsets",
     "PromotesWithoutFence",
     "SharesProducerIds",
+    "MirrorsShareOffsetAhead",
+    "RepairStartsOver",
+    "RepairReplacesNewerValues",
+    "ReturnKeepsOffsets",
 ];
 
 /// The defects that need `--with restores`.
@@ -107,7 +111,9 @@ fn can_show(defect: Defect, plan: &Plan) -> bool {
             (min_insync > 1 && plan.local_retention_ms < 0, &[Tiering, ToggleTiering, ReplaceNode])
         }
         "MirrorsWithoutComparing" => (true, &[DataLoss]),
-        "FailoverKeepsTransactions" => (true, &[Transactions]),
+        "FailoverKeepsTransactions" | "ReturnKeepsOffsets" => (true, &[Transactions]),
+        "RepairReplacesNewerValues" => (true, &[Compaction]),
+        "MirrorsShareOffsetAhead" | "RepairStartsOver" => (true, &[]),
         "MirrorsUncappedOffsets" | "PromotesWithoutFence" | "SharesProducerIds" => (true, &[]),
         _ if RESTORES.contains(&defect) => (true, &[]),
         "ExpiresBySystemClock" => (true, &[ClockJump]),

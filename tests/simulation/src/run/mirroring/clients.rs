@@ -181,6 +181,12 @@ impl Commit {
         format!("group-{:04}", self.group)
     }
 
+    /// Returns a commit of the first group that `message` names.
+    pub(super) fn named_in(message: &str) -> Option<Self> {
+        let groups = 0..GROUP_IDS.load(Ordering::Relaxed);
+        groups.map(|group| Self { group, offset: 0 }).find(|it| message.contains(&it.group_id()))
+    }
+
     /// Returns another commit of the same group.
     pub(super) fn at(self, offset: i64) -> Self {
         Self { offset, ..self }

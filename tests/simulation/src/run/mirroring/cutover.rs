@@ -21,6 +21,8 @@ use crate::run::world::{World, eventually};
 const SAFEGUARDS: [Safeguard; 3] =
     [Safeguard::Fence, Safeguard::FenceWhenIdle, Safeguard::SourceStopped];
 
+pub(super) type Points = BTreeMap<PartitionId, PartitionCutover>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// The writers finish first, so nothing may be lost.
@@ -40,8 +42,8 @@ struct Required {
     commit: Option<Commit>,
 }
 
-/// Makes the destination writable, and returns a name for this cutover.
-pub(super) async fn run(scenario: &Scenario, number: usize) -> String {
+/// Makes the destination writable, and returns a name for this cutover and its points.
+pub(super) async fn run(scenario: &Scenario, number: usize) -> (String, Points) {
     use Kind::*;
     let Scenario { source, destination, injector, group, .. } = scenario;
     // A failback cannot remove uploaded records.
@@ -91,7 +93,7 @@ pub(super) async fn run(scenario: &Scenario, number: usize) -> String {
     if injector.injected.get() > faults_before || kind == FailoverWithoutSource {
         count("cutovers with faults");
     }
-    name
+    (name, points)
 }
 
 fn end_offsets(world: &World) -> BTreeMap<PartitionId, i64> {
@@ -188,11 +190,7 @@ async fn fail_over(scenario: &Scenario, kind: Kind) -> (Required, MirrorStatus) 
     (required, status)
 }
 
-fn check_points(
-    required: &Required,
-    status: &MirrorStatus,
-    is_forced: bool,
-) -> BTreeMap<PartitionId, PartitionCutover> {
+fn check_points(required: &Required, status: &MirrorStatus, is_forced: bool) -> Points {
     let mut points = BTreeMap::new();
     for (&id, &end) in &required.end_offsets {
         let topics = status.topics.iter().filter(|it| it.topic == id.topic.name());
@@ -216,7 +214,7 @@ fn check_points(
 }
 
 /// Reduces the ledger to the prefix that the destination has.
-fn discard_unmirrored(ledger: &mut Ledger, points: &BTreeMap<PartitionId, PartitionCutover>) {
+pub(super) fn discard_unmirrored(ledger: &mut Ledger, points: &Points) {
     for (id, point) in points {
         let partition = ledger.partition(*id);
         partition.sequences.clear();
@@ -234,11 +232,7 @@ fn discard_unmirrored(ledger: &mut Ledger, points: &BTreeMap<PartitionId, Partit
 }
 
 /// Allows the destination to lack the records that depend on the discarded part of the source's logs.
-fn doubt_outcomes(
-    ledger: &mut Ledger,
-    points: &BTreeMap<PartitionId, PartitionCutover>,
-    first_unaudited: RecordId,
-) {
+fn doubt_outcomes(ledger: &mut Ledger, points: &Points, first_unaudited: RecordId) {
     for index in first_unaudited..ledger.records.len() {
         let record = &ledger.records[index];
         // A failover can abort a committed transaction in the partitions that list it. The source can also have compacted a

@@ -3,21 +3,27 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use broker_client::cluster::{Cluster, Route, Seed};
 use broker_client::json_api::mirror::{
     MirrorRequest, MirrorStatus, Safeguard, Selection, Settings, TopicState,
 };
 use broker_client::json_api::{JsonResponse as _, decode_response, encode_request};
+use broker_client::{ClientConfig, Security};
 
 use super::clients::Commit;
+use crate::kernel;
 use crate::run::client::Client;
 use crate::run::node::MIRROR;
 use crate::run::operator::Operator;
-use crate::run::plan::Feature;
+use crate::run::plan::{BROKER_PORT, Feature};
 use crate::run::report::fail;
 use crate::run::topics::Topic;
 use crate::run::world::{LIVENESS_TIMEOUT, World, poll};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
+
+/// The `--timeout` of the CLI.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) struct Mirror {
     /// The only topic that has a reason to fail.
@@ -196,6 +202,21 @@ impl Mirror {
             ..Settings::default()
         }
     }
+}
+
+/// Connects to a random broker as the CLI does.
+pub(super) async fn connect(world: &World) -> Result<Cluster, String> {
+    let address = format!("{}:{BROKER_PORT}", kernel::address(world.any_broker()));
+    let address = address.parse().expect("the address is valid");
+    let config = ClientConfig {
+        request_timeout: REQUEST_TIMEOUT,
+        lost_after: REQUEST_TIMEOUT,
+        startup_grace: Duration::ZERO,
+        ..ClientConfig::default()
+    };
+    let seeds = [Seed { address, security: Security::default() }];
+    let result = Cluster::connect(&seeds, Route::Advertised, config).await;
+    result.map_err(|error| format!("the CLI cannot connect: {error}"))
 }
 
 fn summary(status: &MirrorStatus) -> String {

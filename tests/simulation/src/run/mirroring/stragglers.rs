@@ -82,7 +82,7 @@ async fn rehearse(source: &'static World, destination: &'static World) -> Commit
     last
 }
 
-async fn wait_for_sync(destination: &'static World, commit: Commit, history: &str) {
+pub(super) async fn wait_for_sync(destination: &'static World, commit: Commit, history: &str) {
     let mut mirror = Mirror::new(destination);
     eventually(async || {
         let offset = commit.fetch(destination).await?;

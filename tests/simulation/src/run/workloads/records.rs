@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use protocol_codec::messages::{fetch, produce};
+use protocol_codec::records::compression::decompress;
 use protocol_codec::records::control::EndTransactionMarker;
-use protocol_codec::records::{BatchBuilder, Header, RecordView, split_batches};
+use protocol_codec::records::{BatchBuilder, Header, RecordIter, RecordView, split_batches};
 
 use crate::kernel::{self, MachineId};
 use crate::run::ledger::{Entry, Ledger, Record, RecordId, TransactionId};
@@ -190,7 +191,10 @@ pub(in crate::run) fn consume(
         }
         let started = aborted.extract_if(.., |it| it.first_offset <= header.last_offset());
         aborting.extend(started.map(|transaction| transaction.producer_id));
-        for record in view.records().expect("the batch is not compressed") {
+        // A repair or a return compresses its copies.
+        let compression = header.attributes.compression().expect("a known compression");
+        let payload = decompress(compression, view.payload(), 1 << 20).expect("a valid payload");
+        for record in RecordIter::new(&payload, header.records_count) {
             let record = record.expect("a broker returns valid records");
             let offset = header.base_offset + i64::from(record.offset_delta);
             let entry = if header.attributes.is_control() {
