@@ -277,6 +277,7 @@ impl ChangeDecision<'_> {
             cutover_ms: 0,
             promotion: None,
             source_fence: None,
+            has_transactions: false,
         })
     }
 

@@ -127,12 +127,15 @@ impl Pair {
 
     /// Starts a mirror that has copied the offsets 0 to 9 of each topic.
     fn mirroring(topics: &[&str]) -> Self {
-        let pair = Self::start();
-        pair.source.run(&format!("topic create {}", topics.join(" ")));
-        topics.iter().for_each(|topic| pair.source.write(topic, 0..10));
-        pair.mirror.run("create");
-        topics.iter().for_each(|topic| pair.wait_for_copy(topic));
-        pair
+        Self::start().with_mirrored(topics)
+    }
+
+    fn with_mirrored(self, topics: &[&str]) -> Self {
+        self.source.run(&format!("topic create {}", topics.join(" ")));
+        topics.iter().for_each(|topic| self.source.write(topic, 0..10));
+        self.mirror.run("create");
+        topics.iter().for_each(|topic| self.wait_for_copy(topic));
+        self
     }
 
     fn wait_for_copy(&self, topic: &str) {

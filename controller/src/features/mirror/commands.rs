@@ -138,6 +138,8 @@ pub enum MirrorReport {
     Stopped(Cutover),
     /// Every replica has truncated its log.
     Truncated,
+    /// The next batches include a transactional one.
+    Transactional,
     /// The partition cannot be mirrored safely for this reason, which fails its topic.
     Failed(Arc<str>),
 }

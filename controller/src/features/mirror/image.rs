@@ -145,6 +145,9 @@ pub struct MirrorTopic {
     /// Set before the source topic is changed, and until its original configs are verified again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_fence: Option<SourceFence>,
+    /// Set before the first transactional batch since `since_ms` is copied. It outlasts the state of the producers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_transactions: bool,
 }
 
 impl MirrorTopic {

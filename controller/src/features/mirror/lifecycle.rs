@@ -284,6 +284,13 @@ impl ChangeDecision<'_> {
                 let change = MirrorTopicChange::Fail(reason.clone());
                 return self.change_topic(id.0, current.state_epoch, &change);
             }
+            (MirrorReport::Transactional, _) => {
+                if !current.has_transactions {
+                    let next = MirrorTopic { has_transactions: true, ..current.clone() };
+                    self.write(MirrorRecord::Topic(id.0, next));
+                }
+                return Ok(());
+            }
             (MirrorReport::Stopped(_), _) if entry.cutover.is_some() => return Ok(()),
             (MirrorReport::Truncated, _) if entry.truncate_to.is_none() => return Ok(()),
             (MirrorReport::Stopped(Cutover { point, aborted }), MirrorState::Stopping) => {

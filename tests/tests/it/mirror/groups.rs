@@ -1,6 +1,9 @@
 //! The sync of committed offsets.
 
+use protocol_codec::messages::describe_producers::{self, TopicRequest};
 use serde_json::Value;
+use tests::barnabas::Node;
+use tests::cluster::wait_until;
 use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::member::Member;
 use tests::mirror::{committed_offset, topic_status, wait_for_commit};
@@ -204,7 +207,8 @@ fn waiting_for_a_group_covers_its_members_and_its_pending_first_commits() {
 #[test]
 #[ignore = "needs ten seconds; run ./test full"]
 fn the_output_of_a_transaction_is_not_promoted_before_its_input_offsets() {
-    let pair = Pair::mirroring(&["orders", "invoices", "logs"]);
+    let source = Node::new().with("producer.id.expiration.check.interval.ms", "10");
+    let pair = Pair::of(source, Node::new()).with_mirrored(&["orders", "invoices", "logs"]);
     let Pair { source, destination, mirror, .. } = &pair;
     // As with a lagging mirror, the offset is beyond the records of `orders` in this cluster.
     let mut producer = begin_commit(source, ("orders", 30));
@@ -214,6 +218,15 @@ fn the_output_of_a_transaction_is_not_promoted_before_its_input_offsets() {
     assert_eq!(producer.end(client, 3, true), 0);
     wait_for_commit(&destination.address, "billing", ORDERS, 10);
 
+    let refusal = mirror.try_run("promote --source-stopped --topics invoices").failed();
+    assert_contains(refusal, "billing has read orders-0 up to offset 30");
+
+    source.run("config set --all-brokers producer.id.expiration.ms=1");
+    let topics = vec![TopicRequest { name: "invoices".into(), partition_indexes: vec![0] }];
+    let request = describe_producers::Request { topics };
+    wait_until("the source has forgotten the producer", || {
+        client.call(0, &request).topics[0].partitions[0].active_producers.is_empty().then_some(())
+    });
     let refusal = mirror.try_run("promote --source-stopped --topics invoices").failed();
     assert_contains(refusal, "billing has read orders-0 up to offset 30");
     // No transaction has written to this topic.

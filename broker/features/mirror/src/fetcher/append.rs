@@ -10,7 +10,7 @@ use bytes::Bytes;
 use node_common::blocking;
 use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
-use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
+use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, split_batches};
 use storage::log::follow::FollowerAppendError;
 use storage::{ReadError, catch_panic, with_group_commit};
 use tokio::time::{Instant, sleep};
@@ -129,6 +129,7 @@ fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Res
         if !was_empty {
             check_tombstones(leader, accepted)?;
         }
+        check_transactions(leader, &accepted.records)?;
         write(leader, accepted)?;
     }
     // The source's log may start anywhere when the mirror begins.
@@ -153,6 +154,21 @@ fn append(assignment: &Assignment, accepted: &Accepted, sent_at: Instant) -> Res
         status.throughput.record(accepted.records.len(), copied, sent_at);
     }
     Ok(())
+}
+
+/// Fails for a transactional batch until the metadata records that the topic has one. No later leader would see it again.
+fn check_transactions(leader: &Leader, records: &Bytes) -> Result<(), Problem> {
+    let mut batches = split_batches(records.clone()).map_while(Result::ok);
+    if !batches.any(|batch| batch.header().attributes.is_transactional()) {
+        return Ok(());
+    }
+    let image = leader.shared.node.image();
+    let topic = image.mirrors.topic(&leader.partition.topic_id());
+    if topic.is_some_and(|it| it.has_transactions) {
+        Ok(())
+    } else {
+        Err(Problem::FirstTransaction)
+    }
 }
 
 fn write(leader: &Leader, accepted: &Accepted) -> Result<(), Problem> {

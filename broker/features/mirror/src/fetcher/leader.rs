@@ -93,6 +93,8 @@ pub(super) enum Problem {
     Fatal(String),
     /// The local leader epoch must be raised above this epoch of the source.
     EpochTooLow(LeaderEpoch),
+    /// The metadata must record that the topic has transactions.
+    FirstTransaction,
 }
 
 /// A mirror partition in one leader epoch of this broker.
@@ -263,6 +265,10 @@ impl Leader {
                 tracing::error!(mirror = %self.shared.name, "Failed to mirror topic {}, {reason}", name.topic);
                 self.report(status, MirrorReport::Failed(reason.into()));
                 error
+            }
+            Problem::FirstTransaction => {
+                self.report(status, MirrorReport::Transactional);
+                "waiting for the controller to record that the topic has transactions".to_owned()
             }
             Problem::EpochTooLow(source_epoch) => {
                 self.submit(

@@ -222,6 +222,9 @@ impl<'a> Round<'a> {
         }
         self.targets.retain(|_, target| !target.is_promoted());
         let selected = self.targets.iter().filter(|(_, target)| promoted.contains(&target.id));
+        if selected.clone().any(|(_, target)| target.has_transactions) {
+            return;
+        }
         let names: Vec<&str> = selected.map(|(name, _)| name.as_str()).collect();
         if names.len() < self.targets.len() && !may_have_transactions(source, &names).await {
             self.targets.retain(|_, target| promoted.contains(&target.id));

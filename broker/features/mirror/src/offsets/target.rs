@@ -32,6 +32,7 @@ pub(super) struct Target {
     pub(super) source_id: Uuid,
     pub(super) since_ms: i64,
     pub(super) partition_count: i32,
+    pub(super) has_transactions: bool,
     /// The first leader epoch of partition 0 after the promotion, or `None` if the topic is still being mirrored.
     first_local_epoch: Option<i32>,
     /// Ordered by index. It lacks the partitions whose leader did not respond. After a promotion, it has the cutover
@@ -69,6 +70,7 @@ impl Target {
                 source_id: local.mirrored.source_topic_id,
                 since_ms: local.mirrored.since_ms,
                 partition_count: local.topic.partition_count(),
+                has_transactions: local.mirrored.has_transactions,
                 first_local_epoch,
                 partitions,
             };
@@ -115,7 +117,8 @@ impl Target {
     }
 }
 
-/// Returns false only if the source confirms that none of these topics has a transactional producer.
+/// Returns false only if the source confirms that none of these topics has a transactional producer. It also knows
+/// those whose records it deleted before they were copied, but not those that have expired.
 pub(super) async fn may_have_transactions(source: &Cluster, names: &[&str]) -> bool {
     let Ok(listed) = SourceTopics::read(source, Some(names)).await else { return true };
     let mut requests: BTreeMap<i32, describe_producers::Request> = BTreeMap::new();

@@ -99,6 +99,7 @@ fn a_mirror_topic_stays_read_only_but_does_not_resume() {
             cutover_ms: 0,
             promotion: None,
             source_fence: None,
+            has_transactions: false,
         };
         let record = MetadataRecord::Mirror(MirrorRecord::Topic(ORDERS, mirrored));
         let mut backup = backup(Vec::new());
