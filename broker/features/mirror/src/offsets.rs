@@ -4,6 +4,7 @@
 //! them to the group coordinators. A coordinator writes only what has changed, and never replaces the progress of a group in
 //! this cluster. A round therefore does not depend on the writes of earlier ones, and any broker can take over.
 
+mod commit_log;
 pub(crate) mod configs;
 mod moved;
 mod read;
@@ -14,7 +15,7 @@ mod target;
 mod write;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_client::cluster::Cluster;
@@ -28,6 +29,7 @@ use node_common::sort::OrderBy as _;
 use protocol_codec::Uuid;
 use tokio::time::{Instant, sleep};
 
+use self::commit_log::CommitLog;
 use self::read::Known;
 use self::round::{Report, Round, Scope};
 use self::target::is_synced;
@@ -49,6 +51,9 @@ const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(5);
 
 const PREFLIGHT_INTERVAL: Duration = Duration::from_millis(200);
 
+/// How long a group that has moved is left behind after a stray commit on the source.
+const STRAY_COMMIT_PERIOD: Duration = Duration::from_secs(300);
+
 /// Syncs the committed offsets of one mirror.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetSync {
@@ -58,6 +63,7 @@ pub(crate) struct OffsetSync {
     observed_since: Option<Instant>,
     /// By group name.
     history: BTreeMap<String, History>,
+    commit_log: CommitLog,
     configs_due: Option<Instant>,
 }
 
@@ -66,22 +72,31 @@ pub(crate) struct OffsetSync {
 struct History {
     position: i64,
     changed: Option<Instant>,
+    moved_since: Option<Instant>,
     had_promoted_topic: bool,
     is_left_behind: bool,
 }
 
 impl History {
-    fn update(&mut self, report: &Report, now: Instant) {
+    /// `is_in_log` tells whether the source's log has a new commit of the group, which need not change an offset.
+    fn update(&mut self, report: &Report, is_in_log: bool, now: Instant) {
         let status = &report.status;
-        let has_committed = self.position != status.source_position;
+        let has_committed = is_in_log || self.position != status.source_position;
         self.position = status.source_position;
         if has_committed {
             self.changed = Some(now);
         }
         // The first round after a promotion can find a commit from before it.
         let was_active = self.is_left_behind || (has_committed && self.had_promoted_topic);
-        self.is_left_behind = report.has_promoted_topic
-            && (status.source.has_members || (was_active && status.state != GroupState::Moved));
+        self.moved_since =
+            (status.state == GroupState::Moved).then(|| self.moved_since.unwrap_or(now));
+        let is_active = match self.moved_since {
+            Some(since) => {
+                self.changed.is_some_and(|at| at > since && now - at < STRAY_COMMIT_PERIOD)
+            }
+            None => was_active,
+        };
+        self.is_left_behind = report.has_promoted_topic && (status.source.has_members || is_active);
         self.had_promoted_topic = report.has_promoted_topic;
     }
 }
@@ -120,7 +135,12 @@ impl OffsetSync {
         if self.status.error.is_none() {
             self.status.synced_at_ms = Some(now_ms);
         }
-        self.record(round.reports, Instant::now());
+        let invisible = round.reports.iter();
+        let invisible =
+            invisible.filter(|(_, it)| it.has_promoted_topic && !it.status.source.has_members);
+        let watched: BTreeSet<String> = invisible.map(|(name, _)| name.clone()).collect();
+        let in_log = self.commit_log.poll(&mirror.name, source, &watched).await;
+        self.record(round.reports, &in_log, Instant::now());
         self.status.error.clone().map_or(Ok(()), Err)
     }
 
@@ -159,8 +179,13 @@ impl OffsetSync {
         }
     }
 
-    /// Replaces the groups in the status.
-    fn record(&mut self, reports: BTreeMap<String, Report>, now: Instant) {
+    /// Replaces the groups in the status. Those `in_log` have committed on the source since the last round.
+    fn record(
+        &mut self,
+        reports: BTreeMap<String, Report>,
+        in_log: &BTreeSet<String>,
+        now: Instant,
+    ) {
         let age = |at: Instant| u64::try_from((now - at).as_millis()).unwrap_or(u64::MAX);
         if self.status.error.is_none() {
             self.history.retain(|name, _| reports.contains_key(name));
@@ -170,7 +195,8 @@ impl OffsetSync {
             if report.status.state != GroupState::Unknown {
                 let position = report.status.source_position;
                 let new = History { position, ..History::default() };
-                self.history.entry(name.clone()).or_insert(new).update(&report, now);
+                let history = self.history.entry(name.clone()).or_insert(new);
+                history.update(&report, in_log.contains(&name), now);
             }
             if let Some(history) = self.history.get(&name) {
                 report.status.source.commit_age_ms = history.changed.map(age);
@@ -320,7 +346,7 @@ mod tests {
             (index.to_string(), Report { status, ..Report::default() })
         };
         let mut sync = OffsetSync::default();
-        sync.record((0..10_000).map(report).collect(), Instant::now());
+        sync.record((0..10_000).map(report).collect(), &BTreeSet::new(), Instant::now());
         let status = sync.status();
         assert_eq!((status.groups, status.moved, status.diverged), (10_000, 9999, 1));
         assert_eq!((status.listed.len(), &*status.listed[0].group), (LISTED_GROUPS_MAX, "9999"));

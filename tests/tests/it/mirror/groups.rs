@@ -6,10 +6,11 @@ use tests::barnabas::Node;
 use tests::cluster::wait_until;
 use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::member::Member;
-use tests::mirror::{committed_offset, topic_status, wait_for_commit};
+use tests::mirror::{Mirror, committed_offset, topic_status, wait_for_commit};
 use tests::transactions::Producer;
 
 use super::{Pair, Site, assert_contains, lines};
+use crate::commands::run_cli;
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
@@ -303,4 +304,30 @@ fn a_seek_gives_a_group_that_is_not_synced_yet_its_type_on_the_source() {
     }
     assert_eq!(pair.destination.run("consume orders --share-group workers -n 3"), lines(7..10));
     assert_eq!(committed_offset(&pair.destination.address, "billing", ORDERS), Some(7));
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_consumer_that_commits_the_same_offset_on_the_source_is_left_behind() {
+    let pair = Pair::mirroring(&["orders"]);
+    assert_unchanged_commits_are_reported(&pair.source.address, &pair.destination, &pair.mirror);
+}
+
+/// Promotes the mirror, whose topic `orders` must have at least four records.
+pub(super) fn assert_unchanged_commits_are_reported(source: &str, site: &Site, mirror: &Mirror) {
+    let commit = |group: &str| {
+        let _ = run_cli(source, &format!("group seek {group} --topic orders:0 --to 4 --yes")).ok();
+    };
+    ["forgotten", "stopped", "stray"].into_iter().for_each(commit);
+    mirror.run("promote --fence");
+    site.commit("stray", 2);
+    for (count, group) in [(1, "forgotten"), (2, "stray")] {
+        let status = mirror.wait_for("the group is left behind", |status| {
+            commit(group);
+            group_status(status, group)["is_left_behind"] == true
+        });
+        assert_eq!(status["sync"]["offsets"]["left_behind"], count);
+    }
+    site.commit("forgotten", 3);
+    mirror.wait_for("the group has moved", |status| status["sync"]["offsets"]["left_behind"] == 1);
 }

@@ -73,7 +73,8 @@ pub struct GroupStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupActivity {
     pub has_members: bool,
-    /// The time since a client last changed its offsets, or `None` if no change is known.
+    /// The time since a client last committed, or `None` if no commit is known. On the source, a commit that changes no
+    /// offset is known only after a promotion.
     pub commit_age_ms: Option<u64>,
 }
 
