@@ -198,3 +198,34 @@ fn each_scheduled_record_is_delivered_once_across_a_promotion() {
     run_cli_until(&pair.destination.address, "consume orders", "after");
     assert_eq!(Topics::new(&pair.destination.address).due_values(), ["before", "after"]);
 }
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn a_share_group_moves_between_clusters_whose_coordinators_fail() {
+    let (sources, source) = (Sources::default(), Cluster::start(&[]));
+    source.wait_until_healthy();
+    let from = source.bootstrap();
+    let _ = run_cli(&from, "topic create orders --partitions 6").ok();
+    write(&from, "orders", 0..10);
+    let (mut destination, mirror) = mirroring_cluster(&sources, &from);
+    // The groups and the states of their partitions are spread over all nodes.
+    let groups = ["a", "b", "c"];
+    let seek = |to: &str| {
+        for group in groups {
+            let _ = run_cli(&from, &format!("group seek {group} --share --topic {to} --yes")).ok();
+        }
+        for group in groups {
+            mirror.run(&format!("wait --group {group}"));
+        }
+    };
+    seek("orders --to start");
+    destination.kill(NODES[0]);
+    seek("orders:0 --to 4");
+    destination.start_all();
+    destination.wait_until_healthy();
+    mirror.run("promote --fence");
+    for group in groups {
+        let consume = format!("consume orders --share-group {group} -n 6");
+        assert_eq!(run_cli(&destination.bootstrap(), &consume).ok(), lines(4..10));
+    }
+}

@@ -1,6 +1,7 @@
 //! The sync of committed offsets.
 
 use protocol_codec::messages::describe_producers::{self, TopicRequest};
+use protocol_codec::messages::streams_group_heartbeat::{self, Subtopology, Topology};
 use serde_json::Value;
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
@@ -10,7 +11,7 @@ use tests::mirror::{Mirror, committed_offset, topic_status, wait_for_commit};
 use tests::transactions::Producer;
 
 use super::{Pair, Site, assert_contains, lines};
-use crate::commands::run_cli;
+use crate::commands::{run_cli, run_cli_until};
 
 const ORDERS: (&str, i32) = ("orders", 0);
 
@@ -330,4 +331,80 @@ pub(super) fn assert_unchanged_commits_are_reported(source: &str, site: &Site, m
     }
     site.commit("forgotten", 3);
     mirror.wait_for("the group has moved", |status| status["sync"]["offsets"]["left_behind"] == 1);
+}
+
+#[test]
+#[ignore = "needs ten seconds; run ./test full"]
+fn a_share_group_follows_a_failover_and_a_failback() {
+    let pair = Pair::mirroring(&["orders"]);
+    let Pair { source: original, destination: standby, mirror, .. } = &pair;
+    let consume =
+        |site: &Site, n| site.run(&format!("consume orders --share-group workers -n {n}"));
+    original.run("group seek workers --share --topic orders --to 4 --yes");
+    mirror.run("wait --group workers");
+    mirror.run("failover --yes");
+    original.write("orders", 10..13);
+    assert_eq!(consume(original, 9), lines(4..13));
+    standby.write("orders", 10..15);
+    assert_eq!(consume(standby, 11), lines(4..15));
+    standby.write("orders", 15..20);
+
+    pair.sources.set("back", &standby.address, &[]);
+    let back = Mirror::new("back", &original.address);
+    back.run("create");
+    assert_contains(back.try_run("failback --yes").failed(), "--topic orders:0 --to 10");
+    original.run("group seek workers --topic orders:0 --to 10 --yes");
+    back.run("failback --yes");
+    back.wait_for_state("orders", "mirroring");
+    back.run("wait --group workers");
+    back.run("promote --fence");
+    assert_eq!(consume(original, 5), lines(15..20));
+}
+
+/// Joins the streams group `counting`, which reads `orders`.
+fn join_streams_group(site: &Site) {
+    let subtopology = Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["orders".into()],
+        ..Default::default()
+    };
+    let request = streams_group_heartbeat::Request {
+        group_id: "counting".into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(Topology { subtopologies: vec![subtopology], ..Default::default() }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        process_id: Some("process".into()),
+        client_tags: Some(Vec::new()),
+        ..Default::default()
+    };
+    let response = site.client().call(1, &request);
+    assert_eq!(response.error_code, 0, "{response:?}");
+}
+
+#[test]
+fn consumer_and_streams_groups_keep_their_offsets_and_configs() {
+    let pair = Pair::mirroring(&["orders"]);
+    let groups = [("billing", "consumer"), ("counting", "streams")];
+    let join = |site: &Site| {
+        Member::new("billing", "member", "orders").heartbeat(&mut site.client());
+        join_streams_group(site);
+    };
+    for (group, kind) in groups {
+        pair.source.commit(group, 4);
+        pair.source.run(&format!("config set --group {group} {kind}.session.timeout.ms=51234"));
+    }
+    join(&pair.source);
+    for (group, _) in groups {
+        run_cli_until(&pair.destination.address, &format!("config get --group {group}"), "51234");
+        wait_for_commit(&pair.destination.address, group, ORDERS, 4);
+    }
+    // The copied offsets belong to classic groups, which the first members replace.
+    join(&pair.destination);
+    pair.mirror.wait_for("both groups run", |it| it["sync"]["offsets"]["active_in_both"] == 2);
+    for (group, _) in groups {
+        assert_eq!(committed_offset(&pair.destination.address, group, ORDERS), Some(4));
+    }
 }

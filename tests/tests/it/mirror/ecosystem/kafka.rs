@@ -12,6 +12,7 @@ use tests::tool::{kcat, run_kcat};
 use tests::transactions::Producer;
 
 use crate::commands::{run_cli, run_cli_until};
+use crate::mirror::groups::assert_unchanged_commits_are_reported;
 use crate::mirror::promotion::try_write;
 use crate::mirror::transfer::write_and_return;
 use crate::mirror::{MIRROR, Site, applications, assert_contains, lines};
@@ -59,6 +60,19 @@ fn twenty_running_applications_move_from_kafka_in_groups() {
         ("share.coordinator.state.topic.num.partitions", "1"),
     ]);
     applications::migrate(&kafka.bootstrap());
+}
+
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn a_consumer_that_commits_the_same_offset_on_kafka_is_left_behind() {
+    let kafka = Kafka::start(&[("offsets.topic.num.partitions", "3")]);
+    let (source, sources) = (kafka.bootstrap(), Sources::default());
+    let (destination, mirror) = start_destination(&sources, &source);
+    let _ = run_cli(&source, "topic create orders").ok();
+    let _ = kcat(&source, "-P -t orders", &lines(0..10));
+    mirror.run("create");
+    mirror.run("wait --for 3m");
+    assert_unchanged_commits_are_reported(&source, &destination, &mirror);
 }
 
 fn start_destination(sources: &Sources, source: &str) -> (Site, Mirror) {
