@@ -37,6 +37,7 @@ const SEEDS: [&[&str]; 6] = [
         r#"{"promote":{"mirror":"m","topics":{},"safeguard":"fence_when_idle"}}"#,
         r#"{"unfence":{"mirror":"m","topics":{}}}"#,
         r#"{"compare_group":{"mirror":"m","group":"g"}}"#,
+        r#"{"compare_offsets":{"mirror":"m","group":"g","is_share_group":false,"topic":"t","offsets":[[0,1]]}}"#,
         r#"{"advance_transfer":{"mirror":"m","steps":[]}}"#,
         r#"{"cutovers":{"source_cluster_id":"c"}}"#,
         r#"{"peer":{"progress":{"mirror":"m"}}}"#,

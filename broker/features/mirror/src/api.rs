@@ -48,9 +48,9 @@ fn access(request: &MirrorRequest) -> (Operation, bool) {
         | MirrorRequest::CompareGroup { .. }
         | MirrorRequest::Cutovers { .. } => (Operation::Describe, false),
         MirrorRequest::Peer(_) => (Operation::ClusterAction, false),
-        MirrorRequest::Check { .. } | MirrorRequest::DescribeTransfer { .. } => {
-            (Operation::Alter, false)
-        }
+        MirrorRequest::Check { .. }
+        | MirrorRequest::DescribeTransfer { .. }
+        | MirrorRequest::CompareOffsets(_) => (Operation::Alter, false),
         MirrorRequest::Start { dry_run, .. } => (Operation::Alter, !dry_run),
         MirrorRequest::Create { .. }
         | MirrorRequest::Alter { .. }

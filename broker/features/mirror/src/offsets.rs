@@ -33,7 +33,7 @@ use self::commit_log::CommitLog;
 use self::read::Known;
 use self::round::{Report, Round, Scope};
 use self::target::is_synced;
-pub(crate) use self::write::commit;
+pub(crate) use self::write::{commit, send};
 use crate::context::Context;
 use crate::selection::Matcher;
 

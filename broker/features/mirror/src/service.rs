@@ -118,17 +118,7 @@ impl Mirroring {
                 let change = MirrorChange::DeleteMirror(self.find(&mirror)?.name.clone());
                 encode_body(&context.submit_all(vec![change]).await?)
             }
-            MirrorRequest::Describe { mirror } => {
-                let mirrors = match mirror {
-                    Some(name) => vec![self.find(&name)?],
-                    None => context.node.image().mirrors.by_name.values().cloned().collect(),
-                };
-                let mut statuses = Vec::new();
-                for mirror in mirrors {
-                    statuses.push(self.describe(&mirror).await);
-                }
-                encode_body(&statuses)
-            }
+            MirrorRequest::Describe { mirror } => encode_body(&self.describe_all(mirror).await?),
             MirrorRequest::CompareGroup { mirror, group } => {
                 encode_body(&offsets::compare_group(context, &*self.find(&mirror)?, &group).await?)
             }
@@ -144,8 +134,7 @@ impl Mirroring {
                 encode_body(&fence::lift(context, &*self.find(&mirror)?, &topics).await?)
             }
             MirrorRequest::CancelStop { mirror, topics } => {
-                let mirror = self.find(&mirror)?;
-                encode_body(&cutover::cancel(context, &mirror, &topics).await?)
+                encode_body(&cutover::cancel(context, &*self.find(&mirror)?, &topics).await?)
             }
             MirrorRequest::Start { mirror, topics, dry_run, confirmed } => {
                 let mirror = self.find(&mirror)?;
@@ -154,6 +143,9 @@ impl Mirroring {
             MirrorRequest::DescribeTransfer { mirror, topics, direction } => {
                 let mirror = self.find(&mirror)?;
                 encode_body(&transfer::describe(context, &mirror, &topics, direction).await?)
+            }
+            MirrorRequest::CompareOffsets(it) => {
+                encode_body(&transfer::compare(context, &*self.find(&it.mirror)?, it).await?)
             }
             MirrorRequest::AdvanceTransfer { mirror, steps } => {
                 encode_body(&transfer::advance(context, &*self.find(&mirror)?, steps).await?)
@@ -165,6 +157,19 @@ impl Mirroring {
             }
             MirrorRequest::Peer(request) => self.execute_for_peer(request).await,
         }
+    }
+
+    /// Describes the mirror `name`, or all mirrors.
+    async fn describe_all(&self, name: Option<String>) -> Result<Vec<MirrorStatus>, ApiError> {
+        let mirrors = match name {
+            Some(name) => vec![self.find(&name)?],
+            None => self.context.node.image().mirrors.by_name.values().cloned().collect(),
+        };
+        let mut statuses = Vec::new();
+        for mirror in mirrors {
+            statuses.push(self.describe(&mirror).await);
+        }
+        Ok(statuses)
     }
 
     async fn execute_for_peer(&self, request: PeerRequest) -> Result<Bytes, ApiError> {

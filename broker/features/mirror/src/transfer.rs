@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::json_api::mirror::groups::FailbackTopic;
+use broker_client::json_api::mirror::groups::{
+    CommitOutcome, FailbackTopic, GroupCommit, PartitionCommit,
+};
 use broker_client::json_api::mirror::transfer::{
-    Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
+    Direction, SourceOffsets, TopicStep, TransferPartition, TransferStep, TransferTopic,
 };
 use broker_client::json_api::mirror::{PeerRequest, Selection, TopicState, Truncation};
 use controller::command::{MirrorChange, MirrorTopicChange};
@@ -17,7 +19,7 @@ use protocol_codec::{ErrorCode, Offset};
 use crate::context::{Context, LocalTopic};
 use crate::selection::select;
 use crate::sync::has_cutover;
-use crate::{cutover, rewind};
+use crate::{cutover, offsets, rewind};
 
 /// The offsets that the source lacks, by topic name and partition.
 type Ranges<'a> = BTreeMap<(&'a str, i32), &'a Truncation>;
@@ -132,6 +134,40 @@ fn partitions(
     (0..local.topic.partition_count()).map(describe).collect()
 }
 
+/// Compares the offsets of a group for one topic with those of the source, and writes nothing.
+pub(crate) async fn compare(
+    context: &Context,
+    mirror: &Mirror,
+    source: SourceOffsets,
+) -> Result<CommitOutcome, ApiError> {
+    let SourceOffsets { group, is_share_group, topic, offsets, .. } = source;
+    let since_ms = find(&context.node.image(), mirror, &topic)?.mirrored.since_ms;
+    let entry = |&(partition, offset): &(i32, i64)| PartitionCommit {
+        partition,
+        offset,
+        leader_epoch: -1,
+        metadata: String::new(),
+    };
+    let partitions = offsets.iter().map(entry).collect();
+    let message = format!("the coordinator of group {group} cannot compare its offsets");
+    let commit =
+        GroupCommit { group, topic, since_ms, is_share_group, validate_only: true, partitions };
+    let outcome = offsets::send(context, vec![commit]).await.pop().map(|(_, outcome)| outcome);
+    let outcome = outcome.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
+    outcome.map_err(|code| ApiError::new(code, message))
+}
+
+fn find<'a>(
+    image: &'a MetadataImage,
+    mirror: &Mirror,
+    name: &str,
+) -> Result<LocalTopic<'a>, ApiError> {
+    let missing = || ApiError::invalid(format!("mirror {} has no topic {name}", mirror.name));
+    let topic = image.topics.by_name(name).ok_or_else(missing)?;
+    let mirrored = image.mirrors.topic(&topic.id).filter(|it| it.mirror == mirror.name);
+    Ok(LocalTopic { topic, mirrored: mirrored.ok_or_else(missing)? })
+}
+
 /// Submits the steps, and returns the first error.
 pub(crate) async fn advance(
     context: &Context,
@@ -140,11 +176,7 @@ pub(crate) async fn advance(
 ) -> Result<(), ApiError> {
     let (image, mut changes) = (context.latest_image().await?, Vec::new());
     for TopicStep { topic, state_epoch, step } in steps {
-        let id = image.topics.by_name(&topic).map(|it| it.id);
-        let id = id.filter(|id| image.mirrors.topic(id).is_some_and(|it| it.mirror == mirror.name));
-        let topic_id = id.ok_or_else(|| {
-            ApiError::invalid(format!("mirror {} has no topic {topic}", mirror.name))
-        })?;
+        let topic_id = find(&image, mirror, &topic)?.topic.id;
         let change = match step {
             TransferStep::Begin(Direction::Repair) => MirrorTopicChange::BeginRepair,
             TransferStep::Begin(Direction::Return) => MirrorTopicChange::BeginReturn,

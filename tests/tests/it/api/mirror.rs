@@ -30,6 +30,10 @@ fn each_request_needs_its_cluster_permission() {
         (alter, json!({"cancel_stop": {"mirror": "m", "topics": {}}})),
         (alter, json!({"start": {"mirror": "m", "topics": {}, "dry_run": true}})),
         (alter, json!({"describe_transfer": {"mirror": "m", "topics": {}, "direction": "return"}})),
+        (
+            alter,
+            json!({"compare_offsets": {"mirror": "m", "group": "g", "is_share_group": false, "topic": "t", "offsets": []}}),
+        ),
         (alter, json!({"advance_transfer": {"mirror": "m", "steps": []}})),
         (cluster_action, json!({"peer": {"commit_offsets": []}})),
     ];

@@ -1,5 +1,7 @@
 //! `mirror return` and `mirror repair`.
 
+mod groups;
+
 use std::process::Command;
 
 use protocol_codec::ErrorCode;
@@ -88,6 +90,20 @@ fn begin(site: &Site, value: &str) -> Producer {
 fn end(site: &Site, mut producer: Producer, commits: bool) {
     assert_eq!(producer.end(&mut site.client(), 3, commits), 0);
     run_cli_until(&site.address, "txn list", "Complete");
+}
+
+/// Makes the first change of a transfer of `orders`, like a command that is then killed.
+fn begin_transfer(site: &Site, direction: &str) {
+    let call = |body: Value| site.client().call(0, &Request { body: body.to_string().into() });
+    let body = json!({"mirror": MIRROR, "topics": {"include": ["orders"]}, "direction": direction});
+    let described = call(json!({ "describe_transfer": body }));
+    let state_epoch =
+        serde_json::from_slice::<Value>(&described.body).unwrap()[0]["state_epoch"].take();
+    let step = json!({"topic": "orders", "state_epoch": state_epoch, "step": {"begin": direction}});
+    assert_eq!(
+        call(json!({"advance_transfer": {"mirror": MIRROR, "steps": [step]}})).error_code,
+        0
+    );
 }
 
 /// Returns a value that exceeds 500 bytes after compression.
@@ -321,18 +337,7 @@ fn a_repair_blocks_other_producers_and_continues_after_a_failure() {
     put(destination, "a=2");
     destination.run("topic alter orders --unset max.message.bytes --yes");
 
-    // The first change of a command that is then killed.
-    let call =
-        |body: Value| destination.client().call(0, &Request { body: body.to_string().into() });
-    let described =
-        call(json!({"describe_transfer": {"mirror": MIRROR, "topics": {}, "direction": "repair"}}));
-    let state_epoch =
-        serde_json::from_slice::<Value>(&described.body).unwrap()[0]["state_epoch"].take();
-    let step = json!({"topic": "orders", "state_epoch": state_epoch, "step": {"begin": "repair"}});
-    assert_eq!(
-        call(json!({"advance_transfer": {"mirror": MIRROR, "steps": [step]}})).error_code,
-        0
-    );
+    begin_transfer(destination, "repair");
     assert!(write_error(destination).is_retriable());
     assert_contains(pair.mirror.run("describe"), "an incomplete repair");
 
@@ -416,26 +421,6 @@ fn a_return_is_refused_if_compaction_has_removed_records_that_were_returned_befo
         (!tail(destination).contains("a=1")).then_some(())
     });
     assert_contains(pair.transfer("return --yes").failed(), "offset 10 of the source no longer");
-}
-
-#[test]
-fn a_return_replaces_the_offset_of_a_group_only_if_it_has_moved() {
-    let pair = Pair::mirroring(&["orders"]);
-    let Pair { source, destination, .. } = &pair;
-    for group in ["moved", "rehearsed"] {
-        source.commit(group, 2);
-        wait_for_commit(&destination.address, group, ORDERS, 2);
-        destination.commit(group, 10);
-    }
-    source.commit("rehearsed", 5);
-    let refused = pair.transfer("return --yes");
-    assert_contains(&refused.stderr, "used in both clusters");
-    assert_contains(refused.failed(), "group rehearsed could skip records");
-
-    destination.run("group delete rehearsed --yes");
-    let _ = pair.transfer("return --yes").ok();
-    assert_eq!(committed_offset(&source.address, "rehearsed", ORDERS), Some(5));
-    assert_eq!(committed_offset(&source.address, "moved", ORDERS), Some(10));
 }
 
 #[test]

@@ -28,7 +28,7 @@ const REQUEST_BYTES: usize = 256 * 1024;
 const ENTRY_BYTES: usize = 80;
 
 /// Sends each commit once, and returns its outcome.
-pub(super) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome> {
+pub(crate) async fn send(context: &Context, commits: Vec<GroupCommit>) -> Vec<Outcome> {
     let image = context.node.image();
     let topic = image.topics.by_name(OFFSETS_TOPIC);
     if topic.is_none() && !commits.is_empty() {
@@ -101,7 +101,9 @@ async fn commit_one(context: &Context, commit: &GroupCommit) -> Result<CommitOut
     let image = context.node.image();
     let topic_id = image.topics.by_name(&commit.topic).map(|topic| topic.id).filter(|id| {
         let topic = image.mirrors.topic(id);
-        topic.is_some_and(|topic| is_synced(topic) && topic.since_ms == commit.since_ms)
+        topic.is_some_and(|topic| {
+            (commit.validate_only || is_synced(topic)) && topic.since_ms == commit.since_ms
+        })
     });
     // Either the request was delayed, or this broker's metadata lags.
     let topic_id = topic_id.ok_or(ErrorCode::UnknownTopicOrPartition)?;

@@ -12,7 +12,7 @@ use protocol_codec::messages::mirror;
 use serde::{Deserialize, Serialize};
 
 use self::groups::{AclsStatus, FailbackTopic, GroupCommit, OffsetsStatus};
-use self::transfer::{Direction, TopicStep};
+use self::transfer::{Direction, SourceOffsets, TopicStep};
 use self::writes::WritesStatus;
 use super::JsonRequest;
 
@@ -61,6 +61,9 @@ pub enum MirrorRequest {
     /// Returns a [`transfer::TransferTopic`] for each selected topic that a transfer concerns, and changes nothing. For a
     /// return, it fails if the topics have a running group or an open transaction.
     DescribeTransfer { mirror: String, topics: Selection, direction: Direction },
+    /// Compares a group's offsets with those of the source and with their last copies, and returns a
+    /// [`groups::CommitOutcome`]. Unlike `CompareGroup`, it works in every state of the topic.
+    CompareOffsets(SourceOffsets),
     /// Changes the states of promoted topics, and returns `null`.
     AdvanceTransfer { mirror: String, steps: Vec<TopicStep> },
     /// Returns a [`TopicCutover`] for each topic that is or was mirrored from the given cluster.

@@ -50,6 +50,17 @@ pub struct TransferPartition {
     pub first_local_epoch: Option<i32>,
 }
 
+/// The offsets that a group has on the source for one topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceOffsets {
+    pub mirror: String,
+    pub group: String,
+    pub is_share_group: bool,
+    pub topic: String,
+    /// The index and the offset of each partition.
+    pub offsets: Vec<(i32, i64)>,
+}
+
 /// A step of the transfer of one topic. It fails unless `state_epoch` is current.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicStep {

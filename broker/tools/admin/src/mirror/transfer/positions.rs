@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_client::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
-use broker_client::json_api::mirror::groups::{GroupState, GroupStatus};
+use broker_client::json_api::mirror::groups::CommitOutcome;
+use broker_client::json_api::mirror::transfer::SourceOffsets;
 use broker_client::json_api::mirror::{MirrorRequest, MirrorStatus, TopicState};
 use protocol_codec::messages::describe_groups;
 use protocol_codec::messages::offset_commit::{
@@ -17,6 +18,7 @@ use super::{READ, Transfer, TransferError, allows};
 use crate::grouping::by_topic;
 use crate::groups::{self, GroupDescription, GroupKind};
 use crate::mirror;
+use crate::offsets::Offsets;
 
 /// The last versions that take one group, and that identify topics by name.
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -33,6 +35,9 @@ type Commits = BTreeMap<TopicPartition, (i64, Option<StrBytes>)>;
 pub(super) struct Positions {
     pub(super) group: String,
     is_share: bool,
+    /// The offsets in this cluster.
+    local: Offsets,
+    /// The survey replaces these offsets with their equivalents on the source.
     pub(super) commits: Commits,
 }
 
@@ -53,6 +58,18 @@ impl Positions {
             topic: id.topic.to_string(),
             partition: id.partition,
             offset: *offset,
+        })
+    }
+
+    /// Returns whether the group has read a record that this cluster has received after a failover.
+    fn has_followed_failover(&self, status: &MirrorStatus) -> bool {
+        self.local.iter().any(|(id, offset)| {
+            status.topics.iter().any(|topic| {
+                let cutover = || topic.cutover.iter().find(|it| it.partition == id.partition);
+                topic.is_forced
+                    && *topic.topic == *id.topic
+                    && *offset > cutover().map_or(0, |it| it.offset)
+            })
         })
     }
 
@@ -179,10 +196,11 @@ impl Transfer<'_> {
         for listing in groups::list(self.local).await? {
             if listing.reads_partitions() {
                 let is_share = listing.protocol == "share";
-                let mut group =
-                    Positions { group: listing.group, is_share, commits: Commits::new() };
+                let (local, commits) = (Offsets::new(), Commits::new());
+                let mut group = Positions { group: listing.group, is_share, local, commits };
                 group.commits = group.read(self.local, partitions).await?;
                 group.commits.retain(|id, _| selected.contains(id));
+                group.local = group.commits.iter().map(|(id, it)| (id.clone(), it.0)).collect();
                 all.extend((!group.commits.is_empty()).then_some(group));
             }
         }
@@ -191,7 +209,11 @@ impl Transfer<'_> {
 
     /// Keeps the positions that are ahead of the source's, and fails if the source would reject them. A group that is
     /// ahead on the source has processed those records there.
-    pub(super) async fn retain_ahead(&self, group: &mut Positions) -> Result<(), TransferError> {
+    pub(super) async fn retain_ahead(
+        &self,
+        group: &mut Positions,
+        status: &MirrorStatus,
+    ) -> Result<(), TransferError> {
         let refuse =
             |reason: &str| TransferError::Refused(format!("group {} {reason}", group.group));
         let remote = match group.read(self.source, &[]).await {
@@ -204,6 +226,10 @@ impl Transfer<'_> {
         };
         let mut ahead = group.commits.clone();
         ahead.retain(|id, (offset, _)| remote.get(id).is_none_or(|(remote, _)| *remote < *offset));
+        if !ahead.is_empty() {
+            let owned = self.owned_by_source(group, &remote, status).await?;
+            ahead.retain(|id, _| !owned.contains(&*id.topic));
+        }
         if !ahead.is_empty() {
             let described = groups::describe(self.source, &group.group).await;
             if !described.map_err(TransferError::Source)?.members.is_empty() {
@@ -219,44 +245,57 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// Fails if `group` would replace an offset on the source that this cluster does not own. A rehearsal would otherwise
-    /// make the group skip records. After a failover, this cluster owns all offsets.
-    pub(super) async fn check_owner(
+    /// Returns the topics for which `group` has made progress only on the source since the last sync. Fails if it has
+    /// made progress in both clusters, because a rehearsal would then make it skip records.
+    async fn owned_by_source<'a>(
         &self,
         group: &Positions,
-        status: &MirrorStatus,
-    ) -> Result<(), TransferError> {
-        let synced = status.topics.iter().filter(|it| {
-            it.state == TopicState::Mirroring || (it.state == TopicState::Stopped && !it.is_forced)
-        });
-        let synced: BTreeSet<&str> = synced.map(|it| it.topic.as_str()).collect();
-        let remote = group.read(self.source, &[]).await.map_err(TransferError::Source)?;
-        if !group.commits.keys().any(|id| remote.contains_key(id) && synced.contains(&*id.topic)) {
-            return Ok(());
+        remote: &Commits,
+        status: &'a MirrorStatus,
+    ) -> Result<BTreeSet<&'a str>, TransferError> {
+        let mut by_name: BTreeMap<&str, Vec<(i32, i64)>> = BTreeMap::new();
+        for (id, (offset, _)) in remote {
+            // An offset that an interrupted return has committed is not progress.
+            let is_returned = group.commits.get(id).is_some_and(|it| it.0 == *offset);
+            let offset = group.local.get(id).filter(|_| is_returned).unwrap_or(offset);
+            by_name.entry(&id.topic).or_default().push((id.partition, *offset));
         }
-        let name = &group.group;
-        let request =
-            MirrorRequest::CompareGroup { mirror: self.mirror.to_owned(), group: name.clone() };
-        let compared =
-            self.local.retry(|| mirror::call::<Option<GroupStatus>>(self.local, &request)).await;
-        let cause = match compared {
-            Ok(Some(GroupStatus { state: GroupState::Moved, .. })) => return Ok(()),
-            Ok(Some(GroupStatus { state: GroupState::Diverged, .. })) => {
-                "it has been used in both clusters".to_owned()
+        let selected: BTreeSet<&str> = group.local.keys().map(|id| &*id.topic).collect();
+        let (name, mut owned) = (&group.group, BTreeSet::new());
+        for topic in &status.topics {
+            let Some(offsets) = by_name.remove(topic.topic.as_str()) else { continue };
+            // A rehearsal may be evident only in a topic that is not being returned.
+            let is_synced = topic.state == TopicState::Mirroring
+                || (topic.state == TopicState::Stopped && !topic.is_forced);
+            if !is_synced && !selected.contains(topic.topic.as_str()) {
+                continue;
             }
-            Ok(Some(GroupStatus { reason: Some(reason), .. })) => {
-                format!("it may not have moved ({reason})")
+            let request = MirrorRequest::CompareOffsets(SourceOffsets {
+                mirror: self.mirror.to_owned(),
+                group: name.clone(),
+                is_share_group: group.is_share,
+                topic: topic.topic.clone(),
+                offsets,
+            });
+            let outcome: CommitOutcome =
+                self.local.retry(|| mirror::call(self.local, &request)).await?;
+            if !outcome.has_source_progress {
+                continue;
             }
-            Ok(_) => "it has not moved".to_owned(),
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
-                "the mirror does not sync its offsets".to_owned()
+            // A failover loses the last commits of every running group, which repeats those records here.
+            let has_lost_commits = topic.is_forced && group.has_followed_failover(status);
+            if !outcome.is_in_use {
+                owned.insert(topic.topic.as_str());
+            } else if !has_lost_commits {
+                return Err(TransferError::Refused(format!(
+                    "group {name} could skip records on the source, because it is further in this cluster and has been \
+                     used in both clusters for topic {}; run barnabas group delete in the cluster whose position is \
+                     wrong, which is this one after a rehearsal",
+                    topic.topic
+                )));
             }
-            Err(error) => return Err(error.into()),
-        };
-        Err(TransferError::Refused(format!(
-            "group {name} could skip records on the source, because it is further in this cluster and {cause}; run \
-             barnabas group delete in the cluster whose position is wrong, which is this one after a rehearsal"
-        )))
+        }
+        Ok(owned)
     }
 
     async fn may_commit(&self, group: &Positions) -> Result<bool, ClusterError> {

@@ -117,25 +117,6 @@ impl Transfer<'_> {
         selection: &Selection,
         skips_deleted: bool,
     ) -> Result<ReturnPlan, TransferError> {
-        let plan = self.survey_all(selection, skips_deleted).await?;
-        self.check_owners(&plan).await?;
-        Ok(plan)
-    }
-
-    /// The brokers compare a group only until the return of its topics begins.
-    async fn check_owners(&self, plan: &ReturnPlan) -> Result<(), TransferError> {
-        let status = mirror::describe(self.local, self.mirror).await?;
-        for group in &plan.positions {
-            self.check_owner(group, &status).await?;
-        }
-        Ok(())
-    }
-
-    async fn survey_all(
-        &self,
-        selection: &Selection,
-        skips_deleted: bool,
-    ) -> Result<ReturnPlan, TransferError> {
         let topics = self.topics(selection, Direction::Return).await?;
         let mut plan = ReturnPlan::default();
         if topics.is_empty() {
@@ -149,7 +130,7 @@ impl Transfer<'_> {
                 .extend(self.survey_topic(topic, &status, &mut groups, skips_deleted).await?);
         }
         for mut group in groups {
-            self.retain_ahead(&mut group).await?;
+            self.retain_ahead(&mut group, &status).await?;
             plan.groups.extend(group.moves());
             plan.positions.extend((!group.commits.is_empty()).then_some(group));
         }
@@ -167,8 +148,6 @@ impl Transfer<'_> {
         (selection, skips_deleted): (&Selection, bool),
         report: &dyn Fn(&PartitionReturn),
     ) -> Result<ReturnPlan, TransferError> {
-        // A group may have committed on the source while the operator read the plan.
-        self.check_owners(planned).await?;
         let writable = planned.topics.iter().filter(|topic| topic.state == TopicState::Stopped);
         let mut steps: Vec<_> =
             writable.map(|topic| step(topic, TransferStep::Begin(Direction::Return))).collect();
@@ -213,7 +192,7 @@ impl Transfer<'_> {
         selection: &Selection,
         skips_deleted: bool,
     ) -> Result<ReturnPlan, TransferError> {
-        let plan = self.survey_all(selection, skips_deleted).await?;
+        let plan = self.plan_return(selection, skips_deleted).await?;
         if let Some(topic) = plan.topics.iter().find(|topic| topic.state == TopicState::Stopped) {
             let name = &topic.topic;
             return Err(TransferError::Refused(format!(
