@@ -168,8 +168,8 @@ impl Printable for ReturnPlan {
         if self.partitions.iter().any(|it| it.max_message_bytes.is_none() && it.copied < it.records)
         {
             out.push_str(
-                "Some record sizes were not checked, because this user cannot read max.message.bytes on the source. \
-                 Grant it DescribeConfigs on the topics and the cluster.\n",
+                "The sizes and timestamps of some records were not checked, because this user cannot read the limits \
+                 of the source. Grant it DescribeConfigs on the topics and the cluster.\n",
             );
         }
         if !self.groups.is_empty() {

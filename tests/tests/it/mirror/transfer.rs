@@ -211,7 +211,7 @@ fn an_interrupted_return_continues_without_duplicates() {
     put(&pair.destination, "a=1 a=1");
     let _ = pair.transfer("return --yes").ok();
     pair.mirror.run("failover --yes");
-    pair.source.run("topic alter orders --set message.timestamp.before.max.ms=0 --yes");
+    pair.source.run("topic alter orders --set max.decompressed.message.bytes=500 --yes");
     let large = large_value();
     put(&pair.destination, &format!("b={large} a=1"));
     pair.destination.commit("billing", 13);
@@ -221,7 +221,7 @@ fn an_interrupted_return_continues_without_duplicates() {
     assert_contains(pair.mirror.run("describe"), "an incomplete return");
 
     // A producer that moves back too early.
-    pair.source.run("topic alter orders --unset message.timestamp.before.max.ms --yes");
+    pair.source.run("topic alter orders --unset max.decompressed.message.bytes --yes");
     put(&pair.source, "early=1");
     pair.destination.restart();
     assert_contains(
@@ -241,9 +241,9 @@ fn an_interrupted_return_continues_without_duplicates() {
 fn retention_is_suspended_until_a_return_is_complete() {
     let pair = Pair::promoted("");
     let Pair { source, destination, .. } = &pair;
-    source.run("topic alter orders --set message.timestamp.before.max.ms=0 --yes");
+    source.run("topic alter orders --set max.decompressed.message.bytes=500 --yes");
     put(destination, &format!("a=1 b={}", large_value()));
-    let _ = pair.transfer("return --yes").failed();
+    assert_contains(pair.transfer("return --yes").failed(), "incomplete");
     destination.run("topic alter orders --set retention.ms=1 --yes");
     destination.run("topic create ordinary --set retention.ms=1");
     let wait_until_empty = |topic: &str| {
@@ -254,7 +254,7 @@ fn retention_is_suspended_until_a_return_is_complete() {
         destination.write("ordinary", offset..offset + 1);
         wait_until_empty("ordinary");
     }
-    source.run("topic alter orders --unset message.timestamp.before.max.ms --yes");
+    source.run("topic alter orders --unset max.decompressed.message.bytes --yes");
     let _ = pair.transfer("return --yes").ok();
     assert_eq!(tail(source), format!("a=1,b={},", large_value()));
     wait_until_empty("orders");
@@ -468,4 +468,23 @@ fn the_plan_of_a_return_refuses_a_record_that_is_too_large_for_the_source() {
     }
     assert_eq!(tail(source), "");
     put(destination, "writable=1");
+}
+
+#[test]
+fn the_plan_of_a_return_refuses_a_timestamp_that_the_source_would_reject() {
+    let pair = Pair::promoted("");
+    let Pair { source, destination, .. } = &pair;
+    let records = [-600_000, 600_000].map(|offset_ms| (now_ms() + offset_ms, vec![0]));
+    let request = produce_request(BatchBuilder::new(), ("orders", &[0]), &records);
+    let response = destination.client().call(9, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    for (side, offset) in [("after", 11), ("before", 10)] {
+        let key = format!("message.timestamp.{side}.max.ms");
+        source.run(&format!("topic alter orders --set {key}=60000 --yes"));
+        let refused = pair.transfer("return --dry-run");
+        assert_contains(&refused.stderr, &format!("raise {key}"));
+        assert_contains(refused.failed(), &format!("at offset {offset} whose timestamp"));
+    }
+    source.run("topic alter orders --set message.timestamp.type=LogAppendTime --yes");
+    let _ = pair.transfer("return --yes").ok();
 }

@@ -3,11 +3,11 @@
 //! The progress is in the copied records, whose producer ID identifies them. An interrupted transfer can therefore be
 //! repeated from any machine.
 
+mod limits;
 mod positions;
 mod reader;
 mod repair;
 mod returning;
-mod size_limit;
 
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ pub(super) struct Record {
     pub(super) offset: i64,
     pub(super) producer_id: i64,
     pub(super) sequence: i32,
-    timestamp_ms: i64,
+    pub(super) timestamp_ms: i64,
     has_log_append_time: bool,
     pub(super) key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,

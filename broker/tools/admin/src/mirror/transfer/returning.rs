@@ -17,9 +17,9 @@ use node_common::shell;
 use protocol_codec::TopicPartition;
 use serde::Serialize;
 
+use super::limits::Limits;
 use super::positions::{GroupMove, Positions};
 use super::reader::{Reader, Record};
-use super::size_limit::SizeLimit;
 use super::{SourceTopic, Transfer, TransferError, find_all, not_yet, only, step};
 use crate::offsets::OffsetSpec;
 use crate::producer::{ProduceError, Producer};
@@ -47,7 +47,7 @@ pub struct PartitionReturn {
     pub records: i64,
     /// The number of these records that the source has.
     pub copied: i64,
-    /// The source's `max.message.bytes`. If it is `None`, the sizes of the records have not been checked.
+    /// The source's `max.message.bytes`. If it is `None`, the records may exceed the limits of the source.
     pub max_message_bytes: Option<usize>,
     /// The offset in this cluster at which the copy continues.
     #[serde(skip)]
@@ -60,7 +60,7 @@ struct Sides<'a> {
     offsets: TransferPartition,
     local: &'a Topic,
     source: &'a SourceTopic,
-    limit: Option<SizeLimit>,
+    limits: &'a Limits,
 }
 
 /// Maps offsets of this cluster to those of the source. `None` stands for an offset that has no equivalent.
@@ -87,16 +87,11 @@ impl Sides<'_> {
         TransferError::Refused(format!("partition {topic}-{partition} {reason}"))
     }
 
-    fn check_size(&self, record: &Record) -> Result<(), TransferError> {
-        let Some(limit) = self.limit else { return Ok(()) };
+    fn check_limits(&self, record: &Record) -> Result<(), TransferError> {
         let failed =
             |error| TransferError::Produce(self.topic.topic.clone(), ProduceError::Build(error));
-        let Some(size) = limit.excess(record).map_err(failed)? else { return Ok(()) };
-        Err(self.refuse(&format!(
-            "has a record of {size} bytes at offset {}, but the source accepts only {}; lift any fence with barnabas \
-             mirror unfence, and raise max.message.bytes on the source",
-            record.offset, limit.bytes
-        )))
+        let violation = self.limits.violation(record).map_err(failed)?;
+        violation.map_or(Ok(()), |reason| Err(self.refuse(&reason)))
     }
 
     fn mismatch(&self, offset: i64) -> TransferError {
@@ -215,9 +210,9 @@ impl Transfer<'_> {
         let local = self.local_topic(name).await?;
         self.wait_until_stable(topic, &local).await?;
         self.add_partitions(topic, &source, true).await?;
-        let limit = SizeLimit::read(self.source, &source.topic, status).await;
+        let limits = &Limits::read(self.source, &source.topic, status).await;
         for &offsets in &topic.partitions {
-            let sides = Sides { topic, offsets, local: &local, source: &source, limit };
+            let sides = Sides { topic, offsets, local: &local, source: &source, limits };
             let id = TopicPartition::new(name.as_str(), offsets.partition);
             let positions = groups.iter().filter_map(|group| Some(group.commits.get(&id)?.0));
             let mut translation: Translation = positions.map(|offset| (offset, None)).collect();
@@ -340,7 +335,7 @@ impl Transfer<'_> {
             if rank < copied {
                 next_offset = original.offset + 1;
             } else if !is_repaired {
-                sides.check_size(&original)?;
+                sides.check_limits(&original)?;
             }
             rank += i64::from(!is_repaired);
         }
@@ -353,7 +348,7 @@ impl Transfer<'_> {
         }
         restrict(translation, cutover, reordered_to);
         let topic = sides.topic.topic.clone();
-        let max_message_bytes = sides.limit.map(|limit| limit.bytes);
+        let max_message_bytes = sides.limits.bytes;
         Ok(PartitionReturn {
             topic,
             partition,
