@@ -12,7 +12,7 @@ use broker_client::json_api::mirror::transfer::{
 };
 use broker_client::json_api::mirror::{PeerRequest, Selection, TopicState, Truncation};
 use controller::command::{MirrorChange, MirrorTopicChange};
-use controller::features::mirror::image::{Mirror, MirrorState};
+use controller::features::mirror::image::{Cutover, Mirror, MirrorState};
 use controller::{ApiError, MetadataImage};
 use protocol_codec::{ErrorCode, Offset};
 
@@ -107,6 +107,17 @@ fn state_for(
              its target with --exclude, and use a failback for them"
         )));
     }
+    let is_incomplete = |it: &Cutover| it.aborted.len() >= Cutover::ABORTED_MAX;
+    let mut entries = image.mirrors.partitions_of(local.topic.id);
+    if direction == Direction::Repair
+        && entries.any(|(_, it)| it.cutover.as_ref().is_some_and(is_incomplete))
+    {
+        return Err(ApiError::invalid(format!(
+            "the failover has aborted at least {} transactions in a partition of topic {name}, so a repair could copy \
+             parts of the others; omit the topic with --exclude, and read its late records with barnabas consume",
+            Cutover::ABORTED_MAX
+        )));
+    }
     Ok(Some(state))
 }
 
@@ -122,6 +133,8 @@ fn partitions(
         })?;
         let entry = image.mirrors.partition((local.topic.id, partition));
         let cutover = range.offset.min(range.end_offset);
+        let aborted =
+            entry.and_then(|it| it.cutover.as_ref()).into_iter().flat_map(|it| &it.aborted);
         Ok(TransferPartition {
             partition,
             cutover,
@@ -129,6 +142,7 @@ fn partitions(
             repaired_to: entry.and_then(|it| it.repaired_to).map_or(cutover, |offset| offset.0),
             may_lack_tombstones: range.removal_offset > cutover,
             first_local_epoch: entry.and_then(|it| it.first_local_epoch).map(|epoch| epoch.0),
+            aborted: aborted.map(|it| (it.producer_id.0, it.first_offset.0)).collect(),
         })
     };
     (0..local.topic.partition_count()).map(describe).collect()

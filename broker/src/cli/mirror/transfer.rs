@@ -213,14 +213,6 @@ impl Printable for Vec<PartitionRepair> {
         }
         let mut out = String::new();
         table(&mut out, &rows);
-        for PartitionRepair { topic, partition, aborted_producer_ids, .. } in self {
-            out.extend(aborted_producer_ids.iter().map(|id| {
-                format!(
-                    "The failover aborted a transaction of producer {id} in {topic}-{partition}, which the source may \
-                     have committed. That transaction and all later records of the producer are not copied.\n"
-                )
-            }));
-        }
         out
     }
 }

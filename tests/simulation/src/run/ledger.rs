@@ -79,6 +79,8 @@ pub(super) struct Ledger {
     pub(super) partitions: BTreeMap<PartitionId, Partition>,
     pub(super) deletions: BTreeMap<Topic, Deletions>,
     pub(super) deleted_topics: BTreeSet<Uuid>,
+    /// The producers whose aborted records a repair may copy, because the source has committed them.
+    pub(super) repaired_producers: BTreeSet<i64>,
     permits_loss: bool,
     has_local_retention: bool,
     is_mirrored: bool,
@@ -139,6 +141,20 @@ impl Ledger {
                 "transaction {id} is {new:?} according to {witness}, but was {old:?}"
             ));
         }
+    }
+
+    /// Allows the transactions of `producers` to appear again as the copies of a repair.
+    pub(super) fn expect_repair(&mut self, producers: BTreeSet<i64>) {
+        let is_repaired = |record: &Record| producers.contains(&record.producer_id);
+        for record in self.records.iter().filter(|it| is_repaired(it)) {
+            if let Some(id) = record.transaction {
+                self.transactions[id] = Outcome::Unknown;
+            }
+        }
+        for partition in self.partitions.values_mut() {
+            partition.offsets.retain(|record, _| !is_repaired(&self.records[*record]));
+        }
+        self.repaired_producers = producers;
     }
 
     /// Returns the outcome of a record's transaction. Other records count as committed.

@@ -435,21 +435,56 @@ fn a_repair_fails_while_an_open_transaction_hides_late_records() {
 }
 
 #[test]
-fn a_repair_skips_the_remainder_of_a_transaction_that_the_failover_has_aborted() {
+fn a_repair_copies_what_the_source_has_committed_of_a_producer_that_the_failover_has_aborted() {
+    for (commits, expected) in [(true, "debit,credit,"), (false, "")] {
+        let pair = Pair::mirroring(&["orders"]);
+        let Pair { source, destination, mirror, .. } = &pair;
+        let mut open = begin(source, "debit");
+        put(source, "common=1");
+        wait_until("the records are copied", || {
+            (destination.log("orders").high_watermark == 12).then_some(())
+        });
+        mirror.run("failover --yes");
+        let credit = [(now_ms(), b"credit".to_vec())];
+        assert_eq!(open.append_to(&mut source.client(), 9, ("orders", &[0]), &credit), 0);
+        end(source, open, commits);
+        let mut expected = format!("1,{expected}");
+        for value in ["next", "last"] {
+            end(source, begin(source, value), true);
+            let _ = pair.transfer("repair --yes").ok();
+            expected = format!("{expected}{value},");
+            assert_eq!(destination.run("consume orders -p 0 --from 10 --format %s,"), expected);
+        }
+
+        // This group has passed over the aborted record, and has not read its copy.
+        destination.commit("billing", 12);
+        let _ = pair.transfer("return --yes").ok();
+        assert_eq!(committed_offset(&source.address, "billing", ORDERS), Some(10));
+    }
+}
+
+#[test]
+fn the_repair_of_an_aborted_transaction_replaces_no_value_from_before_the_failover() {
     let pair = Pair::mirroring(&["orders"]);
     let Pair { source, destination, mirror, .. } = &pair;
-    let mut open = begin(source, "debit");
-    wait_until("the record is copied", || {
-        (destination.log("orders").high_watermark == 11).then_some(())
+    let client = &mut source.client();
+    let open = Producer::start(client, "app");
+    assert_eq!(retry_transient(|| open.add_partitions(client, 3, "orders", &[0])), 0);
+    let records = [Record::new("old").key("replaced"), Record::new("1").key("kept")];
+    let batch = BatchBuilder::new().producer(open.id, open.epoch, 0).transactional(true);
+    let mut request = tests::schedule::produce_request("orders", batch, &records);
+    request.transactional_id = Some("app".into());
+    let append = || client.call(9, &request).responses[0].partition_responses[0].error_code;
+    assert_eq!(retry_transient(append), 0);
+    put(source, "replaced=new");
+    wait_until("the records are copied", || {
+        (destination.log("orders").high_watermark == 13).then_some(())
     });
     mirror.run("failover --yes");
-    let credit = [(now_ms(), b"credit".to_vec())];
-    assert_eq!(open.append_to(&mut source.client(), 9, ("orders", &[0]), &credit), 0);
+    destination.run("topic alter orders --set cleanup.policy=compact --yes");
     end(source, open, true);
-    put(source, "late=1");
-    assert_contains(pair.transfer("repair --dry-run").ok(), "aborted a transaction of producer");
     assert_contains(pair.transfer("repair --yes").stderr, "Copied 1 record(s), and skipped 1");
-    assert_eq!(tail(destination), "late=1,");
+    assert_eq!(tail(destination), "replaced=new,kept=1,");
 }
 
 #[test]

@@ -84,6 +84,8 @@ async fn write_late_records(scenario: &Scenario, points: &Points) {
     for (id, point) in points {
         ledger.partition(*id).offsets.retain(|_, offset| *offset < point.offset);
     }
+    ledger
+        .expect_repair(points.values().flat_map(|it| &it.aborted_producer_ids).copied().collect());
 }
 
 impl Transfers<'_> {
@@ -132,7 +134,9 @@ impl Transfers<'_> {
             let (to, from) = (commit.fetch(source).await?, commit.fetch(destination).await?);
             let (found, unread) = (records_from(&remote, to), records_from(&local, from));
             // Before the cutover point, the group also has the records that the repair has skipped ahead of it.
-            if found == unread || from <= cutover && to == from {
+            // It returns to the start of any transaction that the failover has aborted.
+            let may_rewind = !self.points[&id].aborted_producer_ids.is_empty();
+            if found == unread || from <= cutover && (to == from || may_rewind && to < from) {
                 return Ok(());
             }
             Err(format!(
@@ -240,6 +244,20 @@ impl Transfers<'_> {
         records.iter().filter_map(|it| Some((ledger.records[*it].key?, *it))).collect()
     }
 
+    /// Returns the records before the cutover point that a failover has aborted, and the source has committed.
+    fn cut_records(&self, id: PartitionId, remote: &Replica, local: &Replica) -> Vec<RecordId> {
+        let (ledger, point) = (self.scenario.source.ledger.borrow(), &self.points[&id]);
+        let common = || remote.records.range(..point.offset);
+        let current = self.last_values(&common().map(|(_, record)| *record).collect::<Vec<_>>());
+        let is_cut = |offset: &i64, record: &RecordId| {
+            let key = ledger.records[*record].key.filter(|_| id.topic.is_compacted());
+            point.aborted_producer_ids.contains(&ledger.records[*record].producer_id)
+                && !local.records.contains_key(offset)
+                && key.is_none_or(|key| current[&key] == *record)
+        };
+        common().filter(|(offset, record)| is_cut(offset, record)).map(|it| *it.1).collect()
+    }
+
     fn check_repair(
         &self,
         id: PartitionId,
@@ -247,9 +265,8 @@ impl Transfers<'_> {
         [remote, local]: &[Replica; 2],
     ) -> Result<(), String> {
         let ledger = self.scenario.source.ledger.borrow();
-        let (mut late, copies) = (self.by_origin(id, remote).0, self.by_origin(id, local).0);
-        let aborted = || self.points.values().flat_map(|point| &point.aborted_producer_ids);
-        late.retain(|it| !aborted().any(|producer| *producer == ledger.records[*it].producer_id));
+        let late = [self.cut_records(id, remote, local), self.by_origin(id, remote).0].concat();
+        let copies = self.by_origin(id, local).0;
         if !id.topic.is_compacted() && copies != late {
             return Err(format!("{id} has the late records {late:?}, but the copies {copies:?}"));
         }

@@ -205,12 +205,16 @@ pub(in crate::run) fn consume(
             } else {
                 identify(&record).map_or(Entry::Internal, Entry::Record)
             };
+            let is_visible =
+                !(header.attributes.is_transactional() && aborting.contains(&producer_id));
+            if !is_visible && ledger.repaired_producers.contains(&producer_id) {
+                ledger.partition(id).entries.insert(offset, Entry::Internal);
+                continue;
+            }
             ledger.commit(id, offset, entry, broker);
             if let Entry::Record(record) = entry
                 && offset >= *position
             {
-                let is_visible =
-                    !(header.attributes.is_transactional() && aborting.contains(&producer_id));
                 if let Some(transaction) = ledger.records[record].transaction {
                     ledger.decide(
                         transaction,

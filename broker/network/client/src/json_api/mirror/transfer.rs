@@ -1,6 +1,8 @@
 //! The bodies for a *transfer*, in which a tool copies the records that one cluster has received after a cutover to the
 //! other. The brokers only keep other writers away from the topics, and record the result.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::TopicState;
@@ -36,7 +38,7 @@ pub struct TransferTopic {
 }
 
 /// The offsets of a partition. Both clusters have the same records before `cutover`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferPartition {
     pub partition: i32,
     pub cutover: i64,
@@ -48,6 +50,15 @@ pub struct TransferPartition {
     pub may_lack_tombstones: bool,
     /// The source has a higher leader epoch only after a failback. `None` if the partition was added after the cutover.
     pub first_local_epoch: Option<i32>,
+    /// The first offset of each transaction that a failover has aborted, by producer ID. The source may have committed it.
+    pub aborted: BTreeMap<i64, i64>,
+}
+
+impl TransferPartition {
+    /// Returns the offset before which both clusters have also committed the same transactions.
+    pub fn common_end(&self) -> i64 {
+        self.aborted.values().copied().fold(self.cutover, i64::min)
+    }
 }
 
 /// The offsets that a group has on the source for one topic.

@@ -1,9 +1,11 @@
 //! The repair: appends the records that reached the source after the cutover to the topics of this cluster.
 //!
+//! The late records include the whole of a transaction that a failover has aborted and the source has committed.
+//!
 //! A copy carries its source offset in a header, from which an interrupted repair continues. The topic accepts no other
 //! producer between the last comparison and the last copy, so a copy cannot follow a newer record with its key.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use broker_client::json_api::mirror::transfer::{
     Direction, TopicStep, TransferPartition, TransferStep, TransferTopic,
@@ -15,7 +17,6 @@ use serde::Serialize;
 
 use super::reader::{Reader, Record};
 use super::{SourceTopic, Transfer, TransferError, find_all, only, step};
-use crate::mirror;
 use crate::offsets::OffsetSpec;
 use crate::producer::Producer;
 
@@ -31,8 +32,6 @@ struct TopicRepair {
     local: Topic,
     source: Topic,
     scans: Vec<Scan>,
-    /// The producers of which a failover has aborted a transaction in any topic. Their late records may be its remainder.
-    aborted: HashSet<i64>,
 }
 
 /// The late records of one partition.
@@ -45,13 +44,10 @@ pub struct PartitionRepair {
     pub until: i64,
     /// The number of records to copy.
     pub records: u64,
-    /// The source's offsets of the records whose key may have a newer value or a tombstone in this cluster, or that
-    /// may belong to a transaction that a failover has aborted.
+    /// The source's offsets of the records whose key may have a newer value or a tombstone in this cluster.
     pub skipped: Vec<i64>,
     /// The number of offsets that the source has already deleted.
     pub deleted: u64,
-    /// The producers whose transactions a failover has aborted in this partition. The source may have committed them.
-    pub aborted_producer_ids: Vec<i64>,
 }
 
 /// The comparison of one partition's late records with the records of this cluster.
@@ -60,14 +56,18 @@ struct Scan {
     late: PartitionRepair,
     /// The first offset of this cluster that has not been compared.
     local_offset: i64,
-    /// The late keys that this cluster has not received since the cutover. `None` if the topic is not compacted.
-    unused_keys: Option<HashSet<Vec<u8>>>,
+    /// The late keys that this cluster has not received since the cutover, with the offset of a record before the cutover
+    /// that has replaced a late one, or -1. `None` if the topic is not compacted.
+    unused_keys: Option<HashMap<Vec<u8>, i64>>,
 }
 
 impl Scan {
     fn may_copy(&self, record: &Record) -> bool {
         let keys = self.unused_keys.as_ref();
-        keys.is_none_or(|keys| record.key.as_ref().is_some_and(|key| keys.contains(key)))
+        keys.is_none_or(|keys| {
+            let replaced_at = record.key.as_ref().and_then(|key| keys.get(key));
+            replaced_at.is_some_and(|offset| *offset < record.offset)
+        })
     }
 }
 
@@ -87,6 +87,11 @@ impl RepairPlan {
     }
 }
 
+/// Returns whether this cluster lacks a committed record of the source, or has aborted it.
+fn is_late(record: &Record, offsets: &TransferPartition) -> bool {
+    record.offset >= offsets.aborted.get(&record.producer_id).copied().unwrap_or(offsets.cutover)
+}
+
 /// Returns the source's offset of a record that a repair has written.
 fn source_offset(record: &Record) -> Option<i64> {
     let (_, value) = record.headers.last().filter(|(key, _)| key == SOURCE_OFFSET_HEADER)?;
@@ -100,29 +105,22 @@ impl Transfer<'_> {
     /// A request fails, the source's topic is not the one that was mirrored, or an open transaction hides late records.
     pub async fn plan_repair(&self, selection: &Selection) -> Result<RepairPlan, TransferError> {
         let mut plan = Vec::new();
-        let status = mirror::describe(self.local, self.mirror).await?;
-        let cutovers = status.topics.iter().flat_map(|topic| &topic.cutover);
-        let aborted: HashSet<i64> =
-            cutovers.flat_map(|it| &it.aborted_producer_ids).copied().collect();
         for topic in self.topics(selection, Direction::Repair).await? {
             let source = self.source_topic(&topic).await?;
             self.check_stable(&topic, &source).await?;
-            let described = status.topics.iter().find(|it| it.topic == topic.topic);
-            let aborted_in = |partition: i32| {
-                let cutover = described?.cutover.iter().find(|it| it.partition == partition)?;
-                Some(cutover.aborted_producer_ids.clone())
-            };
-            let scan = |offsets: &TransferPartition| Scan {
-                late: PartitionRepair {
+            let scan = |offsets: &TransferPartition| {
+                let (_, until) = source.ends(offsets.partition);
+                // The source can commit an aborted transaction only with a marker after the cutover.
+                let is_first = offsets.repaired_to == offsets.cutover && offsets.cutover < until;
+                let late = PartitionRepair {
                     topic: topic.topic.clone(),
                     partition: offsets.partition,
-                    from: offsets.repaired_to,
-                    until: source.ends(offsets.partition).1,
-                    aborted_producer_ids: aborted_in(offsets.partition).unwrap_or_default(),
+                    from: if is_first { offsets.common_end() } else { offsets.repaired_to },
+                    until,
                     ..Default::default()
-                },
-                local_offset: offsets.cutover,
-                unused_keys: topic.is_compacted.then(HashSet::new),
+                };
+                let unused_keys = topic.is_compacted.then(HashMap::new);
+                Scan { late, local_offset: offsets.cutover, unused_keys }
             };
             let scans: Vec<Scan> = topic.partitions.iter().map(scan).collect();
             if topic.state != TopicState::Repairing
@@ -131,8 +129,7 @@ impl Transfer<'_> {
                 continue;
             }
             let local = self.local_topic(&topic.topic).await?;
-            let mut repair =
-                TopicRepair { topic, local, source: source.topic, scans, aborted: aborted.clone() };
+            let mut repair = TopicRepair { topic, local, source: source.topic, scans };
             self.collect_keys(&mut repair).await?;
             self.compare(&mut repair).await?;
             self.copy_late(&mut repair, None).await?;
@@ -218,11 +215,18 @@ impl Transfer<'_> {
     }
 
     async fn collect_keys(&self, repair: &mut TopicRepair) -> Result<(), TransferError> {
-        for Scan { late, unused_keys, .. } in &mut repair.scans {
+        for (scan, offsets) in repair.scans.iter_mut().zip(&repair.topic.partitions) {
+            let Scan { late, unused_keys, .. } = scan;
             let Some(keys) = unused_keys else { continue };
             let mut records = self.read_late(&repair.source, late);
             while let Some(record) = records.next().await? {
-                keys.extend(record.key);
+                let is_late = is_late(&record, offsets);
+                let Some(key) = record.key else { continue };
+                if is_late {
+                    keys.entry(key).or_insert(-1);
+                } else if let Some(replaced_at) = keys.get_mut(&key) {
+                    *replaced_at = record.offset;
+                }
             }
         }
         Ok(())
@@ -263,14 +267,16 @@ impl Transfer<'_> {
         repair: &mut TopicRepair,
         mut producer: Option<&mut Producer>,
     ) -> Result<(), TransferError> {
-        for scan in &mut repair.scans {
+        for (scan, offsets) in repair.scans.iter_mut().zip(&repair.topic.partitions) {
             let mut records = self.read_late(&repair.source, &scan.late);
             (scan.late.records, scan.late.skipped) = (0, Vec::new());
             while let Some(mut record) = records.next().await? {
-                if record.producer_id == repair.topic.return_producer_id {
+                if record.producer_id == repair.topic.return_producer_id
+                    || !is_late(&record, offsets)
+                {
                     continue;
                 }
-                if !scan.may_copy(&record) || repair.aborted.contains(&record.producer_id) {
+                if !scan.may_copy(&record) {
                     scan.late.skipped.push(record.offset);
                     continue;
                 }

@@ -57,7 +57,7 @@ pub struct PartitionReturn {
 /// One partition in both clusters.
 struct Sides<'a> {
     topic: &'a TransferTopic,
-    offsets: TransferPartition,
+    offsets: &'a TransferPartition,
     local: &'a Topic,
     source: &'a SourceTopic,
     limits: &'a Limits,
@@ -211,7 +211,7 @@ impl Transfer<'_> {
         self.wait_until_stable(topic, &local).await?;
         self.add_partitions(topic, &source, true).await?;
         let limits = &Limits::read(self.source, &source.topic, status).await;
-        for &offsets in &topic.partitions {
+        for offsets in &topic.partitions {
             let sides = Sides { topic, offsets, local: &local, source: &source, limits };
             let id = TopicPartition::new(name.as_str(), offsets.partition);
             let positions = groups.iter().filter_map(|group| Some(group.commits.get(&id)?.0));
@@ -272,7 +272,7 @@ impl Transfer<'_> {
 
     /// Returns the number of records that were copied before the last repair, and fails if their ranks have changed.
     async fn copied_before_repair(&self, sides: &Sides<'_>) -> Result<i64, TransferError> {
-        let TransferPartition { cutover, repaired_to, .. } = sides.offsets;
+        let TransferPartition { cutover, repaired_to, .. } = *sides.offsets;
         let (mut earlier, mut count) = (self.read_source(sides, cutover..repaired_to), 0);
         let mut originals = self.read_local(sides, cutover..sides.offsets.end);
         while let Some(copy) = earlier.next().await? {
@@ -300,7 +300,7 @@ impl Transfer<'_> {
         translation: &mut Translation,
         skips_deleted: bool,
     ) -> Result<PartitionReturn, TransferError> {
-        let TransferPartition { partition, cutover, end, repaired_to, .. } = sides.offsets;
+        let TransferPartition { partition, cutover, end, repaired_to, .. } = *sides.offsets;
         let (stable_end, source_end) = sides.source.ends(partition);
         if stable_end < source_end {
             return Err(self.foreign_records(sides, stable_end));
@@ -346,7 +346,7 @@ impl Transfer<'_> {
         if !skips_deleted {
             check_complete(sides, &originals)?;
         }
-        restrict(translation, cutover, reordered_to);
+        restrict(translation, sides.offsets, reordered_to);
         let topic = sides.topic.topic.clone();
         let max_message_bytes = sides.limits.bytes;
         Ok(PartitionReturn {
@@ -425,11 +425,17 @@ impl Transfer<'_> {
 }
 
 /// Keeps the offsets that both clusters have in common, and removes the equivalents of those before `reordered_to`.
-fn restrict(translation: &mut Translation, cutover: i64, reordered_to: i64) {
+fn restrict(translation: &mut Translation, offsets: &TransferPartition, reordered_to: i64) {
+    // A group that has not read the repaired records has passed over those of an aborted transaction.
+    let read_to =
+        if reordered_to > offsets.cutover { offsets.common_end() } else { offsets.cutover };
     for (position, target) in translation {
-        let is_common = *position <= cutover;
-        *target =
-            if is_common { Some(*position) } else { target.filter(|_| *position >= reordered_to) };
+        let is_common = *position <= offsets.cutover;
+        *target = if is_common {
+            Some(read_to.min(*position))
+        } else {
+            target.filter(|_| *position >= reordered_to)
+        };
     }
 }
 
