@@ -102,9 +102,14 @@ fn state_for(
         }
     };
     if image.is_schedule(name) {
+        let fix = match direction {
+            Direction::Repair => "omit it with --exclude, and schedule its late records again",
+            Direction::Return => {
+                "omit it and its target with --exclude, and run barnabas mirror failback on the source for them"
+            }
+        };
         return Err(ApiError::invalid(format!(
-            "the records of the schedule topic {name} refer to its offsets, so they cannot be copied; omit it and \
-             its target with --exclude, and use a failback for them"
+            "the records of the schedule topic {name} refer to its offsets, so they cannot be copied; {fix}"
         )));
     }
     let is_incomplete = |it: &Cutover| it.aborted.len() >= Cutover::ABORTED_MAX;

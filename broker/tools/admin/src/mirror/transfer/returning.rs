@@ -96,8 +96,9 @@ impl Sides<'_> {
 
     fn mismatch(&self, offset: i64) -> TransferError {
         self.refuse(&format!(
-            "has removed records since an earlier return, so offset {offset} of the source no longer matches; omit \
-             the topic with --exclude"
+            "has removed records since an earlier return, so offset {offset} of the source no longer matches and the \
+             copy cannot continue; omit the topic with --exclude, and then keep it in this cluster, fail it back to a \
+             Barnabas source, or copy it to a new topic with another tool"
         ))
     }
 }
@@ -340,6 +341,9 @@ impl Transfer<'_> {
             rank += i64::from(!is_repaired);
         }
         positions.for_each(|(_, target)| *target = Some(source_offset(rank)));
+        if let Some(extra) = copy.filter(|it| it.producer_id == sides.topic.return_producer_id) {
+            return Err(sides.mismatch(extra.offset));
+        }
         if verified_to != source_end {
             return Err(self.foreign_records(sides, verified_to));
         }
