@@ -1,6 +1,6 @@
 //! `barnabas schema`: manages the built-in schema registry.
 
-mod copy;
+pub(super) mod copy;
 
 use std::path::PathBuf;
 

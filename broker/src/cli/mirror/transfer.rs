@@ -2,21 +2,26 @@
 
 use std::path::PathBuf;
 
-use broker_admin::mirror;
 use broker_admin::mirror::transfer::{
     PartitionRepair, PartitionReturn, ReturnPlan, Transfer, TransferError,
 };
+use broker_admin::schemas::ClusterSource;
+use broker_admin::{mirror, schemas};
 use broker_client::cluster::{Cluster, Route, Seed};
+use broker_client::json_api::mirror::TopicState;
 use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs};
 use clap::Args;
 use node_common::address::Address;
+use node_common::internal_topics::SCHEMAS_TOPIC;
 use node_common::shell;
+use tokio::task::spawn_blocking;
 
 use super::Target;
 use super::settings::TopicsArgs;
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::schema::copy::missing_at;
 use crate::cli::session::{OutputArgs, Printable, client_config};
 use crate::cli::style::{counted, print_done};
 use crate::cli::table::{heading, table};
@@ -47,6 +52,12 @@ pub(in crate::cli) struct ReturnArgs {
     /// Accept that the source will lack the records and tombstones that this cluster has already deleted.
     #[arg(long)]
     skip_deleted: bool,
+    /// The URL of the source's schema registry, which must have all schemas of the built-in registry with the same IDs.
+    #[arg(long, value_name = "URL")]
+    source_registry: Option<String>,
+    /// Confirm that the source's consumers need no schema that only the built-in registry has.
+    #[arg(long, conflicts_with = "source_registry")]
+    skip_schemas: bool,
     #[command(flatten)]
     pub(super) transfer: TransferArgs,
 }
@@ -126,11 +137,50 @@ impl TransferArgs {
 }
 
 impl ReturnArgs {
+    /// Fails if the records could have schema IDs that the source's registry lacks. It considers the topics of earlier
+    /// returns too, so that a repeated command does not succeed without the check.
+    async fn check_schemas(&self, local: &Cluster, plan: &ReturnPlan) -> Result<(), Failure> {
+        if self.skip_schemas || plan.includes(SCHEMAS_TOPIC) {
+            return Ok(());
+        }
+        let topics = mirror::describe(local, &self.transfer.target.name).await?.topics;
+        let is_shared = topics.iter().any(|it| {
+            it.topic == SCHEMAS_TOPIC
+                && matches!(it.state, TopicState::Mirroring | TopicState::Returned)
+        });
+        if is_shared || !topics.iter().any(|it| it.state.is_cut_over()) {
+            return Ok(());
+        }
+        match schemas::subjects(local, true).await {
+            Ok(subjects) if !subjects.is_empty() => {}
+            Err(error) if !schemas::is_disabled(&error) => return Err(error.into()),
+            _ => return Ok(()),
+        }
+        let url = self.source_registry.clone().ok_or_else(|| {
+            Failure::new(format!(
+                "the records may use schemas that only the built-in registry has, because {SCHEMAS_TOPIC} is not \
+                 returned with them; verify the source's registry with --source-registry URL, or pass --skip-schemas"
+            ))
+        })?;
+        let builtin = ClusterSource::new(local, None);
+        let missing = spawn_blocking(move || missing_at(&url, &builtin)).await;
+        let missing = missing.map_err(|error| Failure::new(error.to_string()))??;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(format!(
+            "the source's registry differs from the built-in one, so its consumers may be unable to decode the \
+             records; import these schemas there with their IDs, or pass --skip-schemas:\n{}",
+            missing.join("\n")
+        )))
+    }
+
     pub(super) async fn run(&self, local: &Cluster) -> Result<(), Failure> {
         let args = &self.transfer;
         let source = args.connect(local).await?;
         let (transfer, selection) = (args.between(local, &source), args.selected.selection());
         let plan = transfer.plan_return(&selection, self.skip_deleted).await?;
+        self.check_schemas(local, &plan).await?;
         let prompt = "Make these topics read-only in this cluster, and write their records and positions to the source?";
         if !args.confirm.confirm(&plan, &args.output, prompt)? {
             return Ok(());
@@ -147,6 +197,8 @@ impl ReturnArgs {
                 shell::operand(&args.target.name)
             ));
         })?;
+        // A producer may have registered a schema before its topic became read-only.
+        self.check_schemas(local, &done).await?;
         let records: i64 = done.partitions.iter().map(|it| it.records).sum();
         print_done(&format!(
             "Returned {} with {records} record(s). Start the clients against the source now.",

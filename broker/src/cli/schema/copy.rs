@@ -65,6 +65,16 @@ impl CopyArgs {
     }
 }
 
+/// Describes the schemas of `builtin` that the registry at `url` does not serve with the same IDs. It blocks.
+pub(in crate::cli) fn missing_at(
+    url: &str,
+    builtin: &ClusterSource,
+) -> Result<Vec<String>, Failure> {
+    let other = HttpSource::with_limit(url, RESPONSE_BYTES_MAX);
+    let export = Export::read(&other).map_err(|error| Failure::new(error.to_string()))?;
+    Ok(export.lacks(&MemoryRegistry::load(builtin)?)?)
+}
+
 fn plan(export: &Export, warnings: &[String], problems: &[String]) -> Shown {
     let (subjects, versions) = export.counts();
     let mut lines = vec![format!("Subjects to copy: {subjects}\nVersions to copy: {versions}")];

@@ -140,7 +140,26 @@ impl Export {
         if writer.problems.is_empty() { self.differences(to) } else { Ok(writer.problems) }
     }
 
-    fn write(&self, writer: &mut Writer<'_>) -> Result<(), ClusterError> {
+    /// Describes the versions of `scratch` whose ID this registry lacks, or has given to another schema. This adds
+    /// versions to `scratch`, which compares the schemas by their structure.
+    ///
+    /// # Errors
+    /// A request fails.
+    pub fn lacks(&self, scratch: &dyn Destination) -> Result<Vec<String>, ClusterError> {
+        let ids: HashSet<_> =
+            self.ids().map(|(subject, id)| (Some(subject), Some(i64::from(id)))).collect();
+        let mut writer = Writer { to: scratch, modes: Vec::new(), problems: Vec::new() };
+        for version in stored_versions(scratch)? {
+            let (subject, id) = (&version["subject"], &version["id"]);
+            if !ids.contains(&(subject.as_str(), id.as_i64())) {
+                writer.problems.push(format!("ID {id} of the subject {subject} is missing"));
+            }
+        }
+        self.write_versions(&mut writer)?;
+        Ok(writer.problems)
+    }
+
+    fn write_versions(&self, writer: &mut Writer<'_>) -> Result<(), ClusterError> {
         let import = json!({"mode": "IMPORT"});
         for subject in &self.subjects {
             let path = format!("mode/{}", escape(subject));
@@ -155,6 +174,11 @@ impl Export {
             let path = format!("subjects/{}/versions", escape(&version.subject));
             writer.change(&version.name(), "POST", &path, &version.body)?;
         }
+        Ok(())
+    }
+
+    fn write(&self, writer: &mut Writer<'_>) -> Result<(), ClusterError> {
+        self.write_versions(writer)?;
         // A rejected version may have the number of another schema, which must not be deleted.
         if !writer.problems.is_empty() {
             return Ok(());

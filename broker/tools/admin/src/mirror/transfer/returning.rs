@@ -76,6 +76,11 @@ impl ReturnPlan {
         self.promoted().count()
     }
 
+    /// Returns whether the return includes a topic.
+    pub fn includes(&self, topic: &str) -> bool {
+        self.topics.iter().any(|it| it.topic == topic)
+    }
+
     fn promoted(&self) -> impl Iterator<Item = &TransferTopic> {
         self.topics.iter().filter(|topic| topic.state != TopicState::Mirroring)
     }
