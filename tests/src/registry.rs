@@ -26,8 +26,8 @@ pub const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 #[derive(Clone, Debug)]
 pub struct Registry {
     address: String,
-    /// The `Authorization` line, or nothing.
-    authorization: String,
+    /// Additional header lines.
+    headers: String,
 }
 
 /// An HTTP connection that stays open between requests.
@@ -49,7 +49,7 @@ impl Registry {
     /// Returns a client without credentials for the listener at `host:port`.
     #[must_use]
     pub fn at(address: &str) -> Self {
-        Self { address: address.to_owned(), authorization: String::new() }
+        Self { address: address.to_owned(), headers: String::new() }
     }
 
     /// Enables the registry on a free port for the node's next startup.
@@ -80,7 +80,13 @@ impl Registry {
     /// Returns a client that sends this `Authorization` header.
     #[must_use]
     pub fn with_authorization(&self, value: &str) -> Self {
-        Self { authorization: format!("Authorization: {value}\r\n"), ..self.clone() }
+        self.with_header("Authorization", value)
+    }
+
+    /// Returns a client that sends this header in place of its own.
+    #[must_use]
+    pub fn with_header(&self, name: &str, value: &str) -> Self {
+        Self { headers: format!("{name}: {value}\r\n"), ..self.clone() }
     }
 
     /// Returns the value for a client's `schema.registry.url`.
@@ -162,9 +168,9 @@ impl Connection {
     /// # Errors
     /// The connection failed.
     pub fn send(&mut self, method: &str, path: &str, body: &str) -> io::Result<Response> {
-        let Registry { address, authorization } = &self.registry;
+        let Registry { address, headers } = &self.registry;
         let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{authorization}\
+            "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{headers}\
              Content-Type: {CONTENT_TYPE}\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );

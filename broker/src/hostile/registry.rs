@@ -45,8 +45,7 @@ pub(super) fn run(input: &[u8]) -> bool {
     for line in String::from_utf8_lossy(input).lines() {
         let mut parts = line.splitn(3, ' ');
         let [method, target, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let request = Request { method, path, query, body: body.as_bytes() };
+        let request = Request::new(method, target, body);
         assert!(rest::handle(&store, &denied, request, Limits::default()).records.is_empty());
         let outcome = rest::handle(&store, &admin, request, Limits::default());
         let is_success = outcome.response.status < 300;

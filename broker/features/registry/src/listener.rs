@@ -162,10 +162,12 @@ impl Server {
             .budget
             .try_charge(connection.principal().clone(), bytes)
             .map_err(|_| overloaded())?;
+        let client = head.headers.get("confluent-client-version").and_then(|it| it.to_str().ok());
         let request = RestRequest {
             method: head.method.as_str().to_owned(),
             path: head.uri.path().to_owned(),
             query: head.uri.query().unwrap_or_default().to_owned(),
+            client: client.unwrap_or_default().to_owned(),
             body: read_text(body).await?,
         };
         if self.access.is_revoked(&self.node, &connection) {

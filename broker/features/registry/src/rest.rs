@@ -38,10 +38,18 @@ pub struct Request<'a> {
     pub path: &'a str,
     /// The percent-encoded query, without the question mark.
     pub query: &'a str,
+    /// The header `Confluent-Client-Version`, such as `python/2.16.2`, or an empty string.
+    pub client: &'a str,
     pub body: &'a [u8],
 }
 
 impl<'a> Request<'a> {
+    /// Creates a request. `target` is a path with an optional query.
+    pub fn new(method: &'a str, target: &'a str, body: &'a str) -> Self {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        Self { method, path, query, client: "", body: body.as_bytes() }
+    }
+
     /// Returns whether the request can have records. The leader handles such requests one at a time, at the log end.
     pub fn is_write(&self) -> bool {
         use Action::{DeleteSubject, DeleteVersion, Register, Set, Unset};
@@ -71,7 +79,7 @@ impl<'a> Request<'a> {
     }
 
     fn route(&self) -> Result<Route<'a>> {
-        Route::parse(self.method, self.path, self.query)
+        Route::parse(*self)
     }
 }
 
@@ -232,6 +240,18 @@ fn schema_request(reader: Reader<'_>, body: &[u8]) -> Result<SchemaRequest> {
     Ok(request)
 }
 
+/// Returns the schema of a request, with the Protobuf message indexes that its client writes.
+fn candidate<'a>(reader: Reader<'a>, request: &'a SchemaRequest) -> Result<Candidate<'a>> {
+    let Reader { store, route, .. } = reader;
+    let normalize = route.flag("normalize");
+    let candidate = Candidate::new(store, &route.subject, request, normalize)?;
+    // Normalization removes the map entries from the numbering.
+    if request.is_descriptor() && route.counts_map_entries() == Some(normalize) {
+        return candidate.renumbered(route.flag("deleted"));
+    }
+    Ok(candidate)
+}
+
 fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest) -> Result<Value> {
     let Reader { store, caller, route } = reader;
     // Validation may accept the new subject in place of the existing one, which evades its mode and compatibility level.
@@ -241,7 +261,7 @@ fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest
             RegistryError::new(error.code, message)
         })?;
     }
-    let mut candidate = Candidate::new(store, &route.subject, request, route.flag("normalize"))?;
+    let mut candidate = candidate(reader, request)?;
     // This is equivalent to changing the compatibility level.
     if route.flag("force") {
         caller.require(Operation::AlterConfigs, &route.subject)?;
@@ -271,7 +291,7 @@ fn lookup(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
     let Reader { store, route, .. } = reader;
     let deleted = route.flag("deleted");
     decide::versions(store, &route.subject, deleted)?;
-    let candidate = Candidate::new(store, &route.subject, request, route.flag("normalize"))?;
+    let candidate = candidate(reader, request)?;
     let Some(version) = candidate.look_up(deleted)? else {
         candidate.parsed?;
         fail!(SCHEMA_NOT_FOUND, "Schema not found in subject '{}'.", route.subject);
@@ -282,7 +302,7 @@ fn lookup(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
 fn check(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
     let Reader { store, route, .. } = reader;
     let subject = route.subject.as_str();
-    let candidate = Candidate::new(store, subject, request, route.flag("normalize"))?;
+    let candidate = candidate(reader, request)?;
     let only = if route.argument.is_empty() {
         None
     } else if let Some(number) = route.version()? {

@@ -185,8 +185,8 @@ impl Registry {
 }
 
 fn borrow(request: &RestRequest) -> Request<'_> {
-    let RestRequest { method, path, query, body } = request;
-    Request { method, path, query, body: body.as_bytes() }
+    let RestRequest { method, path, query, client, body } = request;
+    Request { method, path, query, client, body: body.as_bytes() }
 }
 
 impl Component for Registry {

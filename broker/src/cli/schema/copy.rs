@@ -126,9 +126,8 @@ impl MemoryRegistry {
 
 impl Destination for MemoryRegistry {
     fn send(&self, method: &str, target: &str, body: &Value) -> Result<String, ClusterError> {
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let body = body.to_string();
-        let request = Request { method, path, query, body: body.as_bytes() };
+        let request = Request::new(method, target, &body);
         let allows = |_: Operation, _: Resource<'_>, _: Purpose| true;
         let caller = Caller { principal: "the copy", allows: &allows };
         let outcome = rest::handle(&self.0.borrow(), &caller, request, Limits::default());

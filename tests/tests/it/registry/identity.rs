@@ -51,6 +51,29 @@ fn an_index_denotes_the_message_that_its_serializer_meant() {
     assert_eq!(run(&broker, "consume t", "").ok(), pair.repeat(2));
 }
 
+#[test]
+fn a_new_version_is_numbered_as_its_client_counts() {
+    let (_node, _broker, registry) = start();
+    let descriptor = schema("PROTOBUF", OUTER_DESCRIPTOR);
+    for (language, normalize, inner) in
+        [("javascript", false, 0), ("python", true, 1), ("dotnet", true, 1), ("java", true, 0)]
+    {
+        let client = registry.with_header("Confluent-Client-Version", &format!("{language}/1.0"));
+        let post = |client: &Registry, path: &str| {
+            client.post(&format!("/subjects/{path}?normalize={normalize}"), &descriptor).id()
+        };
+        let id = post(&client, &format!("{language}/versions"));
+        let text = registry.get(&format!("/schemas/ids/{id}/schema")).body;
+        assert_eq!(nested_message(&text, inner), "Inner", "{language}");
+        assert_eq!(post(&client, language), id);
+
+        // A producer keeps the version that it had in another registry.
+        let old = post(&registry, &format!("old-{language}/versions"));
+        assert_eq!(post(&client, &format!("old-{language}/versions")), old);
+        assert_eq!(post(&client, &format!("old-{language}")), old);
+    }
+}
+
 /// Stores a schema as another registry has printed it, as the next version of `subject`.
 pub(super) fn import(registry: &Registry, subject: &str, id: i32, mut body: Value) {
     body["id"] = json!(id);

@@ -3,6 +3,7 @@
 use broker_schema::definition::{Format, ParsedSchema};
 use percent_encoding::percent_decode_str;
 
+use super::Request;
 use crate::error::{Result, fail};
 use crate::records::KeyType;
 use crate::store::Content;
@@ -142,10 +143,12 @@ pub(super) struct Route<'a> {
     /// The version, ID or GUID, or an empty string.
     pub argument: &'a str,
     query: &'a str,
+    client: &'a str,
 }
 
 impl<'a> Route<'a> {
-    pub(super) fn parse(method: &str, path: &'a str, query: &'a str) -> Result<Self> {
+    pub(super) fn parse(request: Request<'a>) -> Result<Self> {
+        let Request { method, path, query, client, .. } = request;
         if path.len().max(query.len()) > TARGET_BYTES_MAX {
             fail!(BAD_REQUEST, "The path or query has more than {TARGET_BYTES_MAX} bytes.");
         }
@@ -185,7 +188,7 @@ impl<'a> Route<'a> {
         let context = context.trim_matches(':');
         let context = format!(".{}", context.strip_prefix('.').unwrap_or(context));
         let subject = subject::qualify(&context, &decode(name.unwrap_or_default()));
-        let route = Self { action, subject, argument, query };
+        let route = Self { action, subject, argument, query, client };
         if context.contains(':') {
             fail!(INVALID_SUBJECT, "The context '{context}' must not contain a colon.");
         }
@@ -280,6 +283,16 @@ impl<'a> Route<'a> {
     /// Returns whether a parameter has this value, in any case.
     pub(super) fn has(&self, name: &str, expected: &str) -> bool {
         self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case(expected))
+    }
+
+    /// Returns whether the client's serializer counts the entry types of maps in a Protobuf message index, if it always or
+    /// never does. Java's depends on the parameter `normalize`.
+    pub(super) fn counts_map_entries(&self) -> Option<bool> {
+        match self.client.split_once('/')?.0 {
+            "python" | "dotnet" => Some(true),
+            "javascript" => Some(false),
+            _ => None,
+        }
     }
 
     pub(super) fn rendering(&self) -> Option<Rendering> {

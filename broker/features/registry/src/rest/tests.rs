@@ -18,14 +18,13 @@ struct Fixture {
 impl Fixture {
     fn send(&mut self, line: &str, body: Value) -> Value {
         let (method, target) = line.split_once(' ').unwrap();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let (tenant, body) = (self.tenant, body.to_string());
         let allows = |operation: Operation, resource: Resource<'_>, _: Purpose| {
             self.denied != Some(operation)
                 && tenant.is_none_or(|topic| resource == Resource::Topic(topic))
         };
         let caller = Caller { principal: tenant.unwrap_or("admin"), allows: &allows };
-        let request = Request { method, path, query, body: body.as_bytes() };
+        let request = Request::new(method, target, &body);
         let outcome = handle(&self.store, &caller, request, self.limits);
         assert!(request.is_write() || outcome.records.is_empty());
         for record in outcome.records {

@@ -67,6 +67,9 @@ pub struct RestRequest {
     pub path: String,
     /// The percent-encoded query without `?`.
     pub query: String,
+    /// The header `Confluent-Client-Version`, such as `python/2.16.2`, or an empty string.
+    #[serde(default)]
+    pub client: String,
     pub body: String,
 }
 
@@ -74,7 +77,8 @@ impl RestRequest {
     /// Creates a request. `target` is a path with an optional query.
     pub fn new(method: &str, target: &str, body: String) -> Self {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        Self { method: method.to_owned(), path: path.to_owned(), query: query.to_owned(), body }
+        let [method, path, query] = [method, path, query].map(str::to_owned);
+        Self { method, path, query, client: String::new(), body }
     }
 }
 

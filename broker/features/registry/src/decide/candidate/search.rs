@@ -22,6 +22,20 @@ impl<'a> Candidate<'a> {
         }
     }
 
+    /// Returns this Protobuf schema in the other numbering of its messages, which counts or omits the map entries.
+    ///
+    /// It stays unchanged if the subject has it only in this numbering. Confluent's registry returns that version, and a
+    /// new one could be rejected, or make an old schema the latest. `deleted` includes the soft-deleted versions.
+    pub(crate) fn renumbered(self, deleted: bool) -> Result<Self> {
+        if !self.parsed.as_ref().is_ok_and(ParsedSchema::has_maps) {
+            return Ok(self);
+        }
+        let other = Self::new(self.store, self.subject, self.request, !self.normalize)?;
+        let is_kept = other.fingerprint == self.fingerprint
+            || (other.look_up(deleted)?.is_none() && self.look_up(deleted)?.is_some());
+        Ok(if is_kept { self } else { other })
+    }
+
     /// Returns a version that `accepts` selects and that makes a registration unnecessary.
     ///
     /// A registration can point a reference at another version with the same schema, and can add Protobuf options. A map
