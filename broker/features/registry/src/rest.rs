@@ -321,9 +321,15 @@ fn check(reader: Reader<'_>, request: &SchemaRequest) -> Result<Value> {
     Ok(verdict)
 }
 
-/// Reports a schema that cannot validate data. It is not rejected, because it is as useful to serializers as any other.
+/// Reports a schema that cannot validate data or has ambiguous indexes. It is not rejected, because most of its uses work.
 fn add_warning(candidate: &Candidate<'_>, response: &mut Value) {
-    if let Some(reason) = candidate.parsed.as_ref().ok().and_then(|it| it.validation_problem()) {
+    let Ok(parsed) = &candidate.parsed else { return };
+    if let Some(reason) = parsed.validation_problem() {
         response["warning"] = json!(unchecked_warning("this schema", reason));
+    } else if let Some(name) = parsed.ambiguous_message() {
+        response["warning"] = json!(format!(
+            "The nested message {name:.200} follows a map, so clients in different languages disagree on its index. \
+             A record of this type may be decoded as another type. Use only top-level messages as the types of records."
+        ));
     }
 }

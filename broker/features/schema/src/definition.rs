@@ -222,6 +222,14 @@ impl ParsedSchema {
         }
     }
 
+    /// Returns the name of a nested Protobuf message that follows a map. Clients compute different indexes for it.
+    pub fn ambiguous_message(&self) -> Option<&str> {
+        match &*self.definition {
+            Definition::Protobuf(file) => file.ambiguous_message.as_deref(),
+            _ => None,
+        }
+    }
+
     /// Returns the name that `RecordNameStrategy` uses: the full name of the Avro type or of the payload's Protobuf
     /// message, or the title of the JSON Schema.
     pub fn record_name(&self, payload: Payload<'_>) -> Option<String> {

@@ -30,7 +30,7 @@ use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 
 use self::options::Form;
 use self::print::Style;
-use self::symbols::Symbols;
+use self::symbols::{Symbols, is_map_entry};
 use crate::Budget;
 use crate::rejection::InvalidSchema;
 
@@ -49,6 +49,8 @@ pub(crate) struct ProtoFile {
     descriptor: Vec<u8>,
     /// Whether the indexes of records count map entries.
     pub(crate) has_explicit_maps: bool,
+    /// The name of a nested message that follows a map.
+    pub(crate) ambiguous_message: Option<String>,
 }
 
 impl ProtoFile {
@@ -89,6 +91,7 @@ impl ProtoFile {
     fn compile(text: &str, imports: &[(&str, &Symbols)]) -> Result<Self, InvalidSchema> {
         let work = &mut Budget::new(WORK_BYTES_MAX);
         let mut file = text::parse(text, work)?;
+        let ambiguous_message = message_after_map(&file.message_type);
         let explicit_maps = file.message_type.iter().any(print::needs_explicit_maps);
         if explicit_maps {
             move_implicit_entries(&mut file.message_type);
@@ -104,6 +107,7 @@ impl ProtoFile {
             imports: BTreeSet::new(),
             descriptor: options::convert(&file.encode_to_vec(), Form::Binary, &symbols, work)?,
             has_explicit_maps: explicit_maps,
+            ambiguous_message,
             symbols,
         })
     }
@@ -135,6 +139,13 @@ fn decompile(bytes: &[u8], imports: &[(&str, &Symbols)]) -> Result<String, Inval
     let symbols = Symbols::link(&mut file, imports, work)?;
     let printable = decode(&options::convert(bytes, Form::Text, &symbols, work)?)?;
     Ok(print::file(&printable, Style { sorted: false, explicit_maps: true }))
+}
+
+/// Returns the name of a message that follows a map entry type among its siblings, at any depth.
+fn message_after_map(messages: &[DescriptorProto]) -> Option<String> {
+    let mut rest = messages.iter().skip_while(|message| !is_map_entry(message));
+    let found = rest.find(|message| !is_map_entry(message)).map(|it| it.name().to_owned());
+    found.or_else(|| messages.iter().find_map(|message| message_after_map(&message.nested_type)))
 }
 
 /// Moves the entry types that the parser has added for the `map` syntax behind the declared messages.

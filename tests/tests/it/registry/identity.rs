@@ -74,6 +74,24 @@ fn a_new_version_is_numbered_as_its_client_counts() {
     }
 }
 
+#[test]
+fn a_message_after_a_map_is_reported() {
+    let (_node, _broker, registry) = start();
+    for (subject, body, is_reported) in [
+        ("text", proto3(OUTER), true),
+        ("descriptor", schema("PROTOBUF", OUTER_DESCRIPTOR), true),
+        ("deep", proto3(&format!("message Top {{ {OUTER} }}")), true),
+        (
+            "last",
+            proto3("message A { message Inner {} map<int32, int32> m = 1; } message B {}"),
+            false,
+        ),
+    ] {
+        let warning = registry.try_register(subject, &body).ok()["warning"].to_string();
+        assert_eq!(warning.contains("Inner follows a map"), is_reported, "{subject}: {warning}");
+    }
+}
+
 /// Stores a schema as another registry has printed it, as the next version of `subject`.
 pub(super) fn import(registry: &Registry, subject: &str, id: i32, mut body: Value) {
     body["id"] = json!(id);
