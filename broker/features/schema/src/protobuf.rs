@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use node_common::protobuf as wire;
 use node_common::protobuf::fields;
+use node_common::sort::OrderBy as _;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
@@ -23,6 +24,17 @@ use super::{Budget, DEPTH_MAX, OBJECT_BYTES, SchemaError, VALUE_BYTES, ValueErro
 /// `Any` values without a depth limit.
 const BUILT_IN_FILES: [&str; 6] =
     ["duration", "empty", "field_mask", "struct", "timestamp", "wrappers"];
+
+/// How a serializer counts the entry types of maps among the nested types of a message.
+#[derive(Clone, Copy)]
+enum MapEntries {
+    /// As in the descriptor, which is the numbering of the serializer that has registered it.
+    Declared,
+    /// Not at all, as in JavaScript.
+    Omitted,
+    /// Before the other types, as in the text that Go registers.
+    First,
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct ProtobufSchema {
@@ -102,14 +114,10 @@ impl ProtobufSchema {
         bytes: &[u8],
         bytes_max: usize,
     ) -> Result<(String, Option<String>), ValueError> {
-        let (descriptor, bytes) = self
-            .read_indexes(bytes, true)
-            .or_else(|| self.read_indexes(bytes, false))
-            .ok_or(ValueError::Malformed("the message indexes match no message type"))?;
+        let message = self.decode(bytes, bytes_max)?;
+        let descriptor = message.descriptor();
         let is_first = self.file.messages().next().as_ref() == Some(&descriptor);
         let name = (!is_first).then(|| descriptor.full_name().to_owned());
-        charge_message(&descriptor, bytes, 0, self.value_bytes, &mut Budget::new(bytes_max))?;
-        let message = DynamicMessage::decode(descriptor, bytes)?;
         let mut out = Output::new(bytes.len(), bytes_max);
         render_message(&message, &mut out)?;
         Ok((out.finish()?, name))
@@ -153,20 +161,47 @@ impl ProtobufSchema {
         Ok(bytes)
     }
 
+    /// Decodes a message as the type that its indexes select. If they select several types, depending on the serializer,
+    /// it prefers the first that declares all fields of the message.
+    fn decode(&self, bytes: &[u8], bytes_max: usize) -> Result<DynamicMessage, ValueError> {
+        let decode_as = |descriptor: &MessageDescriptor, body: &[u8]| -> Result<_, ValueError> {
+            charge_message(descriptor, body, 0, self.value_bytes, &mut Budget::new(bytes_max))?;
+            Ok(DynamicMessage::decode(descriptor.clone(), body)?)
+        };
+        let numberings = [MapEntries::Declared, MapEntries::Omitted, MapEntries::First];
+        let types = numberings.map(|entries| self.read_indexes(bytes, entries));
+        let mut types = Vec::from_iter(types.into_iter().flatten());
+        types.dedup_by(|a, b| a.0 == b.0);
+        if types.len() > 1 {
+            let mut messages = types.iter().filter_map(|(it, body)| decode_as(it, body).ok());
+            if let Some(message) = messages.find(|it| it.unknown_fields().next().is_none()) {
+                return Ok(message);
+            }
+        }
+        let (descriptor, body) = types
+            .first()
+            .ok_or(ValueError::Malformed("the message indexes match no message type"))?;
+        decode_as(descriptor, body)
+    }
+
     /// Reads the position of a message type in the file and in each enclosing type. An empty list means the first type.
-    /// Only some serializers count the entry types of maps, which are never the type of a record.
+    /// The entry type of a map is never the type of a record.
     fn read_indexes<'a>(
         &self,
         mut bytes: &'a [u8],
-        counts_entries: bool,
+        entries: MapEntries,
     ) -> Option<(MessageDescriptor, &'a [u8])> {
         let mut next = || usize::try_from(read_varint(&mut bytes).ok()?).ok();
         let count = next()?;
         let mut message = self.file.messages().nth(if count == 0 { 0 } else { next()? })?;
         for _ in 1..count {
-            let is_counted = |child: &MessageDescriptor| counts_entries || !child.is_map_entry();
-            let child = message.child_messages().filter(is_counted).nth(next()?)?;
-            message = child;
+            let mut children = Vec::from_iter(message.child_messages());
+            match entries {
+                MapEntries::Declared => {}
+                MapEntries::Omitted => children.retain(|child| !child.is_map_entry()),
+                MapEntries::First => children.order_by_key(|child| !child.is_map_entry()),
+            }
+            message = children.into_iter().nth(next()?)?;
         }
         (count < 2 || !message.is_map_entry()).then_some((message, bytes))
     }

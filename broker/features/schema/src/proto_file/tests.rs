@@ -266,3 +266,20 @@ fn the_text_the_descriptor_and_the_decoders_agree_on_indexes() {
         }
     }
 }
+
+#[test]
+fn the_fields_decide_between_the_types_of_an_ambiguous_index() {
+    let entry = "repeated MEntry m = 1; \
+                 message MEntry { option map_entry = true; string key = 1; string value = 2; }";
+    for map in ["map<string, string> m = 1;", entry] {
+        let file = parse(&format!(
+            "syntax = 'proto3'; message Outer {{ {map} message A {{ int32 a = 1; }} message B {{ int32 b = 2; }} }}"
+        ));
+        let codec = crate::ProtobufSchema::parse(&[file.serialized()], &mut Budget::new(32 << 20));
+        let codec = codec.unwrap();
+        // The second nested type is A if the entry counts, and otherwise B.
+        for (tag, expected) in [(8, r#"{"a":7}"#), (16, r#"{"b":7}"#)] {
+            assert_eq!(codec.to_json(&[4, 0, 2, tag, 7], 1 << 20).unwrap().0, expected);
+        }
+    }
+}
