@@ -298,7 +298,7 @@ macro_rules! api_table {
     Mirror                       0..=0   mirror                       Clients   Long
         => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
     Registry                     0..=0   registry                     Clients   Short
-        => handler [Read Topic, Write Topic, Delete Topic, AlterConfigs Topic, AlterConfigs Cluster, Describe Cluster, ClusterAction Cluster];
+        => handler [Read Topic, Write Topic, Delete Topic, AlterConfigs Topic, AlterConfigs Cluster, DescribeConfigs Cluster, Describe Cluster, ClusterAction Cluster];
     DescribeLag                  0..=0   describe_lag                 Clients   Long [LAG]
         => handler [Describe Topic, ClusterAction Cluster];
     Console                      0..=0   console                      Clients   Short

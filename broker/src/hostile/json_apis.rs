@@ -45,6 +45,8 @@ const SEEDS: [&[&str]; 6] = [
     &[
         r#"{"rest":{"method":"POST","path":"/subjects/a/versions","query":"","body":"{\"schema\":\"\\\"int\\\"\"}"}}"#,
         r#""problem""#,
+        r#"{"write_access":{"topics":["a"]}}"#,
+        r#"{"peer":{"write_access":{"principal":"User:a"}}}"#,
         r#"{"peer":{"read":null}}"#,
         r#"{"peer":{"merge":{"records":[],"reserved":1}}}"#,
     ],

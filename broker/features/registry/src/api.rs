@@ -52,6 +52,11 @@ impl JsonApi for RegistryApi<'_> {
                 let warnings = registry.unchecked(caller.context(), topic.as_deref()).await;
                 encode_body(&warnings.map_err(unavailable)?)
             }
+            RegistryRequest::WriteAccess { topics } => {
+                caller.authorize(Operation::DescribeConfigs, Resource::Cluster)?;
+                let access = registry.write_access(caller.context(), topics).await;
+                encode_body(&access.map_err(unavailable)?)
+            }
             RegistryRequest::Peer(request) => {
                 registry.serve_peer(request).await.map_err(unavailable)
             }

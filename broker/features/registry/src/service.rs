@@ -1,5 +1,6 @@
 //! Runs the registry on one broker. Reads use a local copy of `_schemas`, and writes go to the leader of that topic.
 
+mod access;
 mod backup;
 mod gaps;
 mod log;
@@ -165,14 +166,17 @@ impl Registry {
     }
 
     fn decide(&self, store: &Store, context: &RequestContext, request: Request<'_>) -> Outcome {
-        let mut limits = self.host.limits;
-        // Only the leader decides on changes, and it has the log.
-        if let Some(partition) = self.host.replicas.partition(SCHEMAS_TOPIC, 0)
-            && let Some(log) = partition.log()
-        {
-            limits.max_batch_bytes = usize::try_from(log.config().max_message_bytes).unwrap_or(0);
-        }
-        self.as_caller(context, |caller| rest::handle(store, caller, request, limits))
+        self.as_caller(context, |caller| rest::handle(store, caller, request, self.limits()))
+    }
+
+    /// Only the leader decides on changes, and it has the log unless the topic does not exist yet.
+    fn limits(&self) -> Limits {
+        let partition = self.host.replicas.partition(SCHEMAS_TOPIC, 0);
+        let bytes = match partition.as_ref().and_then(|partition| partition.log()) {
+            Some(log) => log.config().max_message_bytes,
+            None => self.host.node.config().log.max_message_bytes,
+        };
+        Limits { max_batch_bytes: usize::try_from(bytes).unwrap_or(0), ..self.host.limits }
     }
 
     fn as_caller<T>(&self, context: &RequestContext, act: impl FnOnce(&Caller<'_>) -> T) -> T {

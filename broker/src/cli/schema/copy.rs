@@ -1,16 +1,17 @@
 //! `barnabas schema copy`: copies another registry.
 //!
-//! Every copy first runs on a registry in memory that has the cluster's schemas. It therefore fails before it changes
-//! anything, and `--dry-run` applies the same rules as the cluster.
+//! Every copy first runs on a registry in memory that has the cluster's schemas and limits, and the user's permissions. It
+//! therefore fails before it changes anything, and `--dry-run` applies the same rules as the cluster.
 
 use std::cell::RefCell;
 
 use broker_admin::schemas::copy::{Destination, Export, stored_versions};
-use broker_admin::schemas::{ClusterSource, response_body};
+use broker_admin::schemas::{ClusterSource, response_body, write_access};
 use broker_client::cluster::ClusterError;
-use broker_client::json_api::registry::RestResponse;
+use broker_client::json_api::registry::{RestResponse, WriteAccess};
 use broker_registry::rest::{self, Caller, Limits, Request};
 use broker_registry::store::Store;
+use broker_registry::subject;
 use broker_schema::source::{HttpSource, Source as _};
 use broker_security::{Operation, Purpose, Resource};
 use clap::Args;
@@ -43,8 +44,12 @@ impl CopyArgs {
         self.common.cluster.run_threaded(async |cluster| {
             let destination = ClusterSource::new(&cluster, None);
             let mut warnings = export.remove_rejected_settings(&MemoryRegistry::default());
-            let memory = MemoryRegistry::load(&destination)?;
-            let problems = export.import(&memory)?;
+            let subjects = export.used_subjects();
+            let topics = subjects.iter().filter_map(|it| subject::topic(it)).map(str::to_owned);
+            let access = write_access(&cluster, Vec::from_iter(topics)).await?;
+            let mut problems = Vec::from_iter(access.rejection.clone());
+            let memory = MemoryRegistry::load(&destination)?.restricted(access);
+            problems.extend(export.import(&memory)?);
             warnings.extend(memory.unparsed(&export));
             let plan = plan(&export, &warnings, &problems);
             if !problems.is_empty() {
@@ -88,7 +93,11 @@ fn plan(export: &Export, warnings: &[String], problems: &[String]) -> Shown {
 
 /// The built-in registry without a cluster.
 #[derive(Default)]
-struct MemoryRegistry(RefCell<Store>);
+struct MemoryRegistry {
+    store: RefCell<Store>,
+    limits: Limits,
+    access: WriteAccess,
+}
 
 impl MemoryRegistry {
     /// Returns a registry with the versions and the global mode of `original`.
@@ -102,8 +111,19 @@ impl MemoryRegistry {
         Ok(registry)
     }
 
+    /// Applies the limits and permissions of `access` to later requests.
+    fn restricted(self, access: WriteAccess) -> Self {
+        // The loaded versions have no owner, so they count only towards the total.
+        let limits = Limits {
+            max_bytes: self.store.borrow().size() + access.free_bytes,
+            max_principal_bytes: access.free_principal_bytes,
+            max_batch_bytes: access.max_batch_bytes,
+        };
+        Self { store: self.store, limits, access }
+    }
+
     fn apply(&self, key: &[u8], value: Option<&[u8]>) -> Result<(), ClusterError> {
-        self.0.borrow_mut().apply(key, value).map_err(|error| ClusterError::Rejected {
+        self.store.borrow_mut().apply(key, value).map_err(|error| ClusterError::Rejected {
             code: ErrorCode::UnknownServerError,
             message: Some(format!("the registry returned a malformed record: {error}")),
         })
@@ -111,7 +131,7 @@ impl MemoryRegistry {
 
     /// Describes the versions of `export` that are stored, but cannot be parsed.
     fn unparsed(&self, export: &Export) -> Vec<String> {
-        let store = self.0.borrow();
+        let store = self.store.borrow();
         let describe = |(subject, id): (&str, i32)| {
             let version = store.find_id(subject, id)?;
             let error = store.parsed(version).err()?;
@@ -128,9 +148,16 @@ impl Destination for MemoryRegistry {
     fn send(&self, method: &str, target: &str, body: &Value) -> Result<String, ClusterError> {
         let body = body.to_string();
         let request = Request::new(method, target, &body);
-        let allows = |_: Operation, _: Resource<'_>, _: Purpose| true;
-        let caller = Caller { principal: "the copy", allows: &allows };
-        let outcome = rest::handle(&self.0.borrow(), &caller, request, Limits::default());
+        let allows = |operation: Operation, resource: Resource<'_>, _: Purpose| {
+            // The other topics occur only in lists, and the user may read the versions that were loaded.
+            let denied = match resource {
+                Resource::Topic(topic) => self.access.denied_on_topics.get(topic),
+                _ => Some(&self.access.denied_on_cluster),
+            };
+            denied.is_none_or(|denied| !denied.contains(&(operation as i8)))
+        };
+        let caller = Caller { principal: &self.access.principal, allows: &allows };
+        let outcome = rest::handle(&self.store.borrow(), &caller, request, self.limits);
         for record in &outcome.records {
             self.apply(&record.key, record.value.as_deref())?;
         }

@@ -7,7 +7,9 @@ use std::sync::{Arc, mpsc};
 
 use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::json_api;
-use broker_client::json_api::registry::{DISABLED, RegistryRequest, RestRequest, RestResponse};
+use broker_client::json_api::registry::{
+    DISABLED, RegistryRequest, RestRequest, RestResponse, WriteAccess,
+};
 use broker_schema::FetchError;
 use broker_schema::source::{Source, escape};
 use protocol_codec::ErrorCode;
@@ -132,6 +134,18 @@ pub async fn unchecked(
         Err(error) if is_disabled(&error) => Ok(Vec::new()),
         other => other,
     }
+}
+
+/// Returns the conditions that decide on the user's writes to the subjects of `topics`.
+///
+/// # Errors
+/// The request fails, or the user lacks DescribeConfigs on the cluster.
+pub async fn write_access(
+    cluster: &Cluster,
+    topics: Vec<String>,
+) -> Result<WriteAccess, ClusterError> {
+    let request = RegistryRequest::WriteAccess { topics };
+    cluster.retry(|| json_api::call(cluster, SendTo::Any, &request)).await
 }
 
 /// Converts status 404 to `None`.

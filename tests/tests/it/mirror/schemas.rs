@@ -1,8 +1,12 @@
 //! The schema registry of a destination cluster.
 
+use std::process::Command;
+
 use serde_json::json;
 use tests::barnabas::Node;
+use tests::environment::barnabas_binary;
 use tests::registry::{Registry, avro_record};
+use tests::tool::output_of;
 
 use super::{Pair, assert_contains};
 
@@ -10,6 +14,7 @@ use super::{Pair, assert_contains};
 fn a_mirrored_registry_is_read_only_and_a_failover_reuses_no_id() {
     let (mut source, mut destination) = (Node::new(), Node::new());
     let (old, new) = (Registry::on(&mut source), Registry::on(&mut destination));
+    let bootstrap = destination.bootstrap();
     let mut pair = Pair::of(source, destination);
     let copied = old.register("orders-value", &avro_record("copied"));
     pair.mirror.run("create");
@@ -18,6 +23,10 @@ fn a_mirrored_registry_is_read_only_and_a_failover_reuses_no_id() {
     assert_eq!(new.get(&path).ok(), old.get(&path).ok());
     assert_eq!(new.register("orders-value", &avro_record("copied")), copied);
     assert_eq!(new.try_register("new-value", &avro_record("new")).error_code(), 42205);
+    let mut copy = Command::new(barnabas_binary());
+    copy.args(["schema", "copy", "--dry-run", "--from", &old.url(), "-b", &bootstrap]);
+    let plan = output_of(&mut copy, "");
+    assert!(!plan.success && plan.stdout.contains("belongs to a mirror"), "{}", plan.stdout);
 
     pair.pause();
     let lost = old.register("lost-value", &avro_record("lost"));

@@ -7,9 +7,9 @@ use tests::cluster::wait_until;
 use tests::registry::{Registry, avro_record};
 use tests::secured::Secured;
 
-const TOPIC: i8 = 2;
-const CLUSTER: i8 = 4;
-const ALTER_CONFIGS: i8 = 11;
+pub(super) const TOPIC: i8 = 2;
+pub(super) const CLUSTER: i8 = 4;
+pub(super) const ALTER_CONFIGS: i8 = 11;
 
 /// The topics on which `alice` may perform one operation, and the code of that operation.
 const GRANTS: [(&str, i8); 4] =
@@ -41,7 +41,7 @@ const ROUTES: &[(&str, &str, &[&str])] = &[
     ("DELETE", "/subjects/{subject}?permanent=true", &["delete"]),
 ];
 
-fn allow(user: &str, resource_type: i8, name: &str, operation: i8) -> AclCreation {
+pub(super) fn allow(user: &str, resource_type: i8, name: &str, operation: i8) -> AclCreation {
     AclCreation {
         resource_type,
         resource_name: name.into(),

@@ -2,10 +2,18 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
+use std::process::Command;
 
+use protocol_codec::messages::create_acls::Request;
 use serde_json::{Value, json};
-use tests::registry::{avro_record, schema};
+use tests::client::Client;
+use tests::cluster::wait_until;
+use tests::environment::barnabas_binary;
+use tests::registry::{Registry, avro_record, schema};
+use tests::secured::Secured;
+use tests::tool::output_of;
 
+use super::access::{ALTER_CONFIGS, CLUSTER, TOPIC, allow};
 use super::identity::assert_found;
 use super::tools::run;
 use super::{referring, start};
@@ -97,6 +105,58 @@ fn a_copy_that_cannot_succeed_changes_nothing() {
     let _ = run(&broker, &command, "").ok();
     registry.delete("/subjects/b").ok();
     assert_fails("version 1 of b is soft-deleted only in this cluster");
+
+    registry.delete("/subjects/b?permanent=true").ok();
+    for (config, reason) in [
+        ("max.message.bytes=8400", "but the limit is 208"),
+        ("barnabas.read.only=true", "is read-only"),
+    ] {
+        let _ = run(&broker, &format!("config set --topic _schemas {config}"), "").ok();
+        wait_until(reason, || {
+            run(&broker, &format!("{command} --dry-run"), "").stdout.contains(reason).then_some(())
+        });
+        assert_fails(reason);
+    }
+    assert_eq!(registry.get("/subjects").ok(), json!(["a"]));
+}
+
+#[test]
+fn a_dry_run_needs_the_permissions_of_the_copy() {
+    let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
+    let mut node = secured.node();
+    let registry = Registry::on(&mut node).as_user("admin");
+    let _broker = node.start();
+    let url = foreign_registry(vec![("a-value", avro_record("item"))], json!({}));
+    let copy = |options: &[&str]| {
+        let mut command = Command::new(barnabas_binary());
+        command.args(["schema", "copy", "--from", &url, "-b", &node.bootstrap()]).args(options);
+        output_of(command.arg("--command-config").arg(secured.access("alice").file()), "")
+    };
+    let mut admin = Client::connect_as(&secured.admin(), &node.bootstrap());
+    let on_topic = |operation: i8| allow("alice", TOPIC, "a", operation);
+    let on_cluster = |operation: i8| allow("alice", CLUSTER, "kafka-cluster", operation);
+    // The operations are Read (3), Write (4) and DescribeConfigs (10).
+    for (creations, missing) in [
+        (vec![on_cluster(10), on_topic(3)], "AlterConfigs on the topic 'a'"),
+        (vec![on_topic(ALTER_CONFIGS)], "Write on the topic 'a'"),
+        (vec![on_topic(4)], "AlterConfigs on the cluster"),
+    ] {
+        let _ = admin.call(3, &Request { creations });
+        wait_until(missing, || {
+            let problems = copy(&["--dry-run"]).stdout;
+            problems
+                .lines()
+                .find(|line| line.starts_with("Problem"))?
+                .contains(missing)
+                .then_some(())
+        });
+        assert!(copy(&[]).stderr.contains("nothing was copied"));
+    }
+    let _ = admin.call(3, &Request { creations: vec![on_cluster(ALTER_CONFIGS)] });
+    wait_until("the dry run succeeds", || copy(&["--dry-run"]).success.then_some(()));
+    assert_eq!(registry.get("/subjects").ok(), json!([]));
+    let _ = copy(&[]).ok();
+    assert_eq!(registry.get("/subjects").ok(), json!(["a-value"]));
 }
 
 #[test]

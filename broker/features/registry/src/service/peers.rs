@@ -69,6 +69,10 @@ impl Registry {
                 context.connection.set_groups(Groups::new(groups));
                 self.write(&|store: &Store| self.decide(store, &context, borrow(&request))).await?
             }
+            PeerRequest::WriteAccess { principal } => {
+                let access = self.leader_access(principal).await?;
+                return Ok(serde_json::to_vec(&access)?.into());
+            }
             PeerRequest::Restore { records, reserved } => {
                 self.append_restored(&records, reserved).await?
             }
@@ -115,9 +119,10 @@ impl Registry {
         }
         let link = match request {
             PeerRequest::Read(_) | PeerRequest::HasExternalWriter => Link::RegistryReads,
-            PeerRequest::Write { .. } | PeerRequest::Restore { .. } | PeerRequest::Merge { .. } => {
-                Link::RegistryWrites
-            }
+            PeerRequest::Write { .. }
+            | PeerRequest::WriteAccess { .. }
+            | PeerRequest::Restore { .. }
+            | PeerRequest::Merge { .. } => Link::RegistryWrites,
         };
         let client = client_on(node, to, link)
             .ok_or_else(|| CallError::Rejected(format!("broker {to} is not registered")))?;

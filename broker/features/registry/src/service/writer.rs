@@ -53,24 +53,8 @@ impl Registry {
         if outcome.records.is_empty() {
             return Ok(outcome.response);
         }
-        if partition.is_read_only() {
-            let message = format!(
-                "The schema registry is read-only because {SCHEMAS_TOPIC} belongs to a mirror: \
-                 write to the source cluster, or run `barnabas mirror promote`"
-            );
-            return Ok(RegistryError::new(NOT_PERMITTED, message).into());
-        }
-        if log.config().barnabas_read_only {
-            let message = format!(
-                "The schema registry is read-only because {SCHEMAS_TOPIC} has barnabas.read.only=true: \
-                 write to the cluster that it has moved to, or remove that config"
-            );
-            return Ok(RegistryError::new(NOT_PERMITTED, message).into());
-        }
-        if image.tier.restoring.is_none()
-            && let Some(problem) = self.problem().await?
-        {
-            return Ok(RegistryError::new(NOT_PERMITTED, problem).into());
+        if let Some(reason) = self.rejection(Some(&partition)).await? {
+            return Ok(RegistryError::new(NOT_PERMITTED, reason).into());
         }
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
             return Err("it has fewer in-sync replicas than min.insync.replicas".into());
@@ -86,6 +70,29 @@ impl Registry {
         // The write has succeeded in any case. This only keeps lookups by ID from returning a deleted schema.
         _ = self.replay().await;
         Ok(outcome.response)
+    }
+
+    /// Returns the reason that the leader rejects every write. `partition` is `None` until the first write creates the topic.
+    pub(super) async fn rejection(
+        self: &Arc<Self>,
+        partition: Option<&Arc<Partition>>,
+    ) -> Result<Option<String>, String> {
+        if partition.is_some_and(|partition| partition.is_read_only()) {
+            return Ok(Some(format!(
+                "The schema registry is read-only because {SCHEMAS_TOPIC} belongs to a mirror: \
+                 write to the source cluster, or run `barnabas mirror promote`"
+            )));
+        }
+        if partition.and_then(|it| it.log()).is_some_and(|log| log.config().barnabas_read_only) {
+            return Ok(Some(format!(
+                "The schema registry is read-only because {SCHEMAS_TOPIC} has barnabas.read.only=true: \
+                 write to the cluster that it has moved to, or remove that config"
+            )));
+        }
+        if self.host.node.image().tier.restoring.is_some() {
+            return Ok(None);
+        }
+        self.problem().await
     }
 
     async fn commit(

@@ -1,5 +1,6 @@
 //! The JSON bodies of the Registry API, which carries the schema registry's REST requests over the Kafka protocol.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -24,7 +25,10 @@ pub enum RegistryRequest {
     /// Returns warnings about the schemas that cannot validate data, among the readable subjects of `topic`, or else of
     /// all topics with full validation.
     Unchecked { topic: Option<String> },
-    /// It needs ClusterAction on the cluster.
+    /// Returns the [`WriteAccess`] of the connection's principal to the subjects of `topics`. It needs DescribeConfigs on
+    /// the cluster.
+    WriteAccess { topics: Vec<String> },
+    /// A request between brokers. It needs ClusterAction on the cluster.
     Peer(PeerRequest),
 }
 
@@ -36,12 +40,34 @@ pub enum PeerRequest {
     Read(Option<Position>),
     /// Executes the write of the principal with this type and name, and returns a [`RestResponse`].
     Write { principal: (String, String), groups: Vec<String>, host: IpAddr, request: RestRequest },
+    /// Returns the [`WriteAccess`] of a principal such as `User:alice`, without the denied operations.
+    WriteAccess { principal: String },
     /// Appends records of a backup, reserves the IDs up to `reserved`, and returns a [`RestResponse`].
     Restore { records: Vec<TextRecord>, reserved: i32 },
     /// Like `Restore`, but appends only the SCHEMA records whose ID the subject lacks.
     Merge { records: Vec<TextRecord>, reserved: i32 },
     /// Returns whether the group of Confluent's registry has members. It is sent to the group's coordinator.
     HasExternalWriter,
+}
+
+/// The conditions other than the stored schemas that decide on a principal's writes. A dry run applies them to a copy of
+/// the schemas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteAccess {
+    /// The principal, such as `User:alice`.
+    pub principal: String,
+    /// The reason that the registry rejects all writes, with the fix.
+    pub rejection: Option<String>,
+    /// The memory that is left for the schemas of all principals.
+    pub free_bytes: usize,
+    /// The memory that is left for the schemas of this principal.
+    pub free_principal_bytes: usize,
+    /// `max.message.bytes` of `_schemas`.
+    pub max_batch_bytes: usize,
+    /// The codes of the operations that are denied on the cluster (Kafka's `AclOperation`).
+    pub denied_on_cluster: Vec<i8>,
+    /// The codes of the operations that are denied on each requested topic.
+    pub denied_on_topics: BTreeMap<String, Vec<i8>>,
 }
 
 /// The key and the value of a record of `_schemas`.

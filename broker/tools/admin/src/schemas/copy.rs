@@ -97,6 +97,12 @@ impl Export {
         (self.subjects.len(), self.versions.len())
     }
 
+    /// Returns the subjects that an import writes or references.
+    pub fn used_subjects(&self) -> BTreeSet<String> {
+        let referenced = self.versions.iter().flat_map(Version::references);
+        referenced.map(|(subject, _)| subject).chain(self.subjects.iter().cloned()).collect()
+    }
+
     /// Returns the subject and the ID of each version.
     pub fn ids(&self) -> impl Iterator<Item = (&str, i32)> {
         self.versions.iter().filter_map(|version| {
@@ -253,7 +259,12 @@ impl Writer<'_> {
         body: &Value,
     ) -> Result<bool, ClusterError> {
         match self.to.send(method, path, body).map_err(|error| error.with_context(&name)) {
-            Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(ErrorCode::InvalidRequest | ErrorCode::TopicAuthorizationFailed)
+                ) =>
+            {
                 self.problems.push(error.to_string());
                 Ok(false)
             }
