@@ -10,11 +10,12 @@ use tests::registry::{framed, schema};
 use tests::schedule::produce_request;
 use tests::topics::create_topic;
 
+use super::identity::import;
 use super::tools::{console, run, start_with_console};
 use super::validation::{batch, produce};
-use super::{proto3, start};
+use super::{proto3, referring, start};
 
-const FULL: [(&str, &str); 2] =
+pub(super) const FULL: [(&str, &str); 2] =
     [("confluent.value.schema.validation", "true"), ("barnabas.schema.validation.mode", "full")];
 
 fn json_schema(document: &Value) -> Value {
@@ -111,6 +112,37 @@ fn a_schema_that_cannot_validate_is_reported_and_its_records_pass() {
             (count == is_reported.then_some(1.0)).then_some(())
         });
     }
+}
+
+#[test]
+fn a_stored_schema_that_cannot_be_parsed_is_reported_and_its_records_pass() {
+    let (node, broker, registry) = start();
+    let client = &mut Client::connect(&node.bootstrap());
+    let unparsed = [
+        ("dangling", referring(schema("AVRO", r#"["null","Gone"]"#), "Gone")),
+        ("edition", schema("PROTOBUF", "edition = \"2023\"; message A {}")),
+        ("plugin", schema("XML", "<a/>")),
+        ("remote", json_schema(&json!({"$ref": "https://example.com/a.json"}))),
+    ];
+    for ((topic, body), id) in unparsed.into_iter().zip(1..) {
+        import(&registry, &format!("{topic}-value"), id, body);
+        create_topic(client, topic, 1, &FULL);
+        assert_eq!(send(client, topic, id, b"\0"), Ok(0), "{topic}");
+        assert_eq!(send(client, topic, id - 1, b"\0"), Err(0), "{topic}");
+        let doctor = run(&broker, "doctor", "").stdout;
+        let warning = format!("'{topic}-value', because it cannot be parsed");
+        assert!(Vec::from_iter(doctor.split_whitespace()).join(" ").contains(&warning), "{doctor}");
+    }
+
+    // The subject is the only evidence of the record name.
+    let strategy = (
+        "confluent.value.subject.name.strategy",
+        "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+    );
+    create_topic(client, "named", 1, &[FULL[0], FULL[1], strategy]);
+    import(&registry, "named-A", 5, schema("XML", "<b/>"));
+    assert_eq!(send(client, "named", 5, b"<b/>"), Ok(0));
+    assert_eq!(send(client, "named", 3, b"<a/>"), Err(0));
 }
 
 #[test]
