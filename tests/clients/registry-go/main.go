@@ -71,6 +71,8 @@ func register(subject string, schema sr.Schema) int {
 }
 
 func produce(f format) {
+	// The response has the field "warning", which Confluent's API does not define.
+	register("warning", sr.Schema{Type: sr.TypeJSON, Schema: `{"pattern":"^(a)\\1"}`})
 	register(f.reference, sr.Schema{Type: f.schemaType, Schema: f.customer})
 	references := []sr.SchemaReference{{Name: f.reference, Subject: f.reference, Version: 1}}
 	id := register(f.topic+"-value", sr.Schema{Type: f.schemaType, Schema: f.order, References: references})

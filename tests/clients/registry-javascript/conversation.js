@@ -1,7 +1,8 @@
 // Runs the schema registry scenario with Confluent's JavaScript serializers.
+const { deepStrictEqual } = require('node:assert')
 const { createInterface } = require('node:readline')
-const { create, createFileRegistry, fromJson } = require('@bufbuild/protobuf')
-const { FileDescriptorSetSchema } = require('@bufbuild/protobuf/wkt')
+const { create, createFileRegistry, fromBinary, fromJson } = require('@bufbuild/protobuf')
+const { FileDescriptorProtoSchema, FileDescriptorSetSchema } = require('@bufbuild/protobuf/wkt')
 const sr = require('@confluentinc/schemaregistry')
 const { Kafka, logLevel } = require('kafkajs')
 
@@ -87,10 +88,32 @@ async function consume(namespace) {
   }
 }
 
+// Writes a nested message that follows a map, and a value of the Avro schema "bytes".
+async function special(descriptor) {
+  const file = fromBinary(FileDescriptorProtoSchema, Buffer.from(descriptor, 'base64'))
+  const inner = createFileRegistry(file, () => undefined).getMessage('Outer.Inner')
+  const producer = kafka.producer({ retry })
+  await producer.connect()
+  for (const normalizeSchemas of [false, true]) {
+    const topic = normalizeSchemas ? 'javascript-normalized' : 'javascript-nested'
+    const serializer = new sr.ProtobufSerializer(connect(), VALUE, { autoRegisterSchemas: true, normalizeSchemas })
+    serializer.registry.add(inner)
+    const value = await serializer.serialize(topic, create(inner, { inner: 7 }))
+    const decoded = await new sr.ProtobufDeserializer(connect(), VALUE, {}).deserialize(topic, value)
+    deepStrictEqual(decoded.$typeName, 'Outer.Inner')
+    await producer.send({ topic, messages: [{ value }] })
+  }
+  const topic = 'javascript-bytes'
+  await connect().register(`${topic}-value`, { schemaType: 'AVRO', schema: '"bytes"' })
+  const avro = new sr.AvroSerializer(connect(), VALUE, { useLatestVersion: true })
+  await producer.send({ topic, messages: [{ value: await avro.serialize(topic, Buffer.from('hello')) }] })
+  await producer.disconnect()
+}
+
 async function main() {
   for await (const line of createInterface({ input: process.stdin })) {
-    const [command, namespace] = line.split(' ')
-    await { produce, consume }[command](namespace)
+    const [command, argument] = line.split(' ')
+    await { produce, consume, special }[command](argument)
     console.log('finished', line)
   }
 }

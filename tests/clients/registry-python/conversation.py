@@ -92,6 +92,23 @@ def consume(namespace):
         print(f"read {topic}:", *sorted(names), flush=True)
 
 
+def special(descriptor):
+    """Writes a nested message that follows a map, and a value of the Avro schema "bytes"."""
+    pool = descriptor_pool.DescriptorPool()
+    pool.AddSerializedFile(base64.b64decode(descriptor))
+    inner = message_factory.GetMessageClass(pool.FindMessageTypeByName("Outer.Inner"))
+    producer, results = Producer({"bootstrap.servers": bootstrap}), []
+    for topic, serialize, value in (
+        ("python-bytes", AvroSerializer(connect(), '"bytes"'), b"hello"),
+        ("python-nested", ProtobufSerializer(inner, connect()), inner(inner=7)),
+        ("python-normalized", ProtobufSerializer(inner, connect(), conf={"normalize.schemas": True}), inner(inner=7)),
+    ):
+        data = serialize(value, SerializationContext(topic, MessageField.VALUE))
+        producer.produce(topic, data, on_delivery=lambda error, _: results.append(error))
+    producer.flush()
+    assert results == [None] * 3, results
+
+
 def protoc(text):
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "schema.proto").write_text(text, encoding="utf-8")
@@ -112,5 +129,5 @@ def compare(path):
 
 for line in sys.stdin:
     command, argument = line.strip().split(maxsplit=1)
-    {"produce": produce, "consume": consume, "compare": compare}[command](argument)
+    {"produce": produce, "consume": consume, "special": special, "compare": compare}[command](argument)
     print("finished", command, argument, flush=True)

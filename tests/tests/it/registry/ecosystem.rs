@@ -11,13 +11,13 @@ use tests::registry::{Registry, TOPIC};
 use tests::tool::output_of;
 use tests::topics::create_topic;
 
+use super::full_validation::FULL;
+use super::identity::{OUTER_DESCRIPTOR, nested_message};
+
 const CLIENTS: [&str; 3] = ["registry-python", "registry-javascript", "registry-go"];
 
 /// The customers of the orders in each topic. Python identifies the schema of `header` with a GUID in a header.
 const CUSTOMERS: [&str; 4] = ["go", "header", "javascript", "python"];
-
-const VALIDATED: &[(&str, &str)] =
-    &[("confluent.value.schema.validation", "true"), ("barnabas.schema.validation.mode", "full")];
 
 #[test]
 #[ignore = "run ./test ecosystem"]
@@ -39,7 +39,7 @@ fn serializers_exchange_all_formats_while_the_leader_is_killed() {
         let topics = ["avro", "json", "protobuf"].map(|format| format!("{namespace}-{format}"));
         cluster.wait_until_healthy();
         for topic in &topics {
-            create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), topic, 1, VALIDATED);
+            create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), topic, 1, &FULL);
             let _ = cluster.leader(topic, 0, -1);
         }
         let mut victim = kills_leader.then(|| cluster.leader(TOPIC, 0, -1));
@@ -79,6 +79,37 @@ fn protoc_compiles_the_returned_text_to_the_original_descriptor() {
     let mut command = Command::new(workspace().join("tests/clients/run"));
     command.arg("registry-python").arg(broker.bootstrap()).arg(registry.url());
     assert_eq!(output_of(&mut command, &input).ok().matches("finished compare").count(), 2);
+}
+
+/// The registration of `Outer` has a `warning`, which the serializers must ignore.
+#[test]
+#[ignore = "run ./test ecosystem"]
+fn nested_messages_and_avro_bytes_are_valid_and_decoded_as_they_were_written() {
+    let (node, broker, registry) = super::start();
+    let client = &mut Client::connect(&node.bootstrap());
+    for language in ["python", "javascript"] {
+        let topics = &["bytes", "nested", "normalized"].map(|name| format!("{language}-{name}"));
+        for topic in topics {
+            create_topic(client, topic, 1, &FULL);
+        }
+        let mut command = Command::new(workspace().join("tests/clients/run"));
+        command.arg(format!("registry-{language}")).arg(broker.bootstrap()).arg(registry.url());
+        let _ = output_of(&mut command, &format!("special {OUTER_DESCRIPTOR}\n")).ok();
+        for topic in topics {
+            let consume = |option: &str| {
+                super::tools::run(&broker, &format!("consume {topic}{option}"), "").ok()
+            };
+            if topic.ends_with("bytes") {
+                assert_eq!(consume(""), "\"hello\"\n");
+                continue;
+            }
+            assert_eq!(consume(""), "{\"inner\":7}\n", "{topic}");
+            // The magic byte, the ID, the number of indexes and the index of `Outer` precede the zigzag-encoded index.
+            let index = consume(" --raw").as_bytes()[7] / 2;
+            let text = registry.get(&format!("/subjects/{topic}-value/versions/1/schema")).body;
+            assert_eq!(nested_message(&text, index.into()), "Inner", "{topic}");
+        }
+    }
 }
 
 fn assert_cli_decodes(bootstrap: &str, topic: &str) {

@@ -8,7 +8,7 @@ use super::tools::run;
 use super::{proto3, referring, start};
 
 /// The descriptor of [`OUTER`] that Python's serializer sends. The map's entry type is the first nested type.
-const OUTER_DESCRIPTOR: &str = "\
+pub(super) const OUTER_DESCRIPTOR: &str = "\
     CgdvLnByb3RvInsKBU91dGVyEhgKAW0YASADKAsyDS5PdXRlci5NRW50cnkaKAoGTUVudHJ5EgsKA2tleRgBIAEoCR\
     INCgV2YWx1ZRgCIAEoCToCOAEaFgoFSW5uZXISDQoFaW5uZXIYASABKAUaFgoFT3RoZXISDQoFb3RoZXIYASABKAViBnByb3RvMw==";
 
@@ -16,7 +16,7 @@ const OUTER: &str = "message Outer { map<string, string> m = 1; \
                      message Inner { int32 inner = 1; } message Other { int32 other = 1; } }";
 
 /// Returns the nested message that Java's deserializer selects, which counts the messages in the text.
-fn nested_message(text: &str, index: usize) -> &str {
+pub(super) fn nested_message(text: &str, index: usize) -> &str {
     text.split("message ").nth(2 + index).unwrap().split(' ').next().unwrap()
 }
 
