@@ -4,6 +4,7 @@
 //! therefore fails before it changes anything, and `--dry-run` applies the same rules as the cluster.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 
 use broker_admin::schemas::copy::{Destination, Export, stored_versions};
 use broker_admin::schemas::{ClusterSource, response_body, write_access};
@@ -12,7 +13,7 @@ use broker_client::json_api::registry::{RestResponse, WriteAccess};
 use broker_registry::rest::{self, Caller, Limits, Request};
 use broker_registry::store::Store;
 use broker_registry::subject;
-use broker_schema::source::{HttpSource, Source as _};
+use broker_schema::source::{HttpSource, Source as _, escape};
 use broker_security::{Operation, Purpose, Resource};
 use clap::Args;
 use protocol_codec::ErrorCode;
@@ -49,6 +50,7 @@ impl CopyArgs {
             let access = write_access(&cluster, Vec::from_iter(topics)).await?;
             let mut problems = Vec::from_iter(access.rejection.clone());
             let memory = MemoryRegistry::load(&destination)?.restricted(access);
+            memory.load_modes(&destination, &subjects)?;
             problems.extend(export.import(&memory)?);
             warnings.extend(memory.unparsed(&export));
             let plan = plan(&export, &warnings, &problems);
@@ -100,15 +102,28 @@ struct MemoryRegistry {
 }
 
 impl MemoryRegistry {
-    /// Returns a registry with the versions and the global mode of `original`.
+    /// Returns a registry with the versions of `original`.
     fn load(original: &dyn Destination) -> Result<Self, ClusterError> {
         let registry = Self::default();
         for version in stored_versions(original)? {
             registry.apply(br#"{"keytype":"SCHEMA"}"#, Some(version.to_string().as_bytes()))?;
         }
-        let mode = original.send("GET", "mode", &Value::Null)?;
-        registry.apply(br#"{"keytype":"MODE"}"#, Some(mode.as_bytes()))?;
         Ok(registry)
+    }
+
+    /// Loads the global mode of `original`, and the modes of the contexts of `subjects`.
+    fn load_modes(
+        &self,
+        original: &dyn Destination,
+        subjects: &BTreeSet<String>,
+    ) -> Result<(), ClusterError> {
+        let contexts = subjects.iter().map(|it| subject::qualify(subject::split(it).0, ""));
+        for scope in contexts.chain([String::new()]).collect::<BTreeSet<_>>() {
+            let mode = original.send("GET", &format!("mode/{}", escape(&scope)), &Value::Null)?;
+            let key = json!({"keytype": "MODE", "subject": scope}).to_string();
+            self.apply(key.as_bytes(), Some(mode.as_bytes()))?;
+        }
+        Ok(())
     }
 
     /// Applies the limits and permissions of `access` to later requests.

@@ -121,6 +121,18 @@ fn a_copy_that_cannot_succeed_changes_nothing() {
 }
 
 #[test]
+fn a_dry_run_applies_the_mode_of_a_context() {
+    let (_source_node, _source_broker, source) = start();
+    let (_node, broker, registry) = start();
+    source.register(":.c:a", &avro_record("item"));
+    let command = format!("schema copy --dry-run --from {}", source.url());
+    let _ = run(&broker, &command, "").ok();
+    registry.put("/mode/:.c:", &json!({"mode": "READONLY_OVERRIDE"})).ok();
+    let output = run(&broker, &command, "");
+    assert!(!output.success && output.stdout.contains("version 1 of :.c:a"), "{}", output.stdout);
+}
+
+#[test]
 fn a_dry_run_needs_the_permissions_of_the_copy() {
     let secured = Secured::new("SASL_PLAINTEXT").with_authorizer();
     let mut node = secured.node();
