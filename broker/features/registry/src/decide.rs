@@ -183,7 +183,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn is_importing(&self, scope: &str) -> bool {
+    pub(crate) fn is_importing(&self, scope: &str) -> bool {
         self.store.effective(KeyType::Mode, scope)["mode"] == "IMPORT"
     }
 

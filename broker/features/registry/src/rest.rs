@@ -280,7 +280,7 @@ fn register(reader: Reader<'_>, change: &mut Change<'_>, request: &SchemaRequest
     let context = subject::qualify(route.context(), "");
     if request.id.is_some_and(|id| id > 0)
         && !change.records.is_empty()
-        && store.effective(KeyType::Mode, &context)["mode"] != "IMPORT"
+        && !change.is_importing(&context)
     {
         caller.require(Operation::AlterConfigs, &context)?;
     }

@@ -63,7 +63,10 @@ pub async fn call<T: DeserializeOwned>(
     path: &str,
     body: &Value,
 ) -> Result<T, ClusterError> {
-    let response = exchange(cluster, method, path, body).await?;
+    parse(path, &exchange(cluster, method, path, body).await?)
+}
+
+fn parse<T: DeserializeOwned>(path: &str, response: &str) -> Result<T, ClusterError> {
     node_common::json::from_slice(response.as_bytes()).map_err(|error| {
         rejected(ErrorCode::UnknownServerError, format!("invalid response for {path}: {error}"))
     })

@@ -37,18 +37,13 @@ struct Resolution<'a> {
 type Imports = Vec<(String, ParsedSchema)>;
 
 impl Store {
-    /// Returns the parsed schema of `version` if it is in the cache.
-    pub fn cached(&self, version: &Version) -> Option<Arc<ParsedSchema>> {
-        version.derived.parsed.lock().upgrade()
-    }
-
     /// Returns the parsed schema of `version`. This is slow unless it is in the cache.
     ///
     /// # Errors
     ///
     /// Fails if the schema is invalid or a reference is missing.
     pub fn parsed(&self, version: &Version) -> Result<Arc<ParsedSchema>> {
-        self.cached(version).map_or_else(|| self.load(version, &mut Resolution::default()), Ok)
+        cached(version).map_or_else(|| self.load(version, &mut Resolution::default()), Ok)
     }
 
     /// Parses a schema that is not stored.
@@ -93,7 +88,7 @@ impl Store {
         }
         // The references of a cached schema count too. Otherwise an accepted schema could exceed the limits after a restart.
         let imports = self.imports(version.context(), &version.content, resolution)?;
-        if let Some(parsed) = self.cached(version) {
+        if let Some(parsed) = cached(version) {
             return Ok(parsed);
         }
         let parsed = Arc::new(parse(&version.content, &imports).inspect_err(|error| {
@@ -155,6 +150,10 @@ impl Store {
         }
         Ok(imports)
     }
+}
+
+fn cached(version: &Version) -> Option<Arc<ParsedSchema>> {
+    version.derived.parsed.lock().upgrade()
 }
 
 fn parse(content: &Content, imports: &[(String, ParsedSchema)]) -> Result<ParsedSchema> {

@@ -9,7 +9,7 @@ use protocol_codec::ErrorCode;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::{config_path, optional, rejected};
+use super::{config_path, optional, parse};
 
 /// The fields of a version that a registration accepts.
 const FIELDS: [&str; 8] =
@@ -274,10 +274,7 @@ impl Writer<'_> {
 }
 
 fn get<T: DeserializeOwned>(from: &dyn Destination, path: &str) -> Result<T, ClusterError> {
-    let response = from.send("GET", path, &Value::Null)?;
-    node_common::json::from_slice(response.as_bytes()).map_err(|error| {
-        rejected(ErrorCode::UnknownServerError, format!("invalid response for {path}: {error}"))
-    })
+    parse(path, &from.send("GET", path, &Value::Null)?)
 }
 
 /// Returns all versions that the user may read, including the soft-deleted ones.
