@@ -45,6 +45,7 @@ const SEEDS: [&[&str]; 6] = [
     &[
         r#"{"rest":{"method":"POST","path":"/subjects/a/versions","query":"","body":"{\"schema\":\"\\\"int\\\"\"}"}}"#,
         r#""problem""#,
+        r#"{"unchecked":{"topic":"a"}}"#,
         r#"{"write_access":{"topics":["a"]}}"#,
         r#"{"peer":{"write_access":{"principal":"User:a"}}}"#,
         r#"{"peer":{"read":null}}"#,
