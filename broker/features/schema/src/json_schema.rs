@@ -1,7 +1,8 @@
 //! JSON Schema, drafts 4 to 2020-12, as a graph of keywords that serves both validation and comparison.
 //!
-//! Here every step is counted, also within a regular expression. `docs/internals/schema-registry.md` lists the inputs that
-//! a validation library does not bound. `format` and the content keywords are annotations, as they are by default in the current drafts.
+//! Every step counts against a limit, also within a regular expression. `docs/internals/schema-registry.md` lists the inputs
+//! that the `jsonschema` crate does not bound. `format` and the content keywords are annotations, as they are by default in
+//! the current drafts.
 
 mod compatibility;
 mod compile;

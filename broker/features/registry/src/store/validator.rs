@@ -24,7 +24,7 @@ impl Store {
 /// Returns the message for a schema that cannot validate data.
 pub(crate) fn unchecked_warning(schema: &str, reason: &str) -> String {
     format!(
-        "Full validation checks only the ID of records with {schema}, because {reason}. Change the schema to have \
-         their data checked."
+        "Full validation checks only the ID of records with {schema}, because {reason}. To validate their data, \
+         register and use a corrected schema."
     )
 }
