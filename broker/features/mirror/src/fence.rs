@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use self::requests::{Change, explicit};
 use crate::configs::FENCE_SIZE_LIMIT;
 use crate::context::{Context, LocalTopic, message};
+use crate::producers::may_have_transactions;
 use crate::selection::select;
 use crate::source::Source;
 use crate::topics::SourceTopics;
@@ -60,8 +61,9 @@ pub(crate) async fn plan(
     let caps_min_isr = requests::version(source, ApiKey::Produce).await? >= Some(CAPS_MIN_ISR_FROM);
     let mut keys =
         if is_barnabas { vec![READ_ONLY] } else { vec![FENCE_SIZE_LIMIT.0, COMPRESSION.0] };
+    let names: Vec<&str> = topics.iter().map(|local| local.name()).collect();
     // A raised minimum ISR would also block the markers of open transactions.
-    if !is_barnabas && !caps_min_isr && !requests::has_transactions(source, &listed, topics).await {
+    if !is_barnabas && !caps_min_isr && !may_have_transactions(source, &names).await {
         keys.push(MIN_ISR.0);
     }
     let mut described = requests::describe(source, &listed, topics).await;

@@ -11,12 +11,14 @@
 //! | `configs.rs` | the topic configs that are copied |
 //! | `fetcher.rs` | copying the partitions that this broker leads |
 //! | `topics.rs`, `offsets.rs`, `acls.rs` | the sync of topics, committed offsets and ACLs |
+//! | `checkpoint.rs` | recording when each topic was last complete |
 //! | `preflight.rs` | deciding whether a promotion can begin |
 //! | `fence.rs` | making the source reject its producers |
 //! | `promotion.rs` | deciding when a draining topic can stop |
 //! | `cutover.rs` | beginning a promotion, a failover or a failback |
 //! | `rewind.rs` | preparing groups and transactions for a failback |
 //! | `transfer.rs` | the brokers' part of a repair or a return |
+//! | `producers.rs` | the state of the source's producers |
 //! | `writes.rs` | observing the producers of both clusters |
 //! | `check.rs` | the dry run |
 //! | `sync.rs` | the tasks that one broker runs for each mirror |
@@ -36,6 +38,7 @@ mod fence;
 mod fetcher;
 mod offsets;
 mod preflight;
+mod producers;
 mod promotion;
 mod rewind;
 mod selection;

@@ -10,9 +10,7 @@ use controller::features::mirror::image::FencedConfigs;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
-use protocol_codec::messages::{
-    describe_configs, describe_producers, incremental_alter_configs, produce,
-};
+use protocol_codec::messages::{describe_configs, incremental_alter_configs, produce};
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode};
@@ -156,31 +154,6 @@ fn altered((local, values): &Change<'_>) -> AlterConfigsResource {
         resource_name: local.name().into(),
         configs: configs.collect(),
     }
-}
-
-/// Returns false only if all leaders report that no transactional producer has written to the topics recently.
-pub(super) async fn has_transactions(
-    source: &Cluster,
-    listed: &SourceTopics,
-    topics: &[LocalTopic<'_>],
-) -> bool {
-    let Ok(leaders) = by_leader(listed, topics) else { return true };
-    let mut requests = Vec::new();
-    for (leader, led) in leaders {
-        let topics = led.into_iter().map(|(topic, partition_indexes)| {
-            let name = topic.name.clone().unwrap_or_default();
-            describe_producers::TopicRequest { name, partition_indexes }
-        });
-        requests.push((leader, describe_producers::Request { topics: topics.collect() }));
-    }
-    source.send_to_each_within(requests, TIMEOUT).await.into_iter().any(|(_, response)| {
-        let Ok(response) = response else { return true };
-        response.topics.iter().flat_map(|topic| &topic.partitions).any(|partition| {
-            let mut producers = partition.active_producers.iter();
-            partition.error_code != 0
-                || producers.any(|it| it.coordinator_epoch >= 0 || it.current_txn_start_offset >= 0)
-        })
-    })
 }
 
 /// Checks that [`probe`] will be authorized, with a write to a partition that does not exist.

@@ -14,9 +14,10 @@ use protocol_codec::{ErrorCode, Uuid};
 use tokio::time::{Instant, sleep};
 
 use super::read::{self, Known, SourceGroup};
-use super::target::{Target, may_have_transactions};
+use super::target::Target;
 use super::{OFFSETS_PER_COMMIT, write};
 use crate::context::{Context, message};
+use crate::producers::may_have_transactions;
 use crate::selection::Matcher;
 use crate::topics::SourceTopics;
 

@@ -1,22 +1,16 @@
 //! The topics whose offsets are synced, and the translation of an offset for them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::json_api::mirror::groups::PartitionCommit;
 use controller::MetadataImage;
 use controller::features::mirror::image::{MirrorState, MirrorTopic};
-use protocol_codec::messages::describe_producers::{self, TopicRequest};
 use protocol_codec::messages::metadata::MetadataResponseTopic;
 use protocol_codec::{ErrorCode, Uuid};
 
 use super::read::SourceOffset;
 use crate::context::LocalTopic;
-use crate::topics::SourceTopics;
-
-const DESCRIBE_PRODUCERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether the offsets for a topic are synced. After a failover, the source may have progress whose results this
 /// cluster lacks, so a group must repeat those records.
@@ -115,37 +109,6 @@ impl Target {
             metadata: entry.metadata.to_string(),
         })
     }
-}
-
-/// Returns false only if the source confirms that none of these topics has a transactional producer. It also knows
-/// those whose records it deleted before they were copied, but not those that have expired.
-pub(super) async fn may_have_transactions(source: &Cluster, names: &[&str]) -> bool {
-    let Ok(listed) = SourceTopics::read(source, Some(names)).await else { return true };
-    let mut requests: BTreeMap<i32, describe_producers::Request> = BTreeMap::new();
-    for name in names {
-        let Ok(topic) = listed.get(name, Uuid::ZERO) else { return true };
-        let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for partition in &topic.partitions {
-            by_leader.entry(partition.leader_id).or_default().push(partition.partition_index);
-        }
-        for (leader, partition_indexes) in by_leader {
-            let topic = TopicRequest { name: (*name).into(), partition_indexes };
-            requests.entry(leader).or_default().topics.push(topic);
-        }
-    }
-    let requests: Vec<_> = requests.into_iter().collect();
-    for (_, response) in source.send_to_each_within(requests, DESCRIBE_PRODUCERS_TIMEOUT).await {
-        let Ok(response) = response else { return true };
-        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-            let mut producers = partition.active_producers.iter();
-            if partition.error_code != 0
-                || producers.any(|it| it.coordinator_epoch >= 0 || it.current_txn_start_offset >= 0)
-            {
-                return true;
-            }
-        }
-    }
-    false
 }
 
 #[cfg(test)]

@@ -10,10 +10,11 @@ use controller::ApiError;
 use controller::features::mirror::image::MirrorState;
 use node_common::sort::OrderBy as _;
 use protocol_codec::Offset;
-use protocol_codec::messages::{describe_producers, list_transactions};
+use protocol_codec::messages::list_transactions;
 
 use super::history::{Producers, add_sample};
 use crate::context::{Context, LocalTopic};
+use crate::producers;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -22,45 +23,25 @@ fn position(epoch: i32, last_sequence: i32) -> i64 {
     (i64::from(epoch) << 32).saturating_add(i64::from(last_sequence) + 1)
 }
 
-/// Returns the producers of those topics whose leaders all describe them (KIP-664).
+/// Returns the producers of those topics whose leaders all describe them.
 pub(super) async fn source_producers(
     source: &Cluster,
     names: &[&str],
 ) -> BTreeMap<String, Producers> {
-    let Ok(metadata) = source.metadata(Some(names)).await else { return BTreeMap::new() };
-    let mut requests: BTreeMap<i32, describe_producers::Request> = BTreeMap::new();
-    // The number of partitions that have not been described, and the producers of the others.
-    let mut topics: BTreeMap<String, (usize, Producers)> = BTreeMap::new();
-    for topic in metadata.topics.into_iter().filter(|topic| topic.error_code == 0) {
-        let Some(name) = topic.name else { continue };
-        topics.insert(name.to_string(), (topic.partitions.len(), Producers::new()));
-        let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for partition in topic.partitions.iter().filter(|partition| partition.leader_id >= 0) {
-            led.entry(partition.leader_id).or_default().push(partition.partition_index);
+    let mut topics = BTreeMap::new();
+    for (name, states) in producers::describe(source, names).await {
+        let mut producers = Producers::new();
+        for state in states {
+            let sample = ProducerSample {
+                position: position(state.producer_epoch, state.last_sequence),
+                is_local: true,
+                has_open_transaction: state.current_txn_start_offset >= 0,
+            };
+            add_sample(&mut producers, state.producer_id, sample);
         }
-        for (leader, partition_indexes) in led {
-            let entry = describe_producers::TopicRequest { name: name.clone(), partition_indexes };
-            requests.entry(leader).or_default().topics.push(entry);
-        }
+        topics.insert(name, producers);
     }
-    for (_, response) in source.send_to_each_within(requests.into_iter().collect(), TIMEOUT).await {
-        for topic in response.map(|response| response.topics).unwrap_or_default() {
-            let Some((missing, producers)) = topics.get_mut(&*topic.name) else { continue };
-            for partition in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                *missing = missing.saturating_sub(1);
-                for state in &partition.active_producers {
-                    let sample = ProducerSample {
-                        position: position(state.producer_epoch, state.last_sequence),
-                        is_local: true,
-                        has_open_transaction: state.current_txn_start_offset >= 0,
-                    };
-                    add_sample(producers, state.producer_id, sample);
-                }
-            }
-        }
-    }
-    let complete = topics.into_iter().filter(|(_, (missing, _))| *missing == 0);
-    complete.map(|(name, (_, producers))| (name, producers)).collect()
+    topics
 }
 
 /// Returns the transactional IDs of the producers. The source omits those that the mirror's user may not describe.
