@@ -14,7 +14,7 @@ use protocol_codec::messages::find_coordinator;
 use protocol_codec::messages::read_share_group_state::{
     self, PartitionData, ReadStateData, StateBatch,
 };
-use protocol_codec::{ApiKey, ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, StrBytes};
 
 /// Advances each start offset of `topic` past the completed records that follow it. An offset stays as it is if the mirror's
 /// user lacks ClusterAction, or if the partition has a new leader. `wait --group` detects the remaining records by the lag.
@@ -30,12 +30,6 @@ pub(super) async fn skip_completed(
         }
     }
     for (coordinator, partitions) in by_coordinator(source, group, topic).await? {
-        // Barnabas stores the start offset from after an acknowledgement.
-        match source.broker(coordinator).await?.version(ApiKey::Mirror, i16::MAX).await {
-            Ok(_) => return Ok(()),
-            Err(ClusterError::Unsupported { .. }) => {}
-            Err(error) => return Err(error),
-        }
         let request = read_share_group_state::Request {
             group_id: group.clone(),
             topics: vec![ReadStateData { topic_id: topic.topic_id, partitions }],
