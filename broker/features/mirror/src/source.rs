@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, Route, Seed};
+use broker_client::cluster::{Cluster, ClusterError, Route};
 use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs};
 use broker_client::{ClientConfig, Handshake, HandshakeError, decode, encode};
 use bytes::Bytes;
-use node_common::address::Address;
 use node_common::bounded_file;
 use parking_lot::Mutex;
 use protocol_codec::messages::metadata;
@@ -197,7 +196,7 @@ impl Shared {
     }
 
     async fn bootstrap(&self, path: &Path, configs: ClientConfigs) -> Result<Cluster, SourceError> {
-        let seeds = load(path, move || seeds(&configs)).await?;
+        let seeds = load(path, move || configs.seeds()).await?;
         let check = Arc::new(ClusterIdCheck {
             expected: self.cluster_id.clone(),
             mismatch: Mutex::default(),
@@ -238,23 +237,6 @@ impl SourceFile {
             .collect();
         Ok(Self { configs, tls_files })
     }
-}
-
-fn seeds(configs: &ClientConfigs) -> Result<Vec<Seed>, String> {
-    let security = configs.security()?;
-    let servers = configs.get(BOOTSTRAP_SERVERS).unwrap_or_default().split(',').map(str::trim);
-    let mut seeds = Vec::new();
-    for server in servers.filter(|server| !server.is_empty()) {
-        let address =
-            server.parse::<Address>().map_err(|error| format!("{BOOTSTRAP_SERVERS}: {error}"))?;
-        seeds.push(Seed { address, security: security.clone() });
-    }
-    if seeds.is_empty() {
-        return Err(format!(
-            "{BOOTSTRAP_SERVERS} is missing; list the source's brokers as HOST:PORT"
-        ));
-    }
-    Ok(seeds)
 }
 
 /// Rejects the brokers of other clusters, which an address can reach after a DNS change.

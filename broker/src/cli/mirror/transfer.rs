@@ -7,11 +7,10 @@ use broker_admin::mirror::transfer::{
 };
 use broker_admin::schemas::ClusterSource;
 use broker_admin::{mirror, schemas};
-use broker_client::cluster::{Cluster, Route, Seed};
+use broker_client::cluster::{Cluster, Route};
 use broker_client::json_api::mirror::TopicState;
 use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs};
 use clap::Args;
-use node_common::address::Address;
 use node_common::internal_topics::SCHEMAS_TOPIC;
 use node_common::shell;
 use tokio::task::spawn_blocking;
@@ -79,20 +78,12 @@ impl TransferArgs {
             Some(file) => ClientConfigs::read(file).and_then(ClientConfigs::resolve_references),
             None => Ok(ClientConfigs::default()),
         };
-        let configs = configs.map_err(Failure::new)?;
-        let security = configs.security().map_err(Failure::new)?;
-        let servers =
-            self.source.as_deref().or(configs.get(BOOTSTRAP_SERVERS)).ok_or_else(|| {
-                Failure::usage(
-                    "the file has no bootstrap.servers; specify a broker with --source HOST:PORT",
-                )
-            })?;
-        let mut seeds = Vec::new();
-        for server in servers.split(',') {
-            let address = server.trim().parse::<Address>();
-            let address = address.map_err(|error| Failure::usage(error.to_string()))?;
-            seeds.push(Seed { address, security: security.clone() });
+        let mut configs = configs.map_err(Failure::new)?;
+        if let Some(servers) = &self.source {
+            configs.set(BOOTSTRAP_SERVERS, servers);
         }
+        let seeds = configs.seeds().map_err(Failure::new)?;
+        let servers = configs.get(BOOTSTRAP_SERVERS).unwrap_or_default();
         let config = client_config(self.target.cluster.timeout());
         let source = Cluster::connect(&seeds, Route::Advertised, config).await;
         let source = source.map_err(TransferError::Source)?;

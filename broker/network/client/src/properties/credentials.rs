@@ -8,10 +8,12 @@ use broker_config::tls::TlsConfig;
 use broker_config::{BrokerConfig, LoginModules, SaslIdentity, Sources};
 use broker_security::oauth::source::TokenSource;
 use broker_security::tls::ClientTls;
+use node_common::address::Address;
 use node_common::sasl_mechanism::SaslMechanism;
 
-use super::{ClientConfigs, JAAS, MECHANISM, kerberos};
+use super::{BOOTSTRAP_SERVERS, ClientConfigs, JAAS, MECHANISM, kerberos};
 use crate::Security;
+use crate::cluster::Seed;
 
 /// A placeholder listener name, used to parse a client's `ssl.*` configs with the broker's config loader.
 const LISTENER: &str = "CLIENT";
@@ -21,8 +23,28 @@ const OAUTH_JAAS: &str =
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
 
 impl ClientConfigs {
-    /// Returns the settings of an unattended client, which can neither prompt for a password nor select a mechanism.
-    pub fn security(&self) -> Result<Security, String> {
+    /// Returns the bootstrap servers of an unattended client, which can neither prompt for a password nor select a
+    /// mechanism.
+    ///
+    /// # Errors
+    /// `bootstrap.servers` is missing or invalid, or the credentials cannot be loaded.
+    pub fn seeds(&self) -> Result<Vec<Seed>, String> {
+        let security = self.security()?;
+        let servers = self.get(BOOTSTRAP_SERVERS).unwrap_or_default().split(',').map(str::trim);
+        let mut seeds = Vec::new();
+        for server in servers.filter(|server| !server.is_empty()) {
+            let address = server
+                .parse::<Address>()
+                .map_err(|error| format!("{BOOTSTRAP_SERVERS}: {error}"))?;
+            seeds.push(Seed { address, security: security.clone() });
+        }
+        if seeds.is_empty() {
+            return Err(format!("{BOOTSTRAP_SERVERS} is missing; list the brokers as HOST:PORT"));
+        }
+        Ok(seeds)
+    }
+
+    fn security(&self) -> Result<Security, String> {
         let protocol = self.protocol()?;
         let mut security = Security::default();
         if protocol.has_tls() {
