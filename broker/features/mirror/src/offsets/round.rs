@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_client::cluster::Cluster;
 use broker_client::json_api::mirror::PartitionProgress;
 use broker_client::json_api::mirror::groups::{
-    CommitOutcome, GroupActivity, GroupCommit, GroupState, GroupStatus,
+    CommitOutcome, GroupActivity, GroupCommit, GroupState, GroupStatus, LISTED_TOPICS_MAX,
 };
 use controller::features::mirror::image::Mirror;
 use node_common::shell;
@@ -26,9 +26,6 @@ use crate::topics::SourceTopics;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The most topics in the status of a group.
-const LISTED_TOPICS_MAX: usize = 10;
 
 /// The purpose of a round.
 #[derive(Clone, Copy, Debug)]

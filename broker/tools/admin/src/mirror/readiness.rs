@@ -6,7 +6,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use broker_client::json_api::mirror::groups::{GroupActivity, GroupState, GroupStatus};
+use broker_client::json_api::mirror::groups::{
+    GroupActivity, GroupState, GroupStatus, LISTED_TOPICS_MAX,
+};
 use broker_client::json_api::mirror::writes::{ProducerWrites, Writes};
 use broker_client::json_api::mirror::{MirrorStatus, SyncStatus, TopicState, TopicStatus};
 use node_common::sort::OrderBy as _;
@@ -17,9 +19,6 @@ use crate::names::abbreviate;
 
 /// The default of [`Readiness::idle_ms`].
 pub const IDLE_DEFAULT_MS: u64 = 5 * 60 * 1000;
-
-/// The groups of the source list only this many of their topics.
-const GROUP_TOPICS_MAX: usize = 10;
 
 /// The clusters in which a topic has producers, or in which a group runs. Those that need attention come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -176,7 +175,8 @@ impl Readiness {
         let is_observed = is_verified && offsets.observed_ms >= idle_ms;
         let mut groups = Vec::new();
         for group in &offsets.listed {
-            if group.topics.len() >= GROUP_TOPICS_MAX || group.topics.iter().any(|it| selects(it)) {
+            if group.topics.len() >= LISTED_TOPICS_MAX || group.topics.iter().any(|it| selects(it))
+            {
                 groups.push(group_use(group, is_observed, idle_ms, &mut found));
             }
         }

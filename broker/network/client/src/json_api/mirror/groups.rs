@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 /// The most groups that [`OffsetsStatus::listed`] has.
 pub const LISTED_GROUPS_MAX: usize = 1000;
 
+/// The most topics that [`GroupStatus::topics`] has.
+pub const LISTED_TOPICS_MAX: usize = 10;
+
 /// The result of the latest sync of a mirror's committed offsets. The counts cover all groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetsStatus {
@@ -61,7 +64,7 @@ pub struct GroupStatus {
     pub reason: Option<String>,
     /// Whether the group has been active on the source since one of its topics was promoted, and has not moved since.
     pub is_left_behind: bool,
-    /// The first ten of its topics by name.
+    /// The first [`LISTED_TOPICS_MAX`] of its topics by name.
     pub topics: Vec<String>,
     /// The sum of its offsets on the source, which changes when it makes progress there.
     pub source_position: i64,
