@@ -222,11 +222,12 @@ impl OffsetSync {
 }
 
 /// Returns a key that is higher the sooner the operator must look at a group.
-fn urgency(group: &GroupStatus) -> (bool, bool, bool, bool) {
+fn urgency(group: &GroupStatus) -> (bool, bool, bool, Option<Reverse<u64>>, bool) {
     (
         group.state == GroupState::Diverged || group.is_left_behind || group.is_active_in_both(),
-        group.state > GroupState::Moved,
-        group.source.has_members || group.source.commit_age_ms.is_some(),
+        group.needs_attention(),
+        group.source.has_members,
+        group.source.commit_age_ms.map(Reverse),
         group.state != GroupState::Moved,
     )
 }
@@ -350,5 +351,16 @@ mod tests {
         let status = sync.status();
         assert_eq!((status.groups, status.moved, status.diverged), (10_000, 9999, 1));
         assert_eq!((status.listed.len(), &*status.listed[0].group), (LISTED_GROUPS_MAX, "9999"));
+    }
+
+    #[test]
+    fn a_group_with_members_is_listed_before_those_that_have_committed_earlier() {
+        let [members, recent, old] = [(true, None), (false, Some(1)), (false, Some(9))].map(
+            |(has_members, commit_age_ms)| {
+                let source = GroupActivity { has_members, commit_age_ms };
+                urgency(&GroupStatus { source, ..Default::default() })
+            },
+        );
+        assert!(members > recent && recent > old);
     }
 }

@@ -198,7 +198,10 @@ impl Readiness {
         }
         obstacles.extend(sync.error.as_ref().map(|it| format!("the topics are not synced: {it}")));
         if offsets.listed.len() < offsets.groups
-            && offsets.listed.last().is_none_or(|last| is_active(last.source, idle_ms))
+            && offsets
+                .listed
+                .last()
+                .is_none_or(|last| last.needs_attention() || is_active(last.source, idle_ms))
         {
             let count = offsets.groups - offsets.listed.len();
             obstacles.push(format!(

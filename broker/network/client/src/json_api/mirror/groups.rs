@@ -27,7 +27,8 @@ pub struct OffsetsStatus {
     pub active_in_both: usize,
     /// The number of groups with [`GroupStatus::is_left_behind`].
     pub left_behind: usize,
-    /// At most [`LISTED_GROUPS_MAX`] groups. Those that need attention come first, and those that have moved come last.
+    /// At most [`LISTED_GROUPS_MAX`] groups. Those that [need attention](GroupStatus::needs_attention) come first. The
+    /// others follow by their last use of the source, so no omitted group has used it later than the last of these.
     pub listed: Vec<GroupStatus>,
     /// The first error. Other groups may have been synced.
     pub error: Option<String>,
@@ -85,6 +86,11 @@ impl GroupStatus {
     /// Returns whether the group has members in both clusters, and therefore processes records twice.
     pub fn is_active_in_both(&self) -> bool {
         self.source.has_members && self.destination.has_members
+    }
+
+    /// Returns whether the group is left behind, or would not resume here where it is on the source.
+    pub fn needs_attention(&self) -> bool {
+        self.is_left_behind || self.state > GroupState::Moved
     }
 }
 

@@ -87,6 +87,16 @@ fn many_applications_yield_one_message_and_a_selection_hides_the_others() {
 }
 
 #[test]
+fn omitted_groups_are_idle_only_if_the_last_listed_one_is_synced_and_idle() {
+    let is_ready = |status: &MirrorStatus| Readiness::of(status, 5000, &|it| it == "t0").is_ready;
+    let mut status = status(2);
+    sync(&mut status).offsets.groups = 3;
+    assert!(is_ready(&status));
+    sync(&mut status).offsets.listed[1].state = GroupState::Behind;
+    assert!(!is_ready(&status));
+}
+
+#[test]
 fn a_topic_has_moved_once_its_source_is_idle() {
     let location =
         |status: &MirrorStatus| Readiness::of(status, 5000, &|_| true).topics[0].location;
