@@ -43,7 +43,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MirrorCommand {
-    /// Report the size, duration and obstacles of a migration, without changing anything.
+    /// Report the size, duration and problems of a migration, without changing anything.
     ///
     /// The exit code is 3 if a problem would block the migration, or if something could not be checked.
     Check(CheckArgs),

@@ -160,7 +160,7 @@ impl Report {
 
 impl Printable for Report {
     fn text(&self) -> String {
-        let Readiness { is_ready, idle_ms, obstacles, topics, groups } = &self.readiness;
+        let Readiness { is_ready, idle_ms, problems, topics, groups } = &self.readiness;
         let mut sections = vec![rendered(&[
             heading(&["ACTIVE IN", "SOURCE", "BOTH", "UNKNOWN", "DESTINATION", "IDLE"]),
             totals("Topics", &topics.iter().map(|it| it.location).collect::<Vec<_>>()),
@@ -181,7 +181,7 @@ impl Printable for Report {
                 "These topics had no write on the source for {period}, and none of their groups runs there."
             )) + "\n"
         } else {
-            obstacles.iter().map(|text| labelled(Style::Bad, "problem", text)).collect()
+            problems.iter().map(|text| labelled(Style::Bad, "problem", text)).collect()
         });
         sections.join("\n")
     }

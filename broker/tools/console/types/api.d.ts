@@ -261,7 +261,7 @@ declare namespace Api {
   interface MirrorReadiness {
     is_ready: boolean;
     idle_ms: number;
-    obstacles: string[];
+    problems: string[];
     topics: MirrorTopicUse[];
     groups: MirrorGroup[];
   }

@@ -44,7 +44,7 @@ fn readiness_names_the_producers_on_the_source_until_they_are_idle() {
         topic_status(it, "orders")["source"]["producers"] == json!(["checkout (open transaction)"])
     });
     assert_eq!(topic_status(&report, "refunds")["source"]["producers"], json!(["unidentified"]));
-    assert_contains(&report["obstacles"], "2 topic(s) have producers on the source");
+    assert_contains(&report["problems"], "2 topic(s) have producers on the source");
 
     wait_for(&pair, "--idle 1ms --exclude orders", |it| it["is_ready"] == true);
     assert_contains(pair.mirror.try_run("readiness --idle 1ms").failed(), "checkout");
@@ -61,7 +61,7 @@ fn readiness_follows_a_producer_and_a_group_to_the_destination() {
     member.heartbeat(&mut pair.source.client());
     let report = wait_for(&pair, "--topics orders", |it| it["groups"][0]["location"] == "source");
     assert_contains(
-        &report["obstacles"],
+        &report["problems"],
         "1 group(s) run on the source; stop or move them: billing",
     );
 

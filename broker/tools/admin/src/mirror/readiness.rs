@@ -35,12 +35,12 @@ pub enum Location {
 /// The clients of a mirror's topics in both clusters.
 #[derive(Clone, Debug, Serialize)]
 pub struct Readiness {
-    /// Whether there are no obstacles.
+    /// Whether there are no problems.
     pub is_ready: bool,
     /// A client counts as active for this long after its last write or commit.
     pub idle_ms: u64,
     /// The clients that are left on the source, and the checks that were incomplete. Each message names its fix.
-    pub obstacles: Vec<String>,
+    pub problems: Vec<String>,
     /// Ordered by location and name.
     pub topics: Vec<TopicUse>,
     /// Ordered by location and name.
@@ -134,9 +134,9 @@ impl TopicSide {
 
 /// The affected topics or groups by message, so that 200 applications yield a few lines.
 #[derive(Default)]
-struct Obstacles(BTreeMap<String, Vec<String>>);
+struct Problems(BTreeMap<String, Vec<String>>);
 
-impl Obstacles {
+impl Problems {
     fn add(&mut self, noun: &str, name: &str, reason: &str) {
         self.0.entry(format!("{noun}(s) {reason}")).or_default().push(name.to_owned());
     }
@@ -154,7 +154,7 @@ impl Readiness {
     pub fn of(status: &MirrorStatus, idle_ms: u64, selects: &dyn Fn(&str) -> bool) -> Self {
         let missing = SyncStatus::default();
         let sync = status.sync.as_ref().unwrap_or(&missing);
-        let mut found = Obstacles::default();
+        let mut found = Problems::default();
         let mut topics = Vec::new();
         for topic in status.topics.iter().filter(|topic| selects(&topic.topic)) {
             topics.push(topic_use(status, sync, topic, idle_ms, &mut found));
@@ -183,20 +183,19 @@ impl Readiness {
         topics.order_by_key(|it| it.location);
         groups.order_by(|a, b| (a.location, &a.status.group).cmp(&(b.location, &b.status.group)));
 
-        let mut obstacles = found.into_messages();
+        let mut problems = found.into_messages();
         if topics.is_empty() {
-            obstacles.push("no mirror topic is selected; check the patterns".to_owned());
+            problems.push("no mirror topic is selected; check the patterns".to_owned());
         } else if !is_verified {
             let reason = offsets.error.as_deref().unwrap_or("run barnabas mirror describe");
-            obstacles.push(format!("the groups of the source could not be read; {reason}"));
-        } else if !is_observed && obstacles.is_empty() {
-            obstacles.push(format!("the groups {}", too_short(idle_ms)));
+            problems.push(format!("the groups of the source could not be read; {reason}"));
+        } else if !is_observed && problems.is_empty() {
+            problems.push(format!("the groups {}", too_short(idle_ms)));
         }
-        if sync.writes.missing_topics.is_none() && obstacles.is_empty() {
-            obstacles
-                .push("the source's topics could not be listed; repeat the command".to_owned());
+        if sync.writes.missing_topics.is_none() && problems.is_empty() {
+            problems.push("the source's topics could not be listed; repeat the command".to_owned());
         }
-        obstacles.extend(sync.error.as_ref().map(|it| format!("the topics are not synced: {it}")));
+        problems.extend(sync.error.as_ref().map(|it| format!("the topics are not synced: {it}")));
         if offsets.listed.len() < offsets.groups
             && offsets
                 .listed
@@ -204,11 +203,11 @@ impl Readiness {
                 .is_none_or(|last| last.needs_attention() || is_active(last.source, idle_ms))
         {
             let count = offsets.groups - offsets.listed.len();
-            obstacles.push(format!(
+            problems.push(format!(
                 "{count} group(s) are not listed and may run on the source; move the listed ones first"
             ));
         }
-        Self { is_ready: obstacles.is_empty(), idle_ms, obstacles, topics, groups }
+        Self { is_ready: problems.is_empty(), idle_ms, problems, topics, groups }
     }
 }
 
@@ -221,7 +220,7 @@ fn topic_use(
     sync: &SyncStatus,
     topic: &TopicStatus,
     idle_ms: u64,
-    found: &mut Obstacles,
+    found: &mut Problems,
 ) -> TopicUse {
     let name = topic.topic.as_str();
     let mut add = |reason: &str| found.add("topic", name, reason);
@@ -274,7 +273,7 @@ fn group_use(
     group: &GroupStatus,
     is_verified: bool,
     idle_ms: u64,
-    found: &mut Obstacles,
+    found: &mut Problems,
 ) -> GroupUse {
     let mut add = |reason: &str| found.add("group", &group.group, reason);
     // The last commits of a group that has just moved are recent, but its members show where it runs.

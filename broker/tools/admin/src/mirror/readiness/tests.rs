@@ -42,13 +42,13 @@ fn writes(status: &mut MirrorStatus) -> &mut Writes {
     sync(status).writes.source.get_mut("t0").unwrap()
 }
 
-fn obstacles(status: &MirrorStatus) -> Vec<String> {
-    Readiness::of(status, 5000, &|_| true).obstacles
+fn problems(status: &MirrorStatus) -> Vec<String> {
+    Readiness::of(status, 5000, &|_| true).problems
 }
 
 #[test]
-fn a_missing_or_stale_observation_is_an_obstacle() {
-    assert!(obstacles(&status(1)).is_empty());
+fn a_missing_or_stale_observation_is_a_problem() {
+    assert!(problems(&status(1)).is_empty());
     let changes: [fn(&mut MirrorStatus); 17] = [
         |status| status.sync = None,
         |status| status.is_paused = true,
@@ -71,7 +71,7 @@ fn a_missing_or_stale_observation_is_an_obstacle() {
     for change in changes {
         let mut status = status(1);
         change(&mut status);
-        assert!(!obstacles(&status).is_empty(), "{status:?}");
+        assert!(!problems(&status).is_empty(), "{status:?}");
     }
 }
 
@@ -82,7 +82,7 @@ fn many_applications_yield_one_message_and_a_selection_hides_the_others() {
         group.source.has_members = true;
     }
     let expected = "199 group(s) run on the source; stop or move them: g1, g2, g3 and 196 more";
-    assert_eq!(obstacles(&status), [expected]);
+    assert_eq!(problems(&status), [expected]);
     assert!(Readiness::of(&status, 5000, &|topic| topic == "t0").is_ready);
 }
 
