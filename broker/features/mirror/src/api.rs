@@ -60,6 +60,6 @@ fn access(request: &MirrorRequest) -> (Operation, bool) {
         | MirrorRequest::Promote { .. }
         | MirrorRequest::Failover { .. }
         | MirrorRequest::Unfence { .. }
-        | MirrorRequest::CancelStop { .. } => (Operation::Alter, true),
+        | MirrorRequest::CancelPromotion { .. } => (Operation::Alter, true),
     }
 }

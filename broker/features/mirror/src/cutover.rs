@@ -79,7 +79,7 @@ fn plan_failover(
     let selected = select(&image, &mirror.name, selection, MirrorState::is_copying)?;
     let changes = selected.iter().filter_map(|local| match local.mirrored.state {
         MirrorState::Stopping | MirrorState::Stopped => None,
-        MirrorState::Fenced => Some(local.change(MirrorTopicChange::Unfence)),
+        MirrorState::Fenced => Some(local.change(MirrorTopicChange::CancelFailback)),
         MirrorState::Repairing | MirrorState::Returning | MirrorState::Returned => {
             Some(local.change(MirrorTopicChange::CancelTransfer))
         }
@@ -288,7 +288,7 @@ pub(crate) async fn restart(
         Ok::<_, ApiError>(started)
     };
     let result = Box::pin(truncate).await;
-    unfence(context, &ids).await?;
+    cancel_failback(context, &ids).await?;
     let started = result?;
     fail_cycles(context, mirror, source).await?;
     fence::wait_until_lifted(context, mirror, selection).await?;
@@ -296,13 +296,13 @@ pub(crate) async fn restart(
 }
 
 /// Makes those of the topics writable whose truncation has not begun.
-async fn unfence(context: &Context, ids: &BTreeSet<Uuid>) -> Result<(), ApiError> {
+async fn cancel_failback(context: &Context, ids: &BTreeSet<Uuid>) -> Result<(), ApiError> {
     let (image, mut changes) = (context.latest_image().await?, Vec::new());
     for &topic_id in ids {
         if let Some(topic) = image.mirrors.topic(&topic_id)
             && topic.state == MirrorState::Fenced
         {
-            let (state_epoch, change) = (topic.state_epoch, MirrorTopicChange::Unfence);
+            let (state_epoch, change) = (topic.state_epoch, MirrorTopicChange::CancelFailback);
             changes.push(MirrorChange::Topic { topic_id, state_epoch, change });
         }
     }

@@ -133,7 +133,7 @@ impl Mirroring {
             MirrorRequest::Unfence { mirror, topics } => {
                 encode_body(&fence::lift(context, &*self.find(&mirror)?, &topics).await?)
             }
-            MirrorRequest::CancelStop { mirror, topics } => {
+            MirrorRequest::CancelPromotion { mirror, topics } => {
                 encode_body(&cutover::cancel(context, &*self.find(&mirror)?, &topics).await?)
             }
             MirrorRequest::Start { mirror, topics, dry_run, confirmed } => {

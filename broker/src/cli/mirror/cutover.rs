@@ -75,7 +75,7 @@ impl PromoteArgs {
     pub(super) async fn promote(&self, cluster: &Cluster) -> Result<(), Failure> {
         let (mirror, topics) = (self.target.name.clone(), self.selected.selection());
         if self.cancel {
-            let cancel = MirrorRequest::CancelStop { mirror, topics };
+            let cancel = MirrorRequest::CancelPromotion { mirror, topics };
             let count = counted(submit(cluster, &cancel).await?.len(), "topic");
             print_done(&format!("Cancelled the promotion of {count}."));
             return Ok(());

@@ -111,7 +111,7 @@ pub enum MirrorTopicChange {
     /// Removes a source fence that has been lifted.
     ForgetSourceFence,
     /// Changes `Fenced` to `Stopped`. The topic keeps its cutover points, if it has any.
-    Unfence,
+    CancelFailback,
     /// Changes `Draining` to `Stopping`.
     Promote,
     /// Changes any state before `Stopping` to `Stopping`.

@@ -40,7 +40,7 @@ impl ChangeDecision<'_> {
             (Change::LiftSourceFence | Change::ForgetSourceFence, _)
                 if current.source_fence.is_none() => {}
             (Change::CancelDrain, Mirroring)
-            | (Change::Unfence | Change::CancelTransfer, Stopped)
+            | (Change::CancelFailback | Change::CancelTransfer, Stopped)
             | (Change::BeginReturn, MirrorState::Returning)
             | (Change::FinishReturn, MirrorState::Returned)
             | (Change::Promote | Change::Failover, Stopping | Stopped)
@@ -77,7 +77,7 @@ impl ChangeDecision<'_> {
                 self.write(MirrorRecord::Topic(topic_id, next));
             }
             (Change::Promote, Draining) => self.stop(topic, current),
-            (Change::Unfence, Fenced) => {
+            (Change::CancelFailback, Fenced) => {
                 self.advance_epochs(topic);
                 self.enter(topic_id, current, Stopped);
             }

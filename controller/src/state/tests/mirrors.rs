@@ -270,8 +270,8 @@ fn a_truncation_needs_the_fence_under_which_it_was_checked() {
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::UnknownTopicId);
     assert_eq!(cluster.mirror(fence(topic_id)), OK);
     assert_eq!(cluster.mirrored(topic_id), ("fenced", vec![1]));
-    let unfence = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::Unfence };
-    assert_eq!(cluster.mirror(unfence), OK);
+    let cancel = MirrorChange::Topic { topic_id, state_epoch: 1, change: Change::CancelFailback };
+    assert_eq!(cluster.mirror(cancel), OK);
     assert_eq!(cluster.mirror(truncate(topic_id)), ErrorCode::InvalidRequest);
     assert_eq!(cluster.mirror(fence(topic_id)), ErrorCode::InvalidUpdateVersion);
     assert_eq!(cluster.mirrored(topic_id), ("stopped", vec![2]));

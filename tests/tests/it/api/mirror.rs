@@ -27,7 +27,7 @@ fn each_request_needs_its_cluster_permission() {
         (alter, json!({"promote": {"mirror": "m", "topics": {}, "safeguard": "fence"}})),
         (alter, json!({"failover": {"mirror": "m", "topics": {}}})),
         (alter, json!({"unfence": {"mirror": "m", "topics": {}}})),
-        (alter, json!({"cancel_stop": {"mirror": "m", "topics": {}}})),
+        (alter, json!({"cancel_promotion": {"mirror": "m", "topics": {}}})),
         (alter, json!({"start": {"mirror": "m", "topics": {}, "dry_run": true}})),
         (alter, json!({"describe_transfer": {"mirror": "m", "topics": {}, "direction": "return"}})),
         (

@@ -50,7 +50,7 @@ pub enum MirrorRequest {
     /// Begins a failover and returns a [`StartedCutover`].
     Failover { mirror: String, topics: Selection },
     /// Cancels the promotion of the topics that are still draining, lifts their source fences, and returns their names.
-    CancelStop { mirror: String, topics: Selection },
+    CancelPromotion { mirror: String, topics: Selection },
     /// Lifts the source fences of the topics, and returns the names of those that had one. If the source is
     /// unavailable, the request fails and the brokers keep trying.
     Unfence { mirror: String, topics: Selection },

@@ -107,7 +107,7 @@ impl Mirror {
 
     pub(super) async fn cancel_promotion(&mut self) -> Result<(), String> {
         let topics = Selection::default();
-        self.send(MirrorRequest::CancelStop { mirror: MIRROR.into(), topics }).await
+        self.send(MirrorRequest::CancelPromotion { mirror: MIRROR.into(), topics }).await
     }
 
     /// Returns once all topics are mirrored.
