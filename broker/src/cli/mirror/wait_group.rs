@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use broker_admin::mirror;
 use broker_client::cluster::Cluster;
+use broker_client::json_api::mirror::MirrorRequest;
 use broker_client::json_api::mirror::groups::{GroupState, GroupStatus};
-use broker_client::json_api::mirror::{MirrorRequest, TopicState};
 use node_common::shell;
 use tokio::time::{Instant, sleep};
 
@@ -28,9 +28,8 @@ pub(super) async fn wait(
 ) -> Result<(), Failure> {
     let status = mirror::describe(cluster, name).await?;
     // The source of a finished mirror may never respond again.
-    let is_finished = !status.topics.is_empty()
-        && status.topics.iter().all(|topic| topic.state == TopicState::Stopped);
-    let is_permanent = is_finished || status.topics.iter().any(|topic| topic.failure.is_some());
+    let is_permanent =
+        status.is_finished() || status.topics.iter().any(|topic| topic.failure.is_some());
     let request = MirrorRequest::CompareGroup { mirror: name.to_owned(), group: group.to_owned() };
     let started_at = Instant::now();
     let mut reported_at = started_at;

@@ -30,7 +30,7 @@ pub enum MirrorRequest {
     Alter { mirror: String, settings: Settings },
     /// Pauses or resumes a mirror and returns `null`.
     SetPaused { mirror: String, is_paused: bool },
-    /// Deletes a mirror whose topics are all stopped or deleted, and returns `null`.
+    /// Deletes a mirror whose topics are all stopped, returned or deleted, and returns `null`.
     Delete { mirror: String },
     /// Returns a [`MirrorStatus`] for each mirror, or only for `mirror`.
     Describe { mirror: Option<String> },
@@ -167,7 +167,7 @@ pub struct SyncStatus {
     pub topic_errors: BTreeMap<String, String>,
     /// The reason for each topic config of the source that is not copied, by config name.
     pub skipped_configs: BTreeMap<String, String>,
-    /// What the promotion of each draining topic waits for.
+    /// The unmet condition of the promotion, for each draining topic.
     pub waiting_for: BTreeMap<String, String>,
     /// The reason why a source fence cannot be lifted.
     pub unfence_error: Option<String>,
@@ -183,16 +183,26 @@ pub struct SyncStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TopicState {
+    /// The topic is being copied.
     #[default]
     Mirroring,
+    /// A promotion waits for the last records, and can still be cancelled.
     Draining,
+    /// The leaders are recording their cutover points.
     Stopping,
+    /// The topic was promoted or has failed over.
     Stopped,
+    /// The copy cannot continue safely.
     Failed,
+    /// A failback blocks this cluster's clients during its checks. This state is unrelated to a source fence.
     Fenced,
+    /// A failback is discarding the records that the source lacks.
     Truncating,
+    /// A repair is appending the records that reached the source after the cutover.
     Repairing,
+    /// A return is copying the records after the cutover to the source.
     Returning,
+    /// The source has all records, and the clients can use it again.
     Returned,
 }
 
@@ -206,7 +216,7 @@ pub struct TopicStatus {
     /// Whether a failover, as opposed to a promotion, has stopped the topic.
     pub is_forced: bool,
     pub partition_count: i32,
-    /// Ordered by index. It lacks partitions whose leader is unavailable, and is empty for a stopped topic.
+    /// Ordered by index. It lacks partitions whose leader is unavailable, and is empty after the cutover.
     pub partitions: Vec<PartitionProgress>,
     /// The partitions that have stopped, ordered by index.
     pub cutover: Vec<PartitionCutover>,
@@ -298,7 +308,6 @@ pub struct Truncation {
     pub offset: i64,
     pub end_offset: i64,
     /// The offset below which compaction may have removed tombstones, or zero.
-    #[serde(default)]
     pub removal_offset: i64,
 }
 
@@ -308,6 +317,13 @@ impl StartedTopic {
         let truncations = topics.iter().flat_map(|topic| &topic.truncations);
         let offsets = truncations.map(|it| it.end_offset.saturating_sub(it.offset));
         (topics.len(), offsets.fold(0, i64::saturating_add))
+    }
+}
+
+impl MirrorStatus {
+    /// Returns whether the mirror has topics, and all are writable. Its source may then have been shut down.
+    pub fn is_finished(&self) -> bool {
+        !self.topics.is_empty() && self.topics.iter().all(|it| it.state == TopicState::Stopped)
     }
 }
 

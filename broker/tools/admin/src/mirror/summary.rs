@@ -134,8 +134,7 @@ impl Summary {
         if let Some(error) = status.sync.as_ref().and_then(|sync| sync.unfence_error.as_ref()) {
             summary.problems.push(format!("a source fence cannot be lifted: {error}"));
         }
-        let is_finished = !status.topics.is_empty()
-            && status.topics.iter().all(|topic| topic.state == TopicState::Stopped);
+        let is_finished = status.is_finished();
         if is_finished {
             summary.notes.push(format!(
                 "all topics are writable; once the source is retired and no failback is needed, \
