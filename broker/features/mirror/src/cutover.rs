@@ -45,7 +45,13 @@ pub(crate) async fn stop(
             Some(safeguard) => {
                 let plan = Box::pin(plan_promotion(context, mirror, selection, safeguard, moved));
                 let plan = tokio::time::timeout(CHECK_TIMEOUT, plan).await;
-                plan.map_err(|_| refusal("the source does not respond in time".to_owned()))??
+                plan.map_err(|_| {
+                    refusal(format!(
+                        "its checks did not complete within {CHECK_TIMEOUT:?}; run `barnabas mirror describe {}`, or \
+                         promote fewer topics at a time",
+                        mirror.name
+                    ))
+                })??
             }
         };
         attempts += 1;

@@ -353,7 +353,7 @@ impl MirrorSync {
         let errors =
             [status.error.as_ref(), status.offsets.error.as_ref(), acl_error, unfence_error];
         let errors = errors.iter().flatten().count() + status.topic_errors.len();
-        let help = "Errors in the last sync of topics, committed offsets and ACLs.";
+        let help = "Errors in the last sync of topics, committed offsets, ACLs and source fences.";
         out.gauge("barnabas_mirror_sync_errors", help, &[label], errors as f64);
         // `sum` returns -0.0 for no values.
         let late = status.written_after_cutover.values().fold(0.0, |sum, it| sum + *it as f64);
