@@ -61,8 +61,7 @@ pub(crate) async fn check(
     let base = Mirror { name: name.into(), ..Default::default() };
     let mut mirror = definition::apply(base, settings.clone(), &config)?;
     let cluster_id = image.mirrors.get(name).map(|mirror| &*mirror.source_cluster_id);
-    let source = context.sources.open(name, cluster_id).cluster().await;
-    let source = source.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let source = context.sources.connect(name, cluster_id).await?;
     mirror.source_cluster_id = source.id().unwrap_or_default().into();
     definition::check_source(&image, &mirror.source_cluster_id)?;
 

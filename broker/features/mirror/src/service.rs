@@ -5,7 +5,6 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker_client::cluster::Cluster;
 use broker_client::json_api::encode_body;
 use broker_client::json_api::mirror::{
     MirrorRequest, MirrorStatus, PeerRequest, Settings, SyncStatus, TopicState, TopicStatus,
@@ -209,15 +208,11 @@ impl Mirroring {
         })
     }
 
-    async fn connect(&self, name: &str, cluster_id: Option<&str>) -> Result<Cluster, ApiError> {
-        let source = self.context.sources.open(name, cluster_id);
-        source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))
-    }
-
     async fn create(&self, name: &str, settings: Settings) -> Result<Option<String>, ApiError> {
         let base = Mirror { name: name.into(), ..Default::default() };
         let mut mirror = definition::apply(base, settings, &self.context.node.config())?;
-        mirror.source_cluster_id = self.connect(name, None).await?.id().unwrap_or_default().into();
+        let source = self.context.sources.connect(name, None).await?;
+        mirror.source_cluster_id = source.id().unwrap_or_default().into();
         definition::check_source(&self.context.node.image(), &mirror.source_cluster_id)?;
         self.store(None, mirror.clone()).await?;
         Ok(self.discover(&mirror).await.err())
@@ -248,7 +243,8 @@ impl Mirroring {
             return Ok(());
         }
         let round = async {
-            let source = self.connect(&mirror.name, Some(&*mirror.source_cluster_id)).await?;
+            let cluster_id = Some(&*mirror.source_cluster_id);
+            let source = self.context.sources.connect(&mirror.name, cluster_id).await?;
             if mirror.syncs_acls {
                 acls::sync(&self.context, mirror, &source).await;
             }

@@ -14,6 +14,7 @@ use broker_client::cluster::{Cluster, ClusterError, Route};
 use broker_client::properties::{BOOTSTRAP_SERVERS, ClientConfigs};
 use broker_client::{ClientConfig, Handshake, HandshakeError, decode, encode};
 use bytes::Bytes;
+use controller::ApiError;
 use node_common::bounded_file;
 use parking_lot::Mutex;
 use protocol_codec::messages::metadata;
@@ -93,6 +94,16 @@ impl Sources {
     /// belong to the same cluster as the first one that responds.
     pub(crate) fn open(&self, name: &str, cluster_id: Option<&str>) -> Source {
         self.open_with(name, cluster_id, client_config(name))
+    }
+
+    /// Like [`Self::open`], but connects at once, for one request of an operator.
+    pub(crate) async fn connect(
+        &self,
+        name: &str,
+        cluster_id: Option<&str>,
+    ) -> Result<Cluster, ApiError> {
+        let source = self.open(name, cluster_id);
+        source.cluster().await.map_err(|error| ApiError::invalid(error.to_string()))
     }
 
     /// Like [`Self::open`], but with other limits. The security settings and the handshake of `config` are replaced.

@@ -39,8 +39,7 @@ pub(crate) async fn check_this_broker(
     mirror: &str,
     cluster_id: &str,
 ) -> Result<Defaults, ApiError> {
-    let source = context.sources.open(mirror, Some(cluster_id)).cluster().await;
-    let source = source.map_err(|error| ApiError::invalid(error.to_string()))?;
+    let source = context.sources.connect(mirror, Some(cluster_id)).await?;
     let request = metadata::Request {
         topics: Some(Vec::new()),
         allow_auto_topic_creation: false,
