@@ -78,7 +78,7 @@ struct History {
 }
 
 impl History {
-    /// `is_in_log` tells whether the source's log has a new commit of the group, which need not change an offset.
+    /// `is_in_log` is set if the source's log has a new commit of the group, which need not change an offset.
     fn update(&mut self, report: &Report, is_in_log: bool, now: Instant) {
         let status = &report.status;
         let has_committed = is_in_log || self.position != status.source_position;
@@ -171,7 +171,7 @@ impl OffsetSync {
             if round.first_error().is_none() || Instant::now() >= deadline {
                 let reports = round.reports.values().filter(|it| it.keeps_local_offsets);
                 let groups: Vec<_> = reports.map(|report| &report.status).collect();
-                let reasons = [round.blockers(), moved::doubts(&groups, confirmed)].concat();
+                let reasons = [round.blockers(), moved::refusals(&groups, confirmed)].concat();
                 let names = groups.iter().map(|status| status.group.clone());
                 return if reasons.is_empty() { Ok(names.collect()) } else { Err(reasons) };
             }

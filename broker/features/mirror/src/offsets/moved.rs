@@ -9,8 +9,8 @@ use node_common::shell;
 /// The most groups in one message.
 const NAMED_MAX: usize = 100;
 
-/// Returns the reasons to doubt that `groups` have moved. They are in use in this cluster.
-pub(super) fn doubts(groups: &[&GroupStatus], confirmed: &[String]) -> Vec<String> {
+/// Returns the reasons to refuse a promotion because `groups`, which are in use in this cluster, may not have moved.
+pub(super) fn refusals(groups: &[&GroupStatus], confirmed: &[String]) -> Vec<String> {
     let (mut on_source, mut unconfirmed) = (Vec::new(), Vec::new());
     // A group in another state has a reason of its own.
     for status in groups.iter().filter(|status| status.state == GroupState::Moved) {

@@ -45,7 +45,7 @@ pub async fn infer_kind(cluster: &Cluster, group: &mut GroupDescription) {
     }
 }
 
-/// Asks the source of each mirror that has not synced the group yet, for example because it is paused.
+/// Also reads the source of each mirror that has not synced the group yet, for example because it is paused.
 async fn is_mirrored_share_group(cluster: &Cluster, group: &str) -> bool {
     let request = MirrorRequest::Describe { mirror: None };
     let mirrors: Vec<MirrorStatus> = call(cluster, SendTo::Any, &request).await.unwrap_or_default();
