@@ -47,15 +47,12 @@ impl Log {
             || self.config().cleanup_policy.compact
     }
 
-    /// Creates the file of a replicated log if it is missing. Call it before the first dirty offset advances, which a
-    /// startup would otherwise use instead, so that each lagging follower would discard its log.
+    /// Creates the file if it is missing. Call it before the first dirty offset advances, which a startup would
+    /// otherwise use instead. A lagging follower would then discard its log, and a lagging mirror would fail.
     pub(crate) fn store_removal_offset(&self) {
         let _maintenance = self.maintenance_lock.lock();
         let path = self.path().join(START_OFFSETS_FILE);
-        if self.view().is_replicated
-            && self.lock_to_write().is_ok()
-            && !self.fs().exists(&path).unwrap_or(false)
-        {
+        if self.lock_to_write().is_ok() && !self.fs().exists(&path).unwrap_or(false) {
             self.write_removal_offset();
         }
     }
